@@ -1,8 +1,8 @@
-//! Messages of atomic batches that wait for their commit, on the leader.
+//! Buffers the messages of atomic batches on the leader until their commit.
 //!
-//! A batch is nothing but its messages until it is committed: then they go through the stream's
-//! log as one command. A batch whose leader changes is lost as a whole, and its publisher is told
-//! at the commit that it is incomplete.
+//! An uncommitted batch exists only in the leader's memory. At its commit, all of its messages go into the stream's log
+//! as one command. A leader change loses the whole batch, and the publisher then gets an "incomplete" error at the
+//! commit.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ pub const BATCH_ID: &str = "Nats-Batch-Id";
 pub const BATCH_SEQUENCE: &str = "Nats-Batch-Sequence";
 const BATCH_COMMIT: &str = "Nats-Batch-Commit";
 
-/// What becomes of a message of a batch.
+/// The result of adding a message to an atomic batch.
 #[derive(Debug, PartialEq)]
 pub enum Outcome {
     /// The message waits for the commit.
@@ -58,13 +58,13 @@ pub struct Staging {
 struct Batch {
     messages: Vec<Publish>,
     bytes: usize,
-    /// If nothing comes until then it is given up, nanoseconds since 1970.
+    /// The batch is abandoned if no message arrives by this time, in nanoseconds since 1970.
     deadline_ns: i64,
 }
 
-/// What is refused, and why.
+/// The error for a refused message, and its effect on the message's batch.
 enum Refusal {
-    /// A message that changes nothing.
+    /// Only this message is refused. Its batch, if there is one, is unaffected.
     Message(ApiError),
     /// The message's whole batch is refused.
     Batch(ApiError),
@@ -92,7 +92,7 @@ enum Commit {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     pub batch: String,
-    /// Counted from 0.
+    /// The message's index in the batch, starting at 0.
     pub position: usize,
 }
 
@@ -113,7 +113,7 @@ pub fn is_batched(message: &Publish) -> bool {
 }
 
 impl Staging {
-    /// Takes a message of a batch that may have `messages_max` messages.
+    /// Adds a message to its batch. A batch may have at most `messages_max` messages.
     pub fn accept(
         &mut self,
         now_ns: i64,
@@ -139,7 +139,7 @@ impl Staging {
         }
     }
 
-    /// Whether a batch of this id waits.
+    /// Whether an uncommitted batch has this ID.
     pub fn contains(&self, id: &str) -> bool {
         self.batches.contains_key(id)
     }
@@ -149,7 +149,7 @@ impl Staging {
         self.bytes
     }
 
-    /// How many batches wait.
+    /// The number of uncommitted batches.
     pub fn len(&self) -> usize {
         self.batches.len()
     }
@@ -158,7 +158,7 @@ impl Staging {
         self.batches.is_empty()
     }
 
-    /// Gives up batches that have got no message for too long.
+    /// Abandons the batches that have been idle for too long.
     pub fn expire(&mut self, now_ns: i64) -> Vec<Abandoned> {
         let all = self.batches.iter();
         let idle = all.filter(|(_, batch)| batch.deadline_ns <= now_ns);
@@ -172,17 +172,17 @@ impl Staging {
             .collect()
     }
 
-    /// When [`expire`](Staging::expire) has something to do.
+    /// The next time at which [`expire`](Staging::expire) must be called.
     pub fn next_deadline(&self) -> Option<i64> {
         self.batches.values().map(|batch| batch.deadline_ns).min()
     }
 
-    /// Forgets all batches: the stream does not allow them any more.
+    /// Drops all batches. Call it when the stream no longer allows atomic batches.
     pub fn clear(&mut self) {
         *self = Staging::default();
     }
 
-    /// The complete batch, if the message commits it.
+    /// Adds a message to its batch. Returns the complete batch if the message commits it.
     fn add(
         &mut self,
         now_ns: i64,
@@ -249,7 +249,7 @@ impl Staging {
         Ok(Some(messages))
     }
 
-    /// Makes room for a new batch.
+    /// Starts a new batch. Fails unless `sequence` is 1 and the stream is below its limit on open batches.
     fn begin(&mut self, id: &str, sequence: u64, bounds: &BatchBounds) -> Result<(), ApiError> {
         if sequence != 1 {
             return Err(ApiError::ATOMIC_PUBLISH_INCOMPLETE_BATCH);
@@ -268,7 +268,7 @@ impl Staging {
     }
 }
 
-/// `None` if the header makes no sense.
+/// Parses the `Nats-Batch-Commit` header; `None` if its value is invalid.
 fn commit(message: &Publish) -> Option<Commit> {
     match wire::headers::get(&message.headers, BATCH_COMMIT) {
         None => Some(Commit::No),
@@ -278,7 +278,8 @@ fn commit(message: &Publish) -> Option<Commit> {
     }
 }
 
-/// Marks the last message of a batch that was committed by one that is not part of it.
+/// Adds the commit header to a batch's last message. This is needed after an `eob` commit, whose own message is not
+/// stored.
 fn mark_committed(message: &mut Publish) {
     let headers = Builder::extending(&message.headers).add(BATCH_COMMIT, "1");
     message.headers = Bytes::from(headers.build());

@@ -1,14 +1,16 @@
 //! One stream as a deterministic state machine.
 //!
-//! Every replica applies the same commands in the same order, so every rule that decides whether
-//! a message is stored is judged here, at apply, with the time the command carries.
+//! Every replica applies the same commands in the same order. So every rule that decides whether a message is stored is
+//! evaluated when the command is applied, with the time in that command.
 //!
 //! - [`StreamMachine`] holds the configuration, the messages, and the consumers' replicated state.
-//! - `publish.rs` judges one message (`rehearse.rs` without storing it), `batch.rs` an atomic batch, `fast.rs` follows fast ones, `counter.rs` counts, `copy.rs`
-//!   takes what mirrors and sources bring, `restore.rs` what a backup brings, `limits.rs` and `expiry.rs` remove what is too much or too
-//!   old, `manage.rs` changes the stream, `consumers.rs` its consumers.
+//! - `publish.rs` validates and stores one message, and `rehearse.rs` is its dry run.
+//! - `batch.rs` handles atomic batches, `fast.rs` fast batches, and `counter.rs` counters.
+//! - `copy.rs` stores the messages of mirrors and sources, and `restore.rs` those of a backup.
+//! - `limits.rs` and `expiry.rs` enforce the size and age limits.
+//! - `manage.rs` changes the stream, and `consumers.rs` its consumers.
 //! - [`Timeline`] relates the time of commands to timestamps.
-//! - `encoding.rs` is the state outside the message store as bytes, for checkpoints and snapshots.
+//! - `encoding.rs` serializes the state outside the message store, for checkpoints and snapshots.
 
 mod ahead;
 mod batch;
@@ -64,7 +66,7 @@ use expiry::Ttls;
 use fast::Batches;
 use schedules::Schedules;
 
-/// Estimated memory of a consumer with its live delivery, and of a message's own time to live.
+/// The estimated memory of a consumer with its delivery, and of a per-message TTL.
 const CONSUMER_BYTES: u64 = 3072;
 const TTL_BYTES: u64 = 64;
 
@@ -98,7 +100,8 @@ pub struct StreamMachine {
     last_msg_id: Vec<u8>,
     timeline: Timeline,
     applied_index: u64,
-    /// How far each source has been copied, by its key.
+    /// The position table: how far each source has been copied, by its key. Entries with reserved keys also hold gaps,
+    /// marks, lineages and the last numbers of dead letter senders.
     copied: BTreeMap<String, Position>,
     schedules: Schedules,
     /// Fast batches that are not complete.
@@ -106,7 +109,8 @@ pub struct StreamMachine {
     restoration: Restoration,
     /// An empty stream reports 1 as its first sequence, because it was configured so or was purged.
     begins_at_one: bool,
-    /// The last sequence after the last command; 0 if none was applied to this store.
+    /// The store's last sequence after the previous command, for the invariant checks; 0 if none was applied to this
+    /// store.
     checked_last_seq: u64,
     /// The index of each source in the configuration, by its key.
     source_indexes: BTreeMap<String, usize>,
@@ -168,7 +172,7 @@ impl StreamMachine {
         let before = self.check_before(index)?;
         self.applied_index = index;
         if let Action::BeginEpoch(id) = command.action {
-            // First, because expiry and schedules store messages.
+            // Begin the epoch first, because expiry and schedules can store messages that belong to it.
             self.begin_epoch(id);
         }
         self.follow_time(command)?;
@@ -181,7 +185,7 @@ impl StreamMachine {
             self.run_schedules(&mut changes, effects)?;
         }
         match &command.action {
-            // No leader proposes these after a freeze. If one did, nothing may be acknowledged.
+            // No leader proposes these commands after a freeze. If one does, ignore it so that nothing is acknowledged.
             Action::PublishBatch(_)
             | Action::FastBatch { .. }
             | Action::AtomicBatch { .. }
@@ -217,7 +221,7 @@ impl StreamMachine {
         Ok(self.check_after(&before)?)
     }
 
-    /// Moves the timeline on, before anything is judged by it.
+    /// Advances the timeline to the command's time. This must precede every rule that depends on time.
     fn follow_time(&mut self, command: &Command) -> Result<(), messages::Error> {
         let former_offset_ns = self.timeline.trusted_offset_ns();
         let mut has_stepped = self.timeline.advance(command.time_ns);
@@ -260,18 +264,18 @@ impl StreamMachine {
         &*self.store
     }
 
-    /// The stream's messages, for checkpoints and repairs only: changes to them are for commands.
+    /// Mutable access to the store, for checkpoints and repairs only. All other changes must go through commands.
     pub fn store_mut(&mut self) -> &mut dyn MessageStore {
         &mut *self.store
     }
 
-    /// Exchanges the store, to put a received state over the messages that belong to it.
+    /// Swaps the message store, to combine a received state with the store that holds its messages.
     pub fn swap_store(&mut self, other: &mut Box<dyn MessageStore>) {
         std::mem::swap(&mut self.store, other);
         self.checked_last_seq = 0;
     }
 
-    /// The objects with its archived messages.
+    /// The table of the objects that hold the stream's archived messages.
     pub fn archive(&self) -> &ObjectTable {
         &self.archive
     }
@@ -281,14 +285,14 @@ impl StreamMachine {
         &self.consumers
     }
 
-    /// The consumers that the API shows. Those with which other streams copy this one are among them
-    /// only if this one keeps messages for them.
+    /// The consumers that the API shows. Those of mirrors and sources are included only if this stream retains messages
+    /// for them.
     pub fn public_consumers(&self) -> impl Iterator<Item = (&String, &Consumer)> {
         let all = self.consumers.iter();
         all.filter(|(_, consumer)| !consumer.config.direct)
     }
 
-    /// How many pages a checkpoint would refer to at most.
+    /// The most pages of message IDs that a checkpoint would refer to.
     pub fn page_count(&self) -> usize {
         self.dedupe.page_count()
     }
@@ -298,7 +302,7 @@ impl StreamMachine {
         dedupe::MAX_MESSAGE_IDS - self.dedupe.len()
     }
 
-    /// The sequence of the message that one with these headers would be a duplicate of.
+    /// If a message with these headers would be a duplicate, returns the sequence of the original.
     pub fn original_of(&self, headers: &[u8]) -> Option<u64> {
         self.dedupe.seen(message_id(headers)?)
     }
@@ -318,7 +322,7 @@ impl StreamMachine {
                 == 0
     }
 
-    /// An estimate of the memory that grows with what the stream holds.
+    /// An estimate of the memory that grows with the stream's contents.
     pub fn memory_bytes(&self) -> u64 {
         self.store.memory_bytes()
             + self.archive.memory_bytes()
@@ -387,7 +391,7 @@ impl StreamMachine {
         let config = &self.config;
         let keys = config.sources.iter().map(|source| source.key());
         self.source_indexes = keys.zip(0..).collect();
-        // Validation made both possible, and an impossible one would rewrite nothing.
+        // Validation has checked both transforms. An invalid one would just be ignored.
         self.transform = config
             .subject_transform
             .as_ref()

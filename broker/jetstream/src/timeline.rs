@@ -1,4 +1,4 @@
-//! Stream time, and how it relates to the clock.
+//! Stream time, and how it relates to wall-clock time.
 //!
 //! Commands carry *stream time*, which measures elapsed time: it never goes back, and does not jump when a clock is
 //! set. Ages, times to live and all timeouts count in it. Timestamps are stream time plus an offset, which the leader
@@ -11,20 +11,20 @@ use messages::MessageStore;
 
 use crate::codec::{Damaged, Reader, Writer};
 
-/// Clocks that differ by no more than this agree, and a smaller change of a clock is not a step.
+/// Clocks that differ by at most this much count as equal, and a smaller clock change is not a step.
 pub const CLOCK_TOLERANCE_NS: i64 = 2_000_000_000;
 /// How long a forward step must last before schedules follow it.
 pub const CLOCK_PROBATION_NS: i64 = 600_000_000_000;
-/// Most closed runs. Beyond it neighbours are merged, which can only postpone their expiry.
+/// Most closed runs. Beyond this limit, adjacent runs are merged, which can only postpone the expiry of their messages.
 const MAX_RUNS: usize = 256;
-/// The offset of a merged run. With it, all of its messages count as stored when it ended.
+/// The offset of a merged run. It is so low that all of the run's messages count as stored at the run's end.
 const MERGED_OFFSET_NS: i64 = i64::MIN / 2;
 
 /// A stream's time, its offset from the clock, and the offsets under which its messages were stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
     now_ns: i64,
-    /// `None` until the first `SetClock`: all is as in a release without that command.
+    /// `None` until the first `SetClock`. Until then, stream time and timestamps are equal.
     steps: Option<Steps>,
 }
 
@@ -39,7 +39,7 @@ struct Steps {
     closed: VecDeque<Run>,
     open_offset_ns: i64,
     last_timestamp_ns: i64,
-    /// No message was stored later, in stream time.
+    /// An upper bound on the stream time at which the last message was stored.
     last_stored_ns: i64,
 }
 
@@ -49,7 +49,7 @@ struct Run {
     /// The first sequence of the next run.
     end_seq: u64,
     offset_ns: i64,
-    /// None of its messages was stored later, in stream time.
+    /// An upper bound on the stream times at which the run's messages were stored.
     ended_ns: i64,
 }
 
@@ -69,7 +69,7 @@ impl Timeline {
         self.now_ns.saturating_add(self.offset_ns())
     }
 
-    /// The clock minus stream time.
+    /// Wall-clock time minus stream time.
     pub fn offset_ns(&self) -> i64 {
         self.steps.as_ref().map_or(0, |steps| steps.offset_ns)
     }
@@ -85,12 +85,12 @@ impl Timeline {
         former_ns.saturating_sub(self.offset_ns()).max(0)
     }
 
-    /// The stream time at which a forward step will be trusted, if one is in doubt.
+    /// The stream time at which the probation of a forward step ends; `None` if no step is on probation.
     pub fn doubted_until_ns(&self) -> Option<i64> {
         self.steps.as_ref()?.doubted_until_ns
     }
 
-    /// The offset without a forward step that is in doubt.
+    /// The clock offset, excluding a forward step that is still on probation.
     pub(crate) fn trusted_offset_ns(&self) -> i64 {
         match &self.steps {
             Some(steps) if steps.doubted_until_ns.is_some() => steps.former_offset_ns,
@@ -98,12 +98,12 @@ impl Timeline {
         }
     }
 
-    /// The time that has certainly been reached, nanoseconds since 1970. Schedules fire by it.
+    /// The wall-clock time by the trusted offset, in nanoseconds since 1970. Schedules fire by this time.
     pub(crate) fn trusted_ns(&self) -> i64 {
         self.now_ns.saturating_add(self.trusted_offset_ns())
     }
 
-    /// Moves on to the time of a command. Returns whether that ended a doubt.
+    /// Advances stream time to a command's time. Returns true if that ended the probation of a forward step.
     pub(crate) fn advance(&mut self, time_ns: i64) -> bool {
         self.now_ns = self.now_ns.max(time_ns);
         let (now_ns, steps) = (self.now_ns, self.steps.as_mut());
@@ -120,7 +120,7 @@ impl Timeline {
             doubted_until_ns: None,
             closed: VecDeque::new(),
             open_offset_ns: 0,
-            // Unknown, so the next message begins a run.
+            // The last timestamp is unknown, so make the next message start a new run.
             last_timestamp_ns: i64::MAX,
             last_stored_ns: self.now_ns,
         });
@@ -202,8 +202,8 @@ impl Timeline {
 
     /// The first message whose timestamp is at or after `wanted_ns`; the next sequence if there is none.
     ///
-    /// A timestamp in the future comes from a wrong clock, and would be the answer to every look-up. Such a message
-    /// counts by when it was really stored, unless `wanted_ns` is nearer to its timestamp than to the present.
+    /// A timestamp in the future comes from a wrong clock, and would match every look-up. For such a message the real
+    /// time of storing is used instead, unless `wanted_ns` is closer to its timestamp than to the present.
     pub fn seq_at_time(
         &self,
         store: &dyn MessageStore,
@@ -226,7 +226,7 @@ impl Timeline {
         })
     }
 
-    /// What there is beside stream time; `None` before the first `SetClock`.
+    /// Encodes the clock offsets and runs; `None` before the first `SetClock`.
     pub(crate) fn encode_steps(&self) -> Option<bytes::Bytes> {
         let (steps, mut out) = (self.steps.as_ref()?, Writer::default());
         out.i64(steps.offset_ns);

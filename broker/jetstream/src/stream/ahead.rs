@@ -1,7 +1,7 @@
-//! What the earlier messages of an atomic batch will have changed when a later one is stored.
+//! Tracks the pending effects of an atomic batch's earlier messages.
 //!
-//! A batch is judged as a whole before any of it is stored, so its later messages are judged
-//! against the stream and this.
+//! A whole batch is validated before any of it is stored. So each message is validated against the stream plus the
+//! effects that are recorded here.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::counter::Counter;
 
-/// The judged messages of a batch; empty for a message published on its own.
+/// The combined effects of a batch's validated messages. Empty for a message that is not in a batch.
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     pub(super) messages: u64,
@@ -21,7 +21,7 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// For the messages of a batch.
+    /// The initial value for validating an atomic batch.
     pub(super) fn of_batch() -> Ahead {
         Ahead {
             is_batch: true,
@@ -55,12 +55,12 @@ impl Ahead {
         self.ids.contains(id)
     }
 
-    /// How many messages have this subject.
+    /// The number of the batch's earlier messages with this subject.
     pub(super) fn count(&self, subject: &[u8]) -> u64 {
         self.subjects.get(subject).copied().unwrap_or(0)
     }
 
-    /// Whether a message matches this subject or filter.
+    /// Whether an earlier message of the batch matches this subject or filter.
     pub(super) fn touches(&self, filter: &[u8]) -> bool {
         match subject::is_literal(filter) {
             true => self.subjects.contains_key(filter),

@@ -9,7 +9,7 @@ use crate::command::Publish;
 use crate::error::ApiError;
 
 impl StreamMachine {
-    /// Stores a complete batch. It has one outcome, that of its commit.
+    /// Validates and stores a complete atomic batch. The whole batch produces a single outcome.
     pub(super) fn publish_atomically(
         &mut self,
         id: &str,
@@ -27,7 +27,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// `position` is that of the message that was judged last.
+    /// Validates all messages of a batch. Sets `position` to the index of the refused message, or else of the last one.
     fn judge_batch<'a>(
         &self,
         messages: &'a [Publish],

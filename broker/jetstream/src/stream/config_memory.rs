@@ -1,12 +1,13 @@
-//! An estimate of the memory that a configuration takes. Its author chooses the size, up to `max_payload`.
+//! An estimate of the memory that a configuration takes. A client can make a configuration as large as `max_payload`.
 
 use serde::Serialize;
 
-/// The replica, its leader and their indexes each hold a copy of a text, and a checkpoint makes more.
+/// The estimated number of copies of each string: the replica, the leader state, their indexes and checkpoints all hold
+/// some.
 const COPIES: usize = 8;
-/// An entry of a list or map, or a level of a subject index.
+/// The estimated memory of one list or map entry, or of one level of a subject index.
 const ENTRY_BYTES: usize = 192;
-/// This much is part of the fixed estimate for each stream and consumer.
+/// The fixed estimate for each stream and consumer already covers this many bytes of configuration.
 const ORDINARY_BYTES: usize = 16 * 1024;
 
 /// The estimate is based on the JSON, so that no field can be forgotten.

@@ -12,7 +12,7 @@ use crate::consumer::{ConsumerConfig, Fact, Progress, Scheduling, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
 
-/// A consumer as every replica knows it.
+/// A consumer's configuration and replicated state.
 #[derive(Clone, Debug)]
 pub struct Consumer {
     pub config: ConsumerConfig,
@@ -23,7 +23,8 @@ pub struct Consumer {
     pub filters: Filters,
     /// Parsed from `config`.
     pub scheduling: Option<Arc<Scheduling>>,
-    /// When this replica last applied a delivery and an ack, by the leader's clock. Not stored, and only for reports.
+    /// When this replica last applied a delivery and an ack, by the leader's clock. These times are only reported, not
+    /// persisted.
     pub last_delivered_ns: Option<i64>,
     pub last_acked_ns: Option<i64>,
 }
@@ -77,11 +78,11 @@ pub struct ConsumerSet {
     by_filter: FilterIndex,
     /// The consumers that mirrors and sources read with.
     copying: BTreeSet<u32>,
-    /// How many the API does not show.
+    /// The number of direct consumers, which the API does not show.
     direct: usize,
-    /// By what decides their replica count: the configured one, and whether they are durable.
+    /// Consumer IDs, grouped by the two settings that determine the replica count: `num_replicas` and durability.
     by_replicas: BTreeMap<(i64, bool), BTreeSet<u32>>,
-    /// The last one found to need a message. It is the likeliest to need the next, too.
+    /// The consumer that most recently needed a message. It is checked first, because it probably needs the next one too.
     slowest: u32,
     /// The memory of all consumers' states.
     state_bytes: u64,
@@ -108,12 +109,12 @@ impl ConsumerSet {
         self.config_bytes
     }
 
-    /// How many the API shows.
+    /// The number of consumers that the API shows.
     pub fn public_len(&self) -> usize {
         self.len() - self.direct
     }
 
-    /// How many there are besides those of mirrors and sources.
+    /// The number of consumers, excluding those of mirrors and sources.
     pub fn own_len(&self) -> usize {
         self.len() - self.copying.len()
     }
@@ -126,7 +127,7 @@ impl ConsumerSet {
         self.all.id(name).is_some()
     }
 
-    /// In the order of their names.
+    /// All consumers, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Consumer)> {
         self.all.ids().filter_map(|id| self.all.get(id))
     }
@@ -140,7 +141,8 @@ impl ConsumerSet {
         self.copying.iter().filter_map(|id| self.all.get(*id))
     }
 
-    /// Replica counts, each with a number of consumers that have it. A count may come more than once.
+    /// Pairs of a replica count and a number of consumers with that count. The same replica count may appear in several
+    /// pairs.
     pub fn replica_counts(&self, stream: &StreamConfig) -> impl Iterator<Item = (u64, usize)> {
         self.by_replicas.values().filter_map(|ids| {
             Some((
@@ -150,7 +152,7 @@ impl ConsumerSet {
         })
     }
 
-    /// As [`ConsumerSet::own_len`], without those that have this replica count.
+    /// Like [`ConsumerSet::own_len`], but also excludes the consumers that have `replicas` replicas.
     pub fn own_len_outside_tier(&self, stream: &StreamConfig, replicas: u64) -> usize {
         let others = self
             .replica_counts(stream)

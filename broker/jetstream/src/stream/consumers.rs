@@ -1,4 +1,4 @@
-//! The stream's consumers: their replicated state, and the messages nobody needs any more.
+//! Applies consumer commands, and removes the messages that no consumer needs any more.
 
 use messages::{Erase, Filters};
 
@@ -114,8 +114,7 @@ impl StreamMachine {
         others.map(|(_, other)| &other.config).collect()
     }
 
-    /// Judges the filters of a consumer of a work queue against those of the others, which may have come since it
-    /// was proposed.
+    /// Validates a work queue consumer's filters against the other consumers, which may have changed since the proposal.
     fn check_others(
         &self,
         name: &str,
@@ -134,8 +133,8 @@ impl StreamMachine {
         check(config, &facts)
     }
 
-    /// Records what consumers did, and removes messages they are the last to be done with.
-    /// Progress of a consumer that was deleted meanwhile is void.
+    /// Applies consumer progress, and removes the messages that no consumer needs any more. Progress of a deleted
+    /// consumer is ignored.
     pub(super) fn consumer_progress(
         &mut self,
         progress: &[ConsumerProgress],
@@ -177,7 +176,7 @@ impl StreamMachine {
     fn remove_if_done(&mut self, seq: u64, changes: &mut Changes) -> Result<(), messages::Error> {
         let done = match self.config.retention {
             Retention::Limits => false,
-            // Workers share no messages, but mirrors and sources copy what is for a worker, too.
+            // Workers never share a message, but a mirror or source may still need one that its worker has acknowledged.
             Retention::WorkQueue => !self.is_copied() || !self.is_wanted(seq),
             Retention::Interest => !self.is_wanted(seq),
         };
@@ -192,7 +191,7 @@ impl StreamMachine {
         self.consumers.own_len() < self.consumers.len()
     }
 
-    /// Whether a consumer has not finished with a message that exists.
+    /// Whether the message exists and some consumer still needs it.
     fn is_wanted(&mut self, seq: u64) -> bool {
         match self.store.subject_of(seq) {
             Some(subject) => self.consumers.is_needed(subject, seq),
@@ -213,7 +212,7 @@ impl StreamMachine {
         matching.filter(move |consumer| subject.is_some() || consumer.filters.is_everything())
     }
 
-    /// Removes what no consumer needs any more since this one is gone, or has other filters.
+    /// Removes the messages that no consumer needs after `former` was deleted, reset or given other filters.
     fn remove_released(
         &mut self,
         former: &Consumer,
@@ -241,7 +240,8 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// On a work queue, removes what its worker has finished and only the copier that is gone had not stored.
+    /// On a work queue, removes the messages that a worker has acknowledged and that only the former consumer `copier`
+    /// still needed.
     fn remove_worked_off(
         &mut self,
         copier: &Consumer,

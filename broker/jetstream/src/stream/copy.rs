@@ -1,8 +1,8 @@
-//! What mirrors and sources bring.
+//! Stores the messages that mirrors and sources copy.
 //!
-//! The leader reads the origin and proposes stretches of it. Here it is decided which of their
-//! messages are new: how far an origin has been copied is part of the replicated state, so that
-//! nothing is lost or doubled when leaders change, commands are repeated, or origins come back.
+//! The leader reads the origin and proposes batches of its messages. This module decides which of those messages are
+//! new. The position in each origin is replicated state, so no message is lost or duplicated when the leader changes, a
+//! command is repeated, or an origin reconnects.
 
 use std::collections::BTreeMap;
 
@@ -20,18 +20,17 @@ use crate::codec::{Damaged, Reader, Writer};
 use crate::command::{Copied, CopiedMessage, MessageId};
 use crate::error::ApiError;
 
-/// Most origins whose position is remembered. Those that are no sources any more are forgotten
-/// beyond it.
+/// Most origins whose position is remembered. Beyond this limit, the positions of former sources are dropped.
 const MAX_POSITIONS: usize = 10_000;
 /// Longest key of a source, bytes.
 const MAX_KEY_BYTES: usize = 8 * 1024 * 1024;
-/// Longest identity of an origin, bytes: what a header of a restored message has room for.
+/// Longest identity of an origin, in bytes. It can come from the header of a restored message, so it has that size limit.
 const MAX_IDENTITY_BYTES: usize = 64 * 1024;
 
 /// How far a source has been copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Position {
-    /// The last sequence of the origin that was taken or passed over.
+    /// The last sequence of the origin that was stored or skipped.
     pub seq: u64,
     /// The origin's identity, which distinguishes streams of the same name; empty if it reported none.
     pub identity: String,
@@ -59,8 +58,8 @@ impl StreamMachine {
         mirror.is_some_and(|mirror| mirror.key() == source)
     }
 
-    /// Takes a stretch of an origin's messages. One that does not continue what is here, or whose
-    /// origin is no source any more, is ignored.
+    /// Stores a batch of an origin's messages. The batch is ignored if it begins after the current position, or if its
+    /// origin is no longer configured.
     pub(super) fn copy(
         &mut self,
         copied: &Copied,
@@ -108,7 +107,8 @@ impl StreamMachine {
             self.ids_recorded_after = copied.remembers_ids.then_some(recorded_after);
         }
         if !copied.identity.is_empty() {
-            // Only leaders read it, so replicas of a release that does not keep it apply the same messages.
+            // Only leaders read a mirror's identity, so replicas on a release that does not store it still apply the
+            // same messages.
             let position = self.copied.entry(copied.source.clone()).or_default();
             position.identity.clone_from(&copied.identity);
         }
@@ -132,13 +132,13 @@ impl StreamMachine {
         Ok(None)
     }
 
-    /// A sequence after which a mirror has recorded the id of every message. It is not stored, so replicas may know
-    /// different ones, and no command may depend on it.
+    /// A sequence after which a mirror has recorded the ID of every message. The value is not persisted and may differ
+    /// between replicas, so no command may depend on it.
     pub fn ids_recorded_after(&self) -> Option<u64> {
         self.ids_recorded_after
     }
 
-    /// Adds ids that the leader read from a mirror's messages before its promotion.
+    /// Adds IDs to the duplicate window. The leader reads them from a mirror's messages before the mirror is promoted.
     pub(super) fn remember_ids(&mut self, ids: &[MessageId]) {
         let in_stream_time = ids.iter().map(|id| MessageId {
             time_ns: self.timeline.time_of_copy(id.time_ns),
@@ -159,7 +159,7 @@ impl StreamMachine {
     ) -> Result<(), Refusal> {
         let message = &copy.message;
         let headers = PublishHeaders::parse(&message.headers);
-        // A mirror keeps headers of its origin that mean nothing to it.
+        // A roll-up header from the origin that is invalid for this mirror is stored but ignored.
         let rollup = self.check_rollup(&headers).unwrap_or(Rollup::None);
         let size = self.size(&message.subject, message);
         let is_rollup = rollup != Rollup::None;
@@ -194,7 +194,8 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// The last message that a schedule of the origin made takes the schedule along, where the mirror allows that.
+    /// When a mirror stores the final firing of an origin's schedule, it also removes the schedule's message, if it
+    /// allows purges.
     fn end_mirrored_schedule(
         &mut self,
         headers: &PublishHeaders<'_>,
@@ -244,8 +245,8 @@ impl StreamMachine {
         Ok(stalled)
     }
 
-    /// Forgets former sources beyond the limit. The others are remembered, so that a source that is added again
-    /// resumes at its position.
+    /// Drops the positions of former sources once there are more than `MAX_POSITIONS`. Until then they are kept, so
+    /// that a source that is added again resumes at its position.
     pub(super) fn forget_old_sources(&mut self) {
         if self.copied.len() <= MAX_POSITIONS {
             return;
@@ -270,7 +271,7 @@ impl StreamMachine {
 
 pub(super) fn decode_positions(input: &mut Reader) -> Result<BTreeMap<String, Position>, Damaged> {
     let mut positions = BTreeMap::new();
-    // A configuration may name more sources than are remembered otherwise.
+    // The limit exceeds `MAX_POSITIONS`, because the positions of configured sources are never dropped.
     for _ in 0..input.count(usize::from(u16::MAX) * 16, "source count")? {
         let source = input.string(MAX_KEY_BYTES, "source")?;
         let seq = input.u64("source position")?;

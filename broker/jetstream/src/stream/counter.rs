@@ -21,7 +21,8 @@ use crate::error::ApiError;
 
 const INCREMENT: &str = "Nats-Incr";
 const SOURCES: &str = "Nats-Counter-Sources";
-/// On messages that were added to a counter whose last message is damaged: the sequence of that one.
+/// This header marks messages that were added to a counter after its value was lost. It holds the corrupt message's
+/// sequence.
 const LOST: &str = "Weir-Counter-Lost";
 
 /// The payload of a counter's message.
@@ -39,7 +40,7 @@ type Shares = BTreeMap<String, BTreeMap<String, String>>;
 pub(super) struct Counter {
     total: Integer,
     shares: Shares,
-    /// The damaged message without which nobody knows the total.
+    /// The sequence of the corrupt message that held the total, if the total is lost.
     lost: Option<u64>,
 }
 
@@ -51,7 +52,7 @@ impl Counter {
         }
     }
 
-    /// Reads a counter's newest message; `None` if it is none.
+    /// Reads a counter from its newest message; `None` if that is not a valid counter message.
     fn read(headers: &[u8], payload: &[u8]) -> Option<Counter> {
         let shares = match wire::headers::get(headers, SOURCES) {
             Some(text) => serde_json::from_slice(text).ok()?,
@@ -70,16 +71,15 @@ impl Counter {
     }
 }
 
-/// A counted message: as it is to be stored, and the counter after it.
+/// The result of an increment: the message to store, and the updated counter.
 pub(super) struct Counted {
     pub(super) message: Publish,
     pub(super) counter: Counter,
-    /// Empty if the counter is lost.
+    /// The new total as text; empty if the total is lost.
     pub(super) value: String,
 }
 
-/// Whether the headers of a publish go together with an increment, in the order in which clients
-/// learn of it.
+/// Validates the headers and payload of an increment. The order of the checks determines which error the client gets.
 pub(super) fn check_headers(
     headers: &PublishHeaders<'_>,
     payload: &[u8],
@@ -157,11 +157,12 @@ impl StreamMachine {
     }
 }
 
-/// The message as it is stored when the one before it is damaged, at `lost`: with its increment, but without a total.
+/// The message to store if the counter's previous message, at sequence `lost`, is corrupt. It keeps its increment but
+/// has no total.
 ///
-/// The damage may be younger than the message, which is then only applied again: its publisher was told that it is stored,
-/// and others what comes after it. So it is stored in any case. From then on publishers are told that the counter is broken,
-/// until its subject is purged.
+/// The message cannot be refused, because this may be a log replay and the corruption may have happened since the first
+/// apply. Its publisher would already have an ack, and later sequences depend on it. Publishers get a "counter is
+/// broken" error until the subject is purged.
 fn uncounted(message: &Publish, lost: u64) -> Counted {
     Counted {
         message: Publish {
@@ -174,8 +175,8 @@ fn uncounted(message: &Publish, lost: u64) -> Counted {
     }
 }
 
-/// Replaces what the origin named in a `Nats-Stream-Source` header has contributed so far.
-/// Returns the difference.
+/// Updates the contribution of the origin that the `Nats-Stream-Source` header names. Returns the change in that
+/// contribution.
 fn take_share(
     shares: &mut Shares,
     source: &[u8],

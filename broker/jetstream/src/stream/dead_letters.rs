@@ -1,7 +1,7 @@
-//! A stream as the target of dead letters.
+//! Stores dead letters in their target stream.
 //!
-//! It remembers the number of each sender's last dead letter, among the positions of its sources. That makes a repeated
-//! batch harmless however late it comes, whatever the duplicate window, and also when its messages were removed since.
+//! The stream records the number of each sender's last dead letter in its position table. So a repeated batch is always
+//! ignored, even after the duplicate window has passed or the stored messages were removed.
 
 use super::StreamMachine;
 use super::copy::Position;
@@ -12,7 +12,8 @@ use crate::command::{DeadLetterBatch, Publish};
 use crate::dead_letter::refusal;
 use crate::error::ApiError;
 
-/// Starts the key of a sender's position. No source's key does: it starts with the name of a stream.
+/// The prefix of a sender's key in the position table. It cannot clash with a source's key, which starts with a stream
+/// name.
 pub(super) const SENDER_PREFIX: &str = "*";
 /// Most senders that are remembered. The one that stored nothing for the longest time is forgotten first.
 const MAX_SENDERS: usize = 8192;
@@ -84,7 +85,7 @@ impl StreamMachine {
     }
 
     fn remember_sender(&mut self, sender: String, number: u64) {
-        // A sender has no identity besides its key. The field has the time instead, in a form that sorts.
+        // A sender needs no identity, so that field holds the time of its last dead letter, zero-padded for sorting.
         let position = Position {
             seq: number,
             identity: format!("{:020}", self.now_ns()),

@@ -1,7 +1,7 @@
 //! Message ids seen within the duplicate window.
 //!
-//! They are appended to pages as `length: u32, sequence: u64, time: i64, id`, little-endian. Only the last page changes,
-//! so checkpoints store each of the others once.
+//! They are appended to pages as `length: u32, sequence: u64, time: i64, id`, little-endian. Only the last page
+//! changes, so checkpoints need to store each closed page only once.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +14,8 @@ use super::headers::PublishHeaders;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::MessageId;
 
-/// Most message ids remembered. Leaders refuse new ids before that; mirrors, which cannot refuse, forget the oldest.
+/// Most message IDs in the duplicate window. A leader refuses new IDs before this limit. A mirror cannot refuse
+/// messages, so it drops the oldest IDs.
 pub const MAX_MESSAGE_IDS: usize = 8 * 1024 * 1024;
 /// Longest message id, bytes; bounded by the size of a header block.
 const MAX_ID_BYTES: usize = 64 * 1024;
@@ -27,13 +28,13 @@ pub fn message_id(headers: &[u8]) -> Option<&[u8]> {
 }
 
 const PAGE_BYTES: usize = 1 << 20;
-/// A page is closed early when half of it, and at least this much, has expired.
+/// A page is closed early once half of it, and at least this many bytes, have expired.
 const EXPIRED_BYTES_MIN: usize = 4096;
 const HEADER_BYTES: usize = 20;
 
 /// Keeps the immutable parts of a stream's state beside its checkpoints.
 pub trait PageStore {
-    /// Takes a page, to store it before any state that refers to it. Returns its key.
+    /// Queues a page, which must be stored before any state that refers to it. Returns the page's key.
     fn put(&mut self, page: Arc<Vec<u8>>) -> u64;
     /// Notes that a page is still in use.
     fn retain(&mut self, key: u64);
@@ -41,14 +42,14 @@ pub trait PageStore {
     fn get(&mut self, key: u64) -> Option<Vec<u8>>;
 }
 
-/// The message ids of the last while, oldest first.
+/// The message IDs within the duplicate window, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Dedupe {
-    /// Each has an entry that has not expired.
+    /// Every page has at least one entry that has not expired.
     pages: VecDeque<Page>,
     /// Number of the first page; wraps around.
     first_page: u32,
-    /// Offset of the oldest entry in it.
+    /// The offset of the oldest unexpired entry in the first page.
     head: usize,
     /// The newest entry of each id.
     slots: HashTable<Slot>,
@@ -90,7 +91,7 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The table takes its buckets from the low bits of a hash and its tags from the high bits.
+/// Repeats a 32-bit hash in both halves, because the table uses the low bits for buckets and the high bits for tags.
 fn widen(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }
@@ -130,7 +131,7 @@ impl Dedupe {
         Entry::take(&mut &page.entries[slot.offset as usize..])
     }
 
-    /// The entries of a page and all after it.
+    /// The entries of the pages from index `from_page` on.
     fn entries(&self, from_page: usize) -> impl Iterator<Item = Entry<'_>> {
         self.pages
             .iter()
@@ -253,9 +254,10 @@ impl Dedupe {
         }
     }
 
-    /// Stores the closed pages that are not stored yet and returns the keys of all; none while the ids are few.
+    /// Stores the closed pages that are not stored yet, and returns the keys of all closed pages. Returns no keys while
+    /// the IDs would fit into one page.
     pub(super) fn store_pages(&self, store: &mut dyn PageStore) -> Vec<u64> {
-        // Also those that this state will not refer to, since a later one may.
+        // Retain every stored page, even if this state does not refer to it, because a later state may.
         self.pages
             .iter()
             .filter_map(|page| page.key.get())
@@ -273,7 +275,7 @@ impl Dedupe {
         keys.collect()
     }
 
-    /// Writes the keys of the first pages, if there are any, and then the entries of the others.
+    /// Writes the keys of the stored pages, if any, and then the entries of the remaining pages.
     pub(super) fn encode(&self, keys: &[u64], out: &mut Writer) {
         if !keys.is_empty() {
             out.u64(keys.len() as u64);
@@ -288,7 +290,7 @@ impl Dedupe {
         }
     }
 
-    /// `store` is given if keys were encoded.
+    /// `store` must be `Some` if, and only if, the input contains page keys.
     pub(super) fn decode(
         input: &mut Reader,
         store: Option<&mut dyn PageStore>,

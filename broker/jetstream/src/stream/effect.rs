@@ -9,13 +9,13 @@ use crate::error::ApiError;
 
 /// One consequence of a command.
 ///
-/// Every replica produces the same effects. Those that talk to clients ([`Effect::Published`],
+/// Every replica produces the same effects. Those that respond to clients ([`Effect::Published`],
 /// [`Effect::BatchTold`], [`Effect::Answered`]) are for the server that made the proposal; [`Effect::Republish`] is for
 /// the leader.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// The outcome of message `position` of a publish batch. An atomic batch has only one: that of the message for which
-    /// it is refused, or of its last.
+    /// The outcome of message `position` of a publish batch. An atomic batch has a single outcome, at the position of
+    /// the refused message or else of its last message.
     Published {
         position: usize,
         outcome: Result<PubAck, ApiError>,
@@ -27,20 +27,20 @@ pub enum Effect {
     },
     /// The reply that message `position` causes for the publisher of a fast batch.
     BatchTold { position: usize, reply: BatchReply },
-    /// Messages of a source or mirror were taken as far as the stream allows.
+    /// A batch from a mirror's or source's origin was stored, up to the first message that the stream refused.
     Copied {
         /// The key of the source, see [`crate::config::StreamSource::key`].
         source: String,
-        /// Why the next message can not be taken now. It was not passed over.
+        /// Why the stream refused the next message. That message is not skipped, and must be copied again.
         stalled: Option<ApiError>,
     },
     /// The outcome of a command that manages the stream or its consumers.
     Answered(Result<Answer, ApiError>),
     /// Messages were stored; consumers may have something to deliver.
     NewMessages { first_seq: u64, last_seq: u64 },
-    /// All messages that are gone lie in this range; others in it may still exist.
+    /// Messages in this range were removed. Other messages in the range may still exist.
     Removed(RangeInclusive<u64>),
-    /// By a purge the stream begins for each of these consumers with this sequence, or a later one.
+    /// A purge affected these consumers. Each has no message left below the given sequence.
     ConsumersPurged(Vec<(String, u64)>),
     /// A stored message is to be published under another subject. The headers are complete.
     Republish {
@@ -48,11 +48,11 @@ pub enum Effect {
         headers: Bytes,
         payload: Bytes,
     },
-    /// A consumer exists since this command.
+    /// This command created a consumer.
     ConsumerCreated { name: String },
     /// A consumer's configuration changed.
     ConsumerUpdated { name: String },
-    /// A consumer is gone.
+    /// A consumer was deleted.
     ConsumerDeleted { name: String },
     /// A consumer has new dead letters, for the leader to copy.
     DeadLettersWaiting { name: String },
@@ -60,46 +60,46 @@ pub enum Effect {
     BarrierCommitted { name: String, number: u64 },
     /// The stream's configuration changed.
     ConfigUpdated,
-    /// The offset between stream time and the clock may have changed.
+    /// The offset between stream time and wall-clock time may have changed.
     ClockSet,
 }
 
-/// The answer to a command that is not a publish.
+/// The result of a command that is not a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The message is stored.
     Published { seq: u64 },
-    /// The message is gone.
+    /// The message was deleted.
     MsgDeleted,
     /// The number of messages that were purged.
     Purged { purged: u64 },
     /// The configuration of the stream changed; read it from the machine.
     ConfigUpdated,
-    /// The consumer exists; `created` is false if an equal one existed before.
+    /// The consumer exists. `created` is false if it already existed with the same configuration.
     ConsumerCreated { created: bool },
     /// The consumer's configuration changed; read it from the machine.
     ConsumerUpdated,
-    /// The consumer is gone.
+    /// The consumer was deleted.
     ConsumerDeleted,
     /// The message ids are in the duplicate window.
     IdsRemembered,
-    /// The stream is in the epoch.
+    /// The new epoch has begun.
     EpochBegun,
-    /// The sender's dead letters up to this number are stored; `refused` says why the next is not.
+    /// The sender's dead letters up to the number `through` are stored. `refused` is the reason why the next one was not.
     DeadLettersStored {
         through: u64,
         refused: Option<ApiError>,
     },
-    /// The part of the backup is in the stream.
+    /// The part of the backup was applied.
     Restored,
 }
 
-/// What a command did to the messages, collected over the whole command.
+/// The additions and removals of messages during one command.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     stored: Option<(u64, u64)>,
     removed: Option<(u64, u64)>,
-    /// Messages that the stream made itself, to publish again.
+    /// Republish effects for messages that the stream generated itself, such as delete markers.
     republished: Vec<Effect>,
 }
 

@@ -20,16 +20,17 @@ use crate::timeline::Timeline;
 
 /// First byte of an encoded state.
 const VERSION: u8 = 6;
-/// The version with message IDs in pages of their own. For checkpoints only; needs feature level 2.
+/// The version that stores message IDs in separate pages. For checkpoints only; needs feature level 2.
 const VERSION_PAGED: u8 = 7;
-/// Both again, if the state of a consumer has dead letters. They need feature level 2.
+/// The variants of `VERSION` and `VERSION_PAGED` for a state in which a consumer has dead letters. They need feature
+/// level 2.
 const VERSION_DEAD_LETTERS: u8 = 8;
 const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
-/// In this version, a second byte marks whether the state is paged, and tagged fields follow at the end. It is written only
-/// if one of them is set or a consumer has lanes, which takes a command of feature level 3.
+/// In this version, a second byte marks whether the state is paged, and tagged fields follow at the end. It is used
+/// only if a tagged field is set or a consumer has lanes. Both need feature level 3.
 const VERSION_TAGGED: u8 = 10;
-/// The version for a state in which a consumer has leases, which need feature level 4. Older releases then see a newer
-/// state, not a corrupt one.
+/// The version for a state in which a consumer has leases, which need feature level 4. The separate version makes older
+/// releases report the state as newer, not as corrupt.
 const VERSION_LEASES: u8 = 11;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
@@ -37,15 +38,15 @@ const TAG_ASSIGNMENT_VERSION: u8 = 2;
 const TAG_ARCHIVE: u8 = 3;
 /// Largest tagged field, bytes.
 const MAX_TAGGED_BYTES: usize = 1024 * 1024 * 1024;
-/// The first version, which knew no sources.
+/// The first version, which had no source positions.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
-/// The last version that knew no schedules.
+/// The last version without schedules.
 const VERSION_WITHOUT_SCHEDULES: u8 = 2;
-/// The last version that knew no backups.
+/// The last version without the restore state.
 const VERSION_WITHOUT_RESTORATION: u8 = 3;
-/// The last version that knew no fast batches.
+/// The last version without fast batches.
 const VERSION_WITHOUT_BATCHES: u8 = 4;
-/// The last version that did not know where an empty stream begins.
+/// The last version without `begins_at_one`.
 const VERSION_WITHOUT_BEGINNING: u8 = 5;
 /// Most consumers in an encoded state.
 const MAX_CONSUMERS: usize = 1024 * 1024;
@@ -60,7 +61,7 @@ impl StreamMachine {
         self.encode_with(&[])
     }
 
-    /// Encodes the state for a checkpoint, and leaves most message IDs to `pages`.
+    /// Encodes the state for a checkpoint, and stores most message IDs separately in `pages`.
     pub fn encode_paged_state(&self, pages: &mut dyn PageStore) -> Bytes {
         self.encode_with(&self.dedupe.store_pages(pages))
     }
@@ -141,11 +142,11 @@ impl StreamMachine {
         field.finish("end of tagged field")
     }
 
-    /// The machine that [`encode_state`](StreamMachine::encode_state) described. `store` must hold
-    /// the messages of the same moment.
+    /// The machine that [`encode_state`](StreamMachine::encode_state) described. `store` must hold the messages of the
+    /// same moment.
     ///
     /// # Errors
-    /// The input is damaged, or written by a version this one does not know.
+    /// The input is corrupt, or written by a version this one does not know.
     pub fn decode_state(
         input: Bytes,
         store: Box<dyn MessageStore>,

@@ -1,4 +1,4 @@
-//! Messages that are too old, and message ids whose window is over.
+//! Expires messages by age and by TTL, and expires message IDs from the duplicate window.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,23 +15,24 @@ use crate::codec::{Damaged, Reader, Writer};
 use crate::command::Publish;
 use crate::config::StreamConfig;
 
-/// Most messages with a time to live of their own in an encoded state.
+/// Most per-message TTLs in an encoded state.
 const MAX_TTLS: usize = 256 * 1024 * 1024;
-/// Times to live and schedules of removed messages that are kept beside those of the others, which may be as
-/// many again.
+/// The TTLs and schedules of removed messages are dropped once either table has more entries than this number plus
+/// twice the stream's message count.
 const GONE_MAX: u64 = 1024;
-/// Fewer message ids than this are not worth a tick.
+/// A tick is proposed to free expired message IDs only if the window holds at least this many IDs.
 const ID_SWEEP_MIN: usize = 1024;
 const ID_SWEEP_DELAY_NS: i64 = 1_000_000_000;
-/// Expiry by age may be late by this part of `max_age`, within these limits.
+/// After a write, the tick for `max_age` expiry may be delayed by `max_age` divided by this value. The next two
+/// constants are the lower and the upper bound of that delay.
 const AGE_PER_DELAY: i64 = 10;
 const AGE_DELAY_MIN_NS: i64 = 250_000_000;
 const AGE_DELAY_MAX_NS: i64 = 5_000_000_000;
 /// The deadline of a message that never expires.
 const NEVER: i64 = i64::MAX;
 
-/// Messages with a time to live of their own. The stream's age limit concerns them, too, unless
-/// they never expire.
+/// The deadlines of messages with a per-message TTL. The stream's `max_age` also applies to them, unless the TTL is
+/// `never`.
 #[derive(Debug, Default)]
 pub(super) struct Ttls {
     by_seq: BTreeMap<u64, i64>,
@@ -84,7 +85,7 @@ impl Ttls {
         }
     }
 
-    /// Whether the stream's age limit does not concern the message.
+    /// Whether the message has the TTL `never`, which exempts it from `max_age`.
     fn outlives_stream(&self, seq: u64) -> bool {
         self.by_seq.get(&seq) == Some(&NEVER)
     }
@@ -119,7 +120,8 @@ impl Ttls {
 }
 
 impl StreamMachine {
-    /// The earliest stream time at which a tick should remove something, carry out a schedule or give up a fast batch.
+    /// The earliest stream time at which a tick is needed to expire a message or ID, fire a schedule, or abandon a fast
+    /// batch.
     pub fn next_expiry_ns(&self) -> Option<i64> {
         if !self.is_complete() {
             return None;
@@ -163,8 +165,9 @@ impl StreamMachine {
         self.ttls.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Every command expires what is due, and a tick costs a commit of its own. So a stream that was just written to
-    /// waits a little for the next write. An idle stream expires its messages on time.
+    /// The earliest time for a tick that expires messages by age. Every command expires what is due, but a tick costs
+    /// an extra commit. So after a write, the stream waits briefly for the next write. An idle stream expires its
+    /// messages on time.
     fn age_tick_not_before_ns(&self) -> i64 {
         let delay_ns =
             (self.config.max_age_ns / AGE_PER_DELAY).clamp(AGE_DELAY_MIN_NS, AGE_DELAY_MAX_NS);
@@ -184,7 +187,7 @@ impl StreamMachine {
         )
     }
 
-    /// When the age limit concerns the next message.
+    /// The stream time at which the next message reaches `max_age`.
     fn next_aged_ns(&self) -> Option<i64> {
         if self.config.max_age_ns == 0 {
             return None;
@@ -194,7 +197,7 @@ impl StreamMachine {
         let is_first = seq == self.store.state().first_seq;
         let time_ns = match is_first.then(|| self.store.first_time_ns()) {
             Some(time_ns) if time_ns != 0 => time_ns,
-            // A message that can not be read now is looked at again when it could have expired.
+            // If the message cannot be read now, check again after another `max_age`.
             _ => match self.store.time_of(seq) {
                 Ok(Some(time_ns)) => time_ns,
                 Ok(None) | Err(_) => {
@@ -206,7 +209,7 @@ impl StreamMachine {
         Some(stored_ns.saturating_add(self.config.max_age_ns))
     }
 
-    /// Removes what is too old at the stream's time.
+    /// Removes the messages, message IDs and fast batches that have expired at the current stream time.
     pub(super) fn expire(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
         self.dedupe
             .expire(self.now_ns(), self.config.duplicate_window_ns);
@@ -262,7 +265,7 @@ impl StreamMachine {
         Ok(seqs)
     }
 
-    /// Forgets the times to live and schedules of messages that left the stream in bulk, once they are too many.
+    /// Drops the stale TTLs and schedules of messages that were removed in bulk, once there are too many of them.
     fn forget_gone(&mut self) {
         let kept = self.ttls.by_seq.len().max(self.schedules.len()) as u64;
         if kept <= GONE_MAX || kept - GONE_MAX <= 2 * self.store.state().messages {
@@ -380,8 +383,8 @@ impl StreamMachine {
         self.trim_stream(changes)
     }
 
-    /// Reads a message because a rule depends on it. A damaged one is an error if other replicas
-    /// may read it, since this one must not decide differently.
+    /// Reads a message that a rule depends on. A corrupt message is an error if another replica may have an intact
+    /// copy, because all replicas must reach the same decision. Otherwise it counts as missing.
     pub(super) fn read_to_decide(
         &self,
         seq: u64,

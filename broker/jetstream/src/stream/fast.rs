@@ -1,8 +1,7 @@
-//! Fast batches: each message is stored when it comes, and its publisher is told now and then how
-//! far that is.
+//! Fast batches: each message is stored on arrival, and the publisher gets periodic acks.
 //!
-//! Which batch a message belongs to is said by its reply subject, see [`crate::fast`]. How far each
-//! batch is belongs to the replicated state, so that batches go on under the next leader.
+//! A message's reply subject identifies its batch; see [`crate::fast`]. The progress of each batch is replicated state,
+//! so batches continue under the next leader.
 
 mod batches;
 
@@ -23,7 +22,7 @@ pub(super) use batches::Batches;
 const MAX_ID_BYTES: usize = 64;
 
 impl StreamMachine {
-    /// Publishes messages of which some, those with a reply subject here, belong to fast batches.
+    /// Publishes a list of messages. Those with a non-empty entry in `replies` belong to fast batches.
     pub(super) fn publish_in_batches(
         &mut self,
         messages: &[Publish],
@@ -53,7 +52,7 @@ impl StreamMachine {
         self.batches.greetings()
     }
 
-    /// How many fast batches wait for their end.
+    /// The number of open fast batches.
     pub fn open_batch_count(&self) -> usize {
         self.batches.len()
     }

@@ -1,7 +1,8 @@
-//! The gaps of mirrors and sources: sequences that an origin removed before they were copied. Also their [`Mark`]s.
+//! Records the gaps and [`Mark`]s of mirrors and sources. A gap is a range that an origin removed before it was copied.
 //!
-//! They are kept among the positions, so they follow the stream through checkpoints and moves. An entry without missing
-//! sequences says that the copy watches its origin: from then on its position covers all that it has passed over.
+//! Both are stored in the position table, so they survive checkpoints and moves. A gap entry without missing sequences
+//! means that gap detection has started. From then on, the position also covers the sequences that the copy has
+//! skipped.
 
 use super::StreamMachine;
 use super::copy::Position;
@@ -9,16 +10,16 @@ use crate::api::source::Gap;
 use crate::command::{Mark, OriginNote};
 use crate::config::StreamConfig;
 
-/// No stream name begins with it.
+/// The key prefixes in the position table. They cannot clash with a source's key, because no stream name begins with `>`.
 pub(super) const GAP_PREFIX: &str = ">";
 pub(super) const MARK_PREFIX: &str = ">>";
-/// The entry names the last [`OriginNote::Lost`], so that a repeated one counts once.
+/// The prefix of the entry that holds the last [`OriginNote::Lost`], so that a repeated note counts only once.
 const LOST_PREFIX: &str = ">>>";
 /// An update that gives this metadata key a new value clears the stream's gaps.
 const CLEAR_KEY: &str = "weir.clear-gaps";
 
 impl StreamMachine {
-    /// What the mirror or source with this key has missed since its gaps were cleared.
+    /// The sequences that the mirror or source with this key has missed since its gaps were last cleared.
     pub fn gap(&self, source: &str) -> Option<Gap> {
         let entry = self.copied.get(&key(source))?;
         let (first, last) = entry.identity.split_once(' ')?;
@@ -29,7 +30,7 @@ impl StreamMachine {
         })
     }
 
-    /// Whether a leader has begun to watch this origin for gaps.
+    /// Whether gap detection has started for this origin.
     pub fn is_watching(&self, source: &str) -> bool {
         self.copied.contains_key(&key(source))
     }
@@ -75,7 +76,8 @@ impl StreamMachine {
         }
     }
 
-    /// Adds the sequences in `after + 1..=up_to`, which may be none.
+    /// Adds the sequences in `after + 1..=up_to` to the source's gap. An empty range only records that gap detection
+    /// has started.
     pub(super) fn record_gap(&mut self, source: &str, after: u64, up_to: u64) {
         let earlier = self.gap(source);
         let entry = self.copied.entry(key(source)).or_default();
@@ -90,7 +92,8 @@ impl StreamMachine {
         entry.identity = format!("{first} {last}");
     }
 
-    /// Clears the gaps if `next` asks for that, and forgets the gaps and marks of origins that it does not name.
+    /// Applies the new configuration `next`. Clears the gaps if `CLEAR_KEY` has a new value, and drops the gaps and
+    /// marks of origins that were removed.
     pub(super) fn update_gaps(&mut self, next: &StreamConfig) {
         let asked = next.metadata.get(CLEAR_KEY);
         let clears = asked.is_some() && asked != self.config.metadata.get(CLEAR_KEY);

@@ -1,6 +1,6 @@
 //! The headers that control a publish.
 
-/// Values of the headers a publish is judged by; an empty value counts as absent.
+/// The values of the headers that control a publish. An empty value counts as absent.
 #[derive(Debug, Default)]
 pub(super) struct PublishHeaders<'a> {
     pub(super) msg_id: Option<&'a [u8]>,
@@ -44,7 +44,7 @@ impl<'a> PublishHeaders<'a> {
         headers
     }
 
-    /// Whether the publish depends on what the stream holds.
+    /// Whether the publish has an expectation on the stream's name, last sequence or last message ID.
     pub(super) fn has_expectations(&self) -> bool {
         self.expected_stream.is_some()
             || self.expected_last_msg_id.is_some()
@@ -86,18 +86,18 @@ pub(super) fn sequence(text: &[u8]) -> u64 {
     decimal(text).unwrap_or(u64::MAX)
 }
 
-/// How long a message lives on its own account.
+/// A per-message time to live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ttl {
-    /// As long as the stream's limits allow.
+    /// The message has no TTL, so only the stream's limits apply.
     Unset,
-    /// Even the stream's age limit does not remove it.
+    /// The message never expires, even under the stream's `max_age`.
     Never,
     Seconds(i64),
 }
 
 impl Ttl {
-    /// When a message of this time ends, nanoseconds since 1970; `None` if not on its own account.
+    /// When a message that was stored at `time_ns` expires; `None` if its TTL is unset or `never`.
     pub(super) fn deadline_ns(self, time_ns: i64) -> Option<i64> {
         match self {
             Ttl::Unset | Ttl::Never => None,

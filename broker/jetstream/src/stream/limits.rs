@@ -9,7 +9,7 @@ use super::publish::Refusal;
 use crate::config::Discard;
 use crate::error::ApiError;
 
-/// A limit of the configuration: values below one mean none.
+/// Converts a configured limit to an option. Values below 1 mean no limit.
 fn limit(value: i64) -> Option<u64> {
     u64::try_from(value).ok().filter(|limit| *limit > 0)
 }
@@ -23,7 +23,7 @@ pub fn is_full_error(error: &ApiError) -> bool {
 }
 
 impl StreamMachine {
-    /// With discard new, refuses a message that would break a limit.
+    /// With the discard policy `new`, refuses a message that would exceed a limit.
     pub(super) fn check_room(
         &self,
         subject: &[u8],
@@ -89,7 +89,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// Removes the oldest messages beyond `max_msgs` and `max_bytes`, if old messages make room for new ones.
+    /// With the discard policy `old`, removes the oldest messages beyond `max_msgs` and `max_bytes`.
     pub(super) fn trim_stream(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
         if self.config.discard != Discard::Old {
             return Ok(());
@@ -109,10 +109,10 @@ impl StreamMachine {
         }
     }
 
-    /// Brings all messages within limits that were lowered.
+    /// Enforces all count and size limits on the existing messages, such as after an update lowered them.
     pub(super) fn trim_everything(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
         let state = self.store.state();
-        // Each of the other subjects has a message.
+        // An upper bound on one subject's messages, because every other subject has at least one.
         let longest = state.messages - state.num_subjects + 1;
         if let Some(keep) = limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest) {
             let subjects = self.store.subjects(&Filters::everything()).into_iter();

@@ -1,6 +1,6 @@
 //! The stream's own [`Lineage`], and those of the origins that it copies.
 //!
-//! They are kept among the positions, so they follow the stream through checkpoints, moves and backups.
+//! They are stored in the position table, so they survive checkpoints, moves and backups.
 
 use super::StreamMachine;
 use super::copy::Position;
@@ -8,15 +8,15 @@ use super::gaps::MARK_PREFIX;
 use crate::config::{StreamConfig, StreamSource};
 use crate::lineage::Lineage;
 
-/// The entry with the stream's own lineage. No stream has this name.
+/// The key of the stream's own lineage in the position table. It is not a valid stream name, so it cannot clash.
 pub(crate) const OWN_KEY: &str = ".";
 
-/// The entry with the lineage of an origin. It is forgotten together with the origin's gaps.
+/// The key of an origin's lineage in the position table. The entry is dropped together with the origin's gaps.
 pub(crate) fn origin_key(source: &str) -> String {
     format!(">>>>{source}")
 }
 
-/// The entries that say which history a stream's sequences belong to. They hold for any prefix of the stream.
+/// The keys of the entries that identify the stream's history. These entries stay valid for any prefix of the stream.
 pub(crate) fn history_keys(config: &StreamConfig) -> Vec<String> {
     match config.mirror.as_ref().map(StreamSource::key) {
         Some(mirror) => vec![origin_key(&mirror), format!("{MARK_PREFIX}{mirror}")],
@@ -25,7 +25,7 @@ pub(crate) fn history_keys(config: &StreamConfig) -> Vec<String> {
 }
 
 impl Position {
-    /// Moves a source's position from the history that it `copied` to that of `origin`, if they are related.
+    /// Translates a source's position from the lineage `copied` to the lineage `origin`, if the two are related.
     pub(crate) fn follow(&mut self, source: &StreamSource, copied: &Lineage, origin: &Lineage) {
         if let Some(shared_seq) = copied.shared_with(origin) {
             let before_start = source.opt_start_seq.saturating_sub(1);
@@ -34,14 +34,14 @@ impl Position {
         }
     }
 
-    /// Whether a source at this position can have copied that history.
+    /// Whether this position can belong to `lineage`: its identity is the same, or is unknown.
     pub(crate) fn is_in(&self, lineage: &Lineage) -> bool {
         self.identity.is_empty() || self.identity == lineage.identity
     }
 }
 
 impl StreamMachine {
-    /// `None` for a mirror: one that goes back gets the same messages again.
+    /// The stream's lineage. A mirror has none of its own, because after a rewind it copies the same messages again.
     pub fn lineage(&self) -> Option<Lineage> {
         self.config.mirror.is_none().then(|| self.own_lineage())
     }
@@ -49,7 +49,7 @@ impl StreamMachine {
     fn own_lineage(&self) -> Lineage {
         let stored = self.stored_lineage(OWN_KEY);
         let mut lineage = stored.unwrap_or_else(|| Lineage::new(self.identity()));
-        // A restored stream has the epochs of its predecessor.
+        // A restored stream keeps the epochs from its backup, but has a new identity.
         lineage.identity = self.identity();
         lineage
     }
@@ -67,12 +67,12 @@ impl StreamMachine {
     }
 
     /// Whether an epoch has begun in this log, which proves that all replicas apply the rules of feature level 3. The
-    /// sequence of the stream's own entry records it; moves and backups do not carry that.
+    /// flag is stored in the `seq` of the `OWN_KEY` entry, and is not carried over by moves or backups.
     pub(super) fn has_level_3_rules(&self) -> bool {
         self.copied.get(OWN_KEY).is_some_and(|own| own.seq > 0)
     }
 
-    /// The history that the position of the mirror or source with this key belongs to.
+    /// The lineage that the mirror or source with this key has copied.
     pub fn origin_lineage(&self, source: &str) -> Option<Lineage> {
         let lineage = self.stored_lineage(&origin_key(source))?;
         (self.is_mirror_of(source) || self.position(source).is_in(&lineage)).then_some(lineage)
@@ -92,7 +92,7 @@ impl StreamMachine {
         self.store_lineage(origin_key(source), origin);
     }
 
-    /// An entry among the positions, for a backup.
+    /// Reads an entry of the position table for a backup.
     pub(crate) fn position_entry(&self, key: &str) -> Option<Position> {
         match key {
             OWN_KEY => Some(entry(&self.own_lineage())),

@@ -10,11 +10,11 @@ use crate::consumer::progress::MAX_SEQ;
 use crate::consumer::{Fact, Progress};
 use crate::error::ApiError;
 
-/// The answer of a command by the rules.
+/// The result of a management command, which is the same on every replica.
 pub(super) type Outcome = Result<Answer, ApiError>;
 
 impl StreamMachine {
-    /// Carries out a command that has an answer.
+    /// Applies a management command, and returns its result.
     pub(super) fn manage(
         &mut self,
         action: &Action,
@@ -145,9 +145,9 @@ impl StreamMachine {
         Ok(Ok(Answer::Purged { purged }))
     }
 
-    /// Gives each consumer its new first sequence after a purge of the messages that match `purged`. For a
-    /// consumer that selects no others, it is the first such message that remains. For the rest, it is the
-    /// stream's first message.
+    /// Advances the consumers past a purge of the messages that match `purged`. A consumer whose filters are within
+    /// `purged` moves to the first remaining message that matches `purged`. Other consumers move to the stream's first
+    /// message.
     pub(super) fn consumers_forget_purged(&mut self, purged: &Filters, effects: &mut Vec<Effect>) {
         let state = self.store.state();
         let left = self.store.next_matching(purged, 0);

@@ -1,6 +1,6 @@
-//! Reads what a command depends on before it is applied, because an apply cannot pause for the disk.
+//! Prefetches the messages that a command depends on, because applying a command cannot yield for disk reads.
 //!
-//! No result depends on this: an apply reads by itself whatever is missing here.
+//! This is only an optimization. The apply reads any message that was not prefetched itself.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,14 +15,14 @@ use crate::config::Storage;
 /// Limits of the messages that are read ahead of one command.
 pub(super) const MESSAGES_MAX: usize = 16_384;
 const BYTES_MAX: u64 = 8 << 20;
-/// Cold messages after which one call returns.
+/// One prefetch call returns after this many messages that are not in the cache.
 const MISSES_MAX: usize = 32;
 
-/// Messages for the next command.
+/// The messages that were prefetched for the next command.
 #[derive(Default)]
 pub(super) struct Prefetched {
     is_planned: bool,
-    /// `None` until it is read.
+    /// The planned reads by sequence. A value is `None` until its message has been read.
     messages: BTreeMap<u64, Option<StoredMessage>>,
     unread: VecDeque<u64>,
     bytes: u64,
@@ -35,12 +35,13 @@ impl Prefetched {
 }
 
 impl StreamMachine {
-    /// Prepares the command that is applied next. Repeat it within [`messages::collect_cold`] until nothing is cold.
+    /// Prefetches for the command that is applied next. Repeat the call within [`messages::collect_cold`] until it
+    /// reports no cache miss.
     pub fn prefetch(&mut self, command: &Command) {
         if self.config.storage == Storage::Memory {
             return;
         }
-        // Searches by time are repeated, so that the latest reads are those that the apply needs.
+        // Repeat the searches by time on every call, so that the data that the apply needs is the most recently read.
         let now_ns = self.now_ns().max(command.time_ns);
         let mut expiring = self.expiry_reads(&self.config, now_ns);
         match &command.action {

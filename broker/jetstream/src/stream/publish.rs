@@ -20,7 +20,7 @@ use crate::error::ApiError;
 
 /// Why a message is not stored.
 pub(super) enum Refusal {
-    /// By the rules, on every replica alike.
+    /// A rule of the stream refused the message. Every replica reaches the same result.
     Rule(ApiError),
     /// The store of this server failed.
     Store(messages::Error),
@@ -69,18 +69,18 @@ impl Origin {
     }
 }
 
-/// The message's id was seen before, on the message with this sequence.
+/// Marks a duplicate, and holds the sequence of the original message with the same ID.
 pub(super) struct Seen(pub(super) u64);
 
 /// A message that may be stored.
 pub(super) struct Accepted<'a> {
     pub(super) message: Cow<'a, Publish>,
-    /// The subject it is stored with.
+    /// The subject under which the message is stored, after the stream's transform.
     pub(super) subject: Bytes,
     pub(super) msg_id: Option<Bytes>,
     rollup: Rollup,
     ttl: Ttl,
-    /// Whether the stream's retention wants the message at all.
+    /// False if the stream has interest retention and no consumer matches the message, which is then not stored.
     is_wanted: bool,
     /// The bytes that the message adds to the stream.
     pub(super) size: u64,
@@ -118,7 +118,8 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// Publishes a message; the outcome is by the rules, an error is of this server's store.
+    /// Publishes a message. The inner error is a refusal by the stream's rules, and the outer one is a failure of the
+    /// local store.
     pub(super) fn outcome(
         &mut self,
         message: &Publish,
@@ -163,8 +164,8 @@ impl StreamMachine {
         self.check_features(&headers, message, origin, ahead)?;
         self.check_named_stream(&headers)?;
         self.check_ttl(&headers, origin)?;
-        // A repeated batch, or a repeated publish to a replicated stream, is reported as stored without a check of its
-        // expectations.
+        // In a batch or on a replicated stream, check for a duplicate before the expectations, so that a retry is
+        // reported as a duplicate.
         let is_seen_first = self.config.num_replicas > 1 || ahead.is_batch();
         if is_seen_first && let Some(seen) = self.seen(&headers, ahead)? {
             return Ok(Err(seen));
@@ -182,13 +183,13 @@ impl StreamMachine {
         }
         self.check_last_msg_id(&headers)?;
         let rollup = match self.check_rollup(&headers) {
-            // A stream keeps headers of its sources that mean nothing to it.
+            // A roll-up header from a source that is invalid for this stream is stored but ignored.
             Err(_) if origin == Origin::Source => Rollup::None,
             rollup => rollup?,
         };
         let is_wanted = self.has_interest(&subject);
         let mut ttl = match headers.ttl {
-            // Among what a source brings it may mean nothing here.
+            // The TTL of a sourced message is ignored if this stream does not allow TTLs.
             Some(_) if origin == Origin::Source && !self.config.allow_msg_ttl => Ttl::Unset,
             Some(text) if is_wanted => headers::ttl(text).ok_or(ApiError::MESSAGE_TTL_INVALID)?,
             _ => Ttl::Unset,
@@ -245,7 +246,7 @@ impl StreamMachine {
         }))
     }
 
-    /// Stores a message that was judged against the stream as it is now.
+    /// Stores a message that was validated against the stream's current state.
     pub(super) fn store_accepted(
         &mut self,
         accepted: Accepted<'_>,
@@ -303,7 +304,7 @@ impl StreamMachine {
         self.kept_subject(subject, self.store.last_seq() + 1)
     }
 
-    /// Whether the stream takes messages of this size at all.
+    /// Refuses a message if the stream is sealed, or if the message or its headers are too large.
     pub fn check_stream(&self, message: &Publish) -> Result<(), ApiError> {
         if self.config.sealed {
             return Err(ApiError::STREAM_SEALED);
@@ -318,7 +319,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// Headers of features that the stream may not have.
+    /// Refuses batch and counter headers that the stream's settings or the message's context do not allow.
     fn check_features(
         &self,
         headers: &PublishHeaders<'_>,
@@ -347,7 +348,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// The message that had the same id, if it is remembered.
+    /// Looks up the message's ID in the duplicate window. In an atomic batch, a duplicate is an error.
     fn seen(&self, headers: &PublishHeaders<'_>, ahead: &Ahead) -> Result<Option<Seen>, ApiError> {
         let Some(id) = headers.msg_id else {
             return Ok(None);
@@ -399,8 +400,8 @@ impl StreamMachine {
             if headers::sequence(expected) != last {
                 return Err(ApiError::stream_wrong_last_sequence(last));
             }
-            // For a later message of a batch, the previous sequence follows from the batch, and reveals nothing about the
-            // stream.
+            // Only the first message of a batch may expect a last sequence. For later messages, the batch itself
+            // determines it.
             if ahead.messages > 0 {
                 return Err(ApiError::STREAM_WRONG_LAST_SEQUENCE_CONSTANT);
             }
@@ -476,21 +477,22 @@ impl StreamMachine {
         )))
     }
 
-    /// A message must not expire before a delete marker that its subject may already have, which
-    /// would bring the marker back. The seconds that it lives instead, if that is too short.
+    /// If `ttl` is shorter than the stream's delete marker TTL, returns the marker TTL in seconds to use instead.
+    /// Otherwise the message could expire before an older delete marker of its subject, which would become the latest
+    /// message again.
     fn lengthened(&self, ttl: Ttl) -> Option<i64> {
         let marker_seconds = self.config.subject_delete_marker_ttl_ns / 1_000_000_000;
         let is_short = matches!(ttl, Ttl::Seconds(seconds) if seconds < marker_seconds);
         (is_short && self.config.max_msgs_per_subject != 1).then_some(marker_seconds)
     }
 
-    /// Whether the stream's retention wants a message of this subject at all.
+    /// Whether the retention policy keeps a message of this subject. Interest retention needs a matching consumer.
     pub fn has_interest(&self, subject: &[u8]) -> bool {
         self.config.retention != Retention::Interest
             || self.consumers.matching(subject).next().is_some()
     }
 
-    /// Uses up a sequence for a message that nobody wants.
+    /// Assigns a sequence to a message that no consumer is interested in, without storing the message.
     fn skip(
         &mut self,
         msg_id: Option<Bytes>,
@@ -534,7 +536,8 @@ impl StreamMachine {
         }
     }
 
-    /// Clients purge many keys of a bucket at once with a message on a subject that has wildcards.
+    /// Removes the messages below `before_seq` that match a wildcard roll-up. Clients use that to purge many keys of a
+    /// bucket at once.
     fn remove_matching(
         &mut self,
         filter: &Bytes,
@@ -592,7 +595,7 @@ fn without_request_info(message: &Publish) -> Publish {
     }
 }
 
-/// The message with the TTL that it has here, for mirrors, backups and readers.
+/// Rewrites the message's `Nats-TTL` header, so that mirrors, backups and readers see the effective TTL.
 fn living_for(seconds: i64, message: &Publish) -> Publish {
     Publish {
         headers: wire::headers::with(&message.headers, "Nats-TTL", seconds.to_string()).into(),

@@ -11,11 +11,11 @@ use crate::error::ApiError;
 use crate::staging;
 
 impl StreamMachine {
-    /// The answer to a message if it were published now. Nothing changes. A message of an atomic batch is judged as if the
-    /// batch began with it.
+    /// The ack that a message would get if it were published now. Nothing changes. A message of an atomic batch is
+    /// validated as if it were the first of its batch.
     ///
     /// # Errors
-    /// What its publisher would be told.
+    /// The error that the publisher would get.
     pub fn rehearse(&self, message: &Publish) -> Result<PubAck, ApiError> {
         let ahead = match self.config.allow_atomic && staging::is_batched(message) {
             true => Ahead::of_batch(),
@@ -36,7 +36,7 @@ impl StreamMachine {
         }
     }
 
-    /// The subject under which a message is kept that was published to this one and got this sequence.
+    /// Applies the stream's subject transform to `published`, for the message that gets the sequence `seq`.
     pub fn kept_subject(&self, published: &Bytes, seq: u64) -> Bytes {
         let Some(transform) = &self.transform else {
             return published.clone();

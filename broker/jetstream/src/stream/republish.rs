@@ -13,7 +13,7 @@ pub(super) struct Place {
     pub(super) seq: u64,
     /// When it was stored, nanoseconds since 1970.
     pub(super) time_ns: i64,
-    /// The subject's previous message, so that light clients see gaps.
+    /// The sequence of the subject's previous message, so that core NATS subscribers can detect gaps.
     pub(super) last_seq: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A stream that is made of a backup: nothing else happens to it until all of the backup is in it.
+//! Restores a stream from a backup. The stream serves no other requests until the restore is complete.
 
 use std::ops::RangeInclusive;
 
@@ -16,24 +16,24 @@ use crate::command::{ConsumerProgress, CopiedMessage, Restore};
 use crate::consumer::{ConsumerConfig, State};
 use crate::error::ApiError;
 
-/// How far a stream that is made of a backup has come.
+/// The state of a stream's restore or move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Restoration {
-    /// The stream is complete, or was never one of those.
+    /// The restore has finished, or the stream was not created by a restore.
     #[default]
     Complete,
-    /// Nothing of the backup has come.
+    /// No part of the backup has been applied yet.
     Awaited,
     /// Part of the backup has been applied. A leader without the rest cannot continue the restore.
     Begun,
-    /// The rest will not come.
+    /// The restore was aborted.
     Abandoned,
-    /// The stream is whole, but takes no changes: it is moving to another cluster.
+    /// The stream is complete, but refuses changes because it is moving to another cluster.
     Frozen,
 }
 
 impl StreamMachine {
-    /// The stream waits to be made of a backup.
+    /// Marks a new stream as waiting for a restore.
     #[must_use]
     pub fn awaiting_restore(self) -> StreamMachine {
         StreamMachine {
@@ -42,17 +42,16 @@ impl StreamMachine {
         }
     }
 
-    /// How far the backup that the stream is made of has come.
     pub fn restoration(&self) -> Restoration {
         self.restoration
     }
 
-    /// Whether the stream is not, or not any more, being made of a backup.
+    /// Whether the stream is in normal operation: it is neither being restored nor frozen for a move.
     pub fn is_complete(&self) -> bool {
         self.restoration == Restoration::Complete
     }
 
-    /// Takes the next part of the backup.
+    /// Applies the next part of the backup.
     pub(super) fn restore(
         &mut self,
         part: &Restore,
@@ -128,8 +127,8 @@ impl StreamMachine {
         self.consumers.insert(name.to_owned(), consumer);
     }
 
-    /// Stores a message under its old sequence and time, and takes note of it as if it had been
-    /// published here then.
+    /// Stores a message under its original sequence and time, and restores its TTL, message ID, source position and
+    /// schedule.
     fn restore_message(
         &mut self,
         copy: &CopiedMessage,
@@ -222,7 +221,7 @@ impl StreamMachine {
         }
     }
 
-    /// Everything is here: from now on the stream is like any other, and its limits count.
+    /// Completes the restore, and applies the stream's limits and retention policy to the restored messages.
     fn complete(&mut self, last_seq: u64, changes: &mut Changes) -> Result<(), messages::Error> {
         self.store.skip_to(last_seq.saturating_add(1));
         self.restoration = Restoration::Complete;

@@ -1,8 +1,8 @@
-//! Messages that are stored again on another subject at times they say.
+//! Message schedules, which store a message on a target subject at specified times.
 //!
-//! A message with a `Nats-Schedule` stays where it is and is the schedule. What it makes and when
-//! is decided here, with the time of commands: a leader only has to propose a tick in time.
-//! Schedules go by the timeline's trusted time, which follows a forward step of the clock only after a probation.
+//! A stored message with a `Nats-Schedule` header defines a schedule. Schedules fire while commands are applied, based
+//! on the commands' time, so a leader only has to propose a tick when one is due. They use the timeline's trusted time,
+//! which follows a forward clock step only after a probation period.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -29,9 +29,10 @@ const MAX_SCHEDULES: usize = 256 * 1024 * 1024;
 const MAX_SUBJECT_BYTES: usize = 64 * 1024;
 /// The maximum of schedules that one command fires. The next tick continues with the rest.
 const MAX_DUE: usize = 1000;
-/// A publisher that names a time this soon by a clock that took a large step is taken to agree with that clock.
+/// After a large forward clock step, an `@at` time within this range of the new clock is assumed to be based on that
+/// clock. Such a schedule fires without waiting for the probation period.
 const SOON_NS: RangeInclusive<i64> = 1_000_000_000..=60_000_000_000;
-/// A step this large is a correction of the clock.
+/// A clock step of at least this size counts as a correction of a wrong clock.
 const LARGE_STEP_NS: i64 = 3_600_000_000_000;
 
 /// The schedules of a stream: one for each subject that has one.
@@ -43,7 +44,7 @@ pub(super) struct Schedules {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// The message that is the schedule.
+    /// The sequence of the message that defines the schedule.
     seq: u64,
     due_ns: i64,
 }
@@ -85,7 +86,7 @@ impl Schedules {
         self.by_subject.len()
     }
 
-    /// Forgets schedules by the sequences of their messages.
+    /// Keeps only the schedules whose message sequence satisfies `is_kept`.
     pub(super) fn retain(&mut self, is_kept: impl Fn(u64) -> bool) {
         self.by_subject.retain(|_, entry| is_kept(entry.seq));
         let by_subject = &self.by_subject;
@@ -93,7 +94,7 @@ impl Schedules {
             .retain(|(_, subject)| by_subject.contains_key(subject));
     }
 
-    /// The message that is the schedule of a subject.
+    /// The sequence of the message that defines a subject's schedule.
     fn seq(&self, subject: &[u8]) -> Option<u64> {
         self.by_subject.get(subject).map(|entry| entry.seq)
     }
@@ -134,7 +135,7 @@ pub(super) struct Scheduling {
     is_plain: bool,
 }
 
-/// Judges the headers that make a message a schedule.
+/// Validates the headers that start a schedule, and returns the schedule, if any.
 pub(super) fn judge_begin(
     headers: &PublishHeaders<'_>,
     subject: &[u8],
@@ -166,7 +167,7 @@ pub(super) fn judge_begin(
         return Err(ApiError::MESSAGE_TTL_DISABLED);
     }
     judge_subjects(headers, subject, config)?;
-    // Only this header, which any message can have, is case-insensitive.
+    // Unlike `Nats-Schedule-Rollup`, the value of `Nats-Rollup` is case-insensitive.
     let rollup = headers.rollup.unwrap_or(b"sub");
     if !rollup.eq_ignore_ascii_case(b"sub") {
         return Err(ApiError::MESSAGE_SCHEDULES_ROLLUP_INVALID);
@@ -174,7 +175,7 @@ pub(super) fn judge_begin(
     Ok(Some(schedule))
 }
 
-/// Judges where a schedule stores messages, and of which subject's content.
+/// Validates a schedule's target subject and its optional source subject.
 fn judge_subjects(
     headers: &PublishHeaders<'_>,
     subject: &[u8],
@@ -209,7 +210,7 @@ fn stored_schedule(headers: &PublishHeaders<'_>) -> Option<Schedule> {
     .ok()
 }
 
-/// A schedule as it is stored: it replaces the one its subject had.
+/// Adds a roll-up header to a schedule's message, so that it replaces the subject's previous schedule.
 pub(super) fn replacing(message: &Publish) -> Publish {
     let headers = match wire::headers::get(&message.headers, "Nats-Rollup") {
         Some(_) => message.headers.clone(),
@@ -225,7 +226,7 @@ pub(super) fn replacing(message: &Publish) -> Publish {
 }
 
 impl StreamMachine {
-    /// Judges the headers of schedules.
+    /// Validates a message's scheduling headers, and returns their effect.
     pub(super) fn judge_schedules(
         &self,
         headers: &PublishHeaders<'_>,
@@ -273,7 +274,7 @@ impl StreamMachine {
         }
     }
 
-    /// Takes note of a message that is stored now.
+    /// Starts or ends schedules for a message that has just been stored.
     pub(super) fn follow_schedule(
         &mut self,
         scheduling: Scheduling,
@@ -293,7 +294,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// The message with this sequence is the schedule of its subject from now on.
+    /// Makes the message at `seq` the schedule of its subject, and computes the first firing time.
     pub(super) fn begin_schedule(&mut self, schedule: &Schedule, subject: &Bytes, seq: u64) {
         let (wall_ns, trusted_ns) = (self.timeline.wall_ns(), self.timeline.trusted_ns());
         let doubt_ns = wall_ns.saturating_sub(trusted_ns);
@@ -354,7 +355,7 @@ impl StreamMachine {
             let due_ns = match headers.as_ref().and_then(stored_schedule) {
                 Some(Schedule::At(time_ns)) => time_ns,
                 Some(Schedule::Every(_)) => entry.due_ns.saturating_add(step_ns),
-                // The times that a correction passes over were due before it, or never.
+                // After a large forward step, skip the firings that the clock jumped over.
                 Some(cron) if step_ns >= LARGE_STEP_NS => {
                     let stepped_ns = wall_ns.saturating_sub(CLOCK_PROBATION_NS);
                     let next_ns = cron.next_ns(stepped_ns, stepped_ns);
@@ -382,7 +383,7 @@ impl StreamMachine {
         self.remove_subject(subject, u64::MAX, changes)
     }
 
-    /// Carries out what is due at the stream's time.
+    /// Fires the schedules that are due, at most `MAX_DUE`.
     pub(super) fn run_schedules(
         &mut self,
         changes: &mut Changes,
@@ -395,7 +396,7 @@ impl StreamMachine {
             let Some(entry) = self.schedules.remove(&subject) else {
                 break;
             };
-            // A schedule ends with its message.
+            // If the schedule's message was removed, the schedule ends without firing.
             if let Some(message) = self.read_to_decide(entry.seq)? {
                 self.run_schedule(&subject, entry, &message, changes, effects)?;
             }
@@ -433,7 +434,7 @@ impl StreamMachine {
         Ok(())
     }
 
-    /// The message that a schedule makes.
+    /// Builds the message that a schedule publishes when it fires.
     fn made_by(
         &self,
         subject: &Bytes,

@@ -1,7 +1,8 @@
-//! Moves a stream to another cluster, as commands for a stream there that awaits a restore.
+//! Produces the commands that move a stream to another cluster, where a new stream awaits them as a restore.
 //!
-//! Messages are copied while the source runs. Once it is frozen, [`StreamMachine::closing_actions`] gives all that
-//! changed behind them and all that is not a message.
+//! Messages are copied while the original stream is still running. Once it is frozen,
+//! [`StreamMachine::closing_actions`] supplies the removals of already copied messages, and all state other than
+//! messages.
 
 use bytes::Bytes;
 use messages::ReadLimits;
@@ -51,7 +52,8 @@ impl StreamMachine {
         Ok(copies.collect())
     }
 
-    /// Gives the schedules of a copy their times, after its messages. Needs feature level 4.
+    /// The actions that set the firing times of the moved stream's schedules. Apply them after its messages. Needs
+    /// feature level 4.
     pub fn schedule_actions(&self) -> Vec<Action> {
         let schedules = Vec::from_iter(self.schedules.iter());
         let parts = schedules
@@ -102,7 +104,8 @@ impl StreamMachine {
         actions
     }
 
-    /// The part of the duplicate window that the copy cannot read from its messages, in batches.
+    /// The duplicate window's IDs whose messages were removed, in batches. The moved stream cannot recover these from
+    /// its messages.
     fn ids_of_removed(&self) -> Vec<Vec<MessageId>> {
         let (mut batches, mut bytes) = (Vec::<Vec<MessageId>>::new(), 0);
         for (id, seq, time_ns) in self.dedupe.ids() {

@@ -8,7 +8,7 @@ use crate::command::BatchBounds;
 use crate::error::ApiError;
 use crate::fast::{Operation, Place};
 
-/// Messages that all batches of a stream together may have on the way to it, about.
+/// The approximate total of messages between acks, which is divided among the stream's open batches.
 const PACE_OF_ALL: u16 = 500;
 /// Most batches in an encoded state.
 const MAX_BATCHES: usize = 1024 * 1024;
@@ -19,26 +19,26 @@ const MAX_WORD_BYTES: usize = 1024 * 1024;
 #[derive(Debug, Default)]
 pub(in crate::stream) struct Batches {
     by_id: BTreeMap<Vec<u8>, Batch>,
-    /// No batch is given up before this time.
+    /// No batch expires before this time.
     earliest_ns: i64,
 }
 
 #[derive(Debug)]
 struct Batch {
-    /// The last message that was dealt with.
+    /// The batch sequence of the last message that was processed.
     last: u64,
-    /// The last message that was acknowledged to the publisher.
+    /// The batch sequence of the last message that was acknowledged to the publisher.
     told: u64,
     /// The number of messages between acks.
     pace: u16,
-    /// The highest pace that it allows.
+    /// The highest `pace` that the publisher allows.
     pace_max: u16,
     takes_gaps: bool,
     /// The stream's sequence of the newest message, 0 if none is stored.
     stored_seq: u64,
-    /// If nothing comes until then the batch is given up, nanoseconds since 1970.
+    /// The batch is abandoned if no message arrives by this time, in nanoseconds since 1970.
     deadline_ns: i64,
-    /// Where the last message wanted its answer.
+    /// The reply subject of the batch's last message.
     reply: Vec<u8>,
 }
 
@@ -51,12 +51,12 @@ impl Batches {
         self.by_id.remove(id);
     }
 
-    /// Gives up all batches.
+    /// Abandons all batches.
     pub(in crate::stream) fn clear(&mut self) {
         self.by_id.clear();
     }
 
-    /// Gives up the batches for which nothing came in time.
+    /// Abandons the batches whose idle deadline has passed.
     pub(in crate::stream) fn expire(&mut self, now_ns: i64) {
         if !self.by_id.is_empty() && self.earliest_ns <= now_ns {
             self.by_id.retain(|_, batch| batch.deadline_ns > now_ns);
@@ -64,7 +64,7 @@ impl Batches {
         }
     }
 
-    /// When to look again whether a batch is to be given up.
+    /// The next time at which to check for idle batches.
     pub(in crate::stream) fn next_deadline(&self) -> Option<i64> {
         (!self.by_id.is_empty()).then_some(self.earliest_ns)
     }
@@ -84,7 +84,7 @@ impl Batches {
         })
     }
 
-    /// Makes sure that the batch exists.
+    /// Starts the message's batch unless it is already open. Fails if the message cannot start a batch.
     pub(super) fn find_or_begin(
         &mut self,
         place: &Place<'_>,
@@ -101,7 +101,7 @@ impl Batches {
         }
         let pace = match self.by_id.is_empty() {
             true => place.pace.min(PACE_OF_ALL),
-            // It gets faster while the others get slower.
+            // Start slowly. This batch's pace then rises, while that of the other batches falls.
             false => 1,
         };
         let batch = Batch {
@@ -118,7 +118,7 @@ impl Batches {
         Ok(())
     }
 
-    /// A message of an existing batch came; whether it is to be stored.
+    /// Handles the arrival of a message for an open batch. Returns true if the message must be stored.
     pub(super) fn arrive(
         &mut self,
         place: &Place<'_>,
@@ -173,7 +173,7 @@ impl Batches {
         }
     }
 
-    /// The message that arrived last was published, with this outcome.
+    /// Records the outcome of publishing the batch's latest message, and adds the replies that are due to `told`.
     pub(super) fn note(
         &mut self,
         place: &Place<'_>,
@@ -222,7 +222,7 @@ impl Batches {
         }
     }
 
-    /// Ends a batch, and confirms what is stored of it.
+    /// Ends a batch, and sends the final ack for its stored messages.
     fn end(&mut self, id: &[u8], told: &mut Vec<BatchReply>) {
         if let Some(batch) = self.by_id.remove(id) {
             told.push(BatchReply::End(Ok(PubAck {
@@ -301,7 +301,7 @@ impl Batch {
     }
 }
 
-/// Sequences of batches end one before the last number, so that the next one exists.
+/// Reads a batch sequence. It must be below `u64::MAX`, so that the next sequence cannot overflow.
 fn read_sequence(input: &mut Reader) -> Result<u64, Damaged> {
     let sequence = Some(input.u64("batch sequence")?);
     let possible = sequence.filter(|sequence| (1..u64::MAX).contains(sequence));

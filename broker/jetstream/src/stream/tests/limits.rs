@@ -79,7 +79,7 @@ fn a_full_stream_takes_what_replaces_its_subject() {
 }
 
 #[test]
-fn who_refuses_new_messages_removes_no_old_ones() {
+fn switching_to_discard_new_removes_nothing() {
     let mut stream = limited(|_| {});
     for subject in ["a", "b", "c"] {
         stream.put(subject);
