@@ -1,7 +1,7 @@
 //! The JetStream API: subjects, requests, responses, advisories.
 //!
-//! Nothing here does anything: [`ApiRequest`] says what a subject asks for, the modules hold the
-//! bodies of requests and responses by family, and [`respond`] and [`refuse`] write replies.
+//! This module only parses and serializes. [`ApiRequest`] is a parsed request subject, the submodules hold the request
+//! and response bodies, and [`respond`] and [`refuse`] write replies.
 
 pub mod account;
 pub mod advisory;
@@ -52,7 +52,7 @@ impl Paged {
     }
 }
 
-/// The servers behind a stream or consumer.
+/// The Raft group of a stream or consumer: its leader and its replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ClusterInfo {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -66,7 +66,7 @@ pub struct ClusterInfo {
     /// Whether replication counts as traffic of the system account.
     #[serde(skip_serializing_if = "is_default")]
     pub system_account: bool,
-    /// The account that replication counts for.
+    /// The account to which replication traffic is attributed.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub traffic_account: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -76,7 +76,7 @@ pub struct ClusterInfo {
     pub desired: Option<DesiredCluster>,
 }
 
-/// A change of servers under way, or one that has to wait.
+/// A placement change that is in progress or waiting to start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DesiredCluster {
     pub created: Timestamp,
@@ -100,7 +100,7 @@ pub struct DesiredPeer {
     pub peer: String,
 }
 
-/// How the stream was placed before.
+/// The stream's placement before the move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DesiredOrigin {
     pub replicas: i64,
@@ -108,8 +108,8 @@ pub struct DesiredOrigin {
     pub placement: Option<crate::config::Placement>,
 }
 
-/// What the change of servers waits for: `type` is for programs (`meta`, `membership`, `catchup`,
-/// `quorum`, `blocked`), `description` for people.
+/// The step that a placement change is waiting for. `type` is machine-readable (`meta`, `membership`, `catchup`,
+/// `quorum`, `blocked`), and `description` is human-readable.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DesiredStatus {
     pub description: String,
@@ -129,7 +129,7 @@ pub struct PeerInfo {
     /// Nanoseconds since the leader's last contact with this peer.
     #[serde(rename = "active")]
     pub active_ns: i64,
-    /// Commands it has not applied yet.
+    /// The number of commands that this peer has not applied yet.
     #[serde(skip_serializing_if = "is_default")]
     pub lag: u64,
     pub peer: String,
@@ -150,7 +150,7 @@ pub struct PeerRequest {
     pub peer_id: String,
 }
 
-/// A request to have everything leave a server, or to take that back.
+/// A request to move all replicas and leaderships off a server, or to cancel that evacuation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct EvacuateRequest {
@@ -167,7 +167,7 @@ pub struct FenceRequest {
     pub peer_ids: Vec<String>,
 }
 
-/// A request to continue with this many servers, because the others are lost.
+/// A request to lower the quorum to `quorum_needed` servers, because the other servers are lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RescueRequest {
@@ -201,7 +201,7 @@ pub struct Initiated {
     pub initiated: bool,
 }
 
-/// The body of responses that only confirm.
+/// The body of a response that only reports success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Success {
     pub success: bool,
@@ -210,7 +210,7 @@ pub struct Success {
 /// The body for [`respond`] when there is nothing to report but success.
 pub const SUCCESS: Success = Success { success: true };
 
-/// The `type` of a response, from its last part: `stream_info_response`.
+/// Builds a response's full `type` from its last part, such as `stream_info_response`.
 pub fn response_type(name: &str) -> String {
     format!("io.nats.jetstream.api.v1.{name}")
 }
@@ -249,7 +249,7 @@ pub fn refuse(name: &str, error: &ApiError) -> Vec<u8> {
 struct Nothing {
     #[serde(flatten)]
     paged: Option<Paged>,
-    /// Some lists are empty, and some are `null`.
+    /// Serialized as `[]` in a list response and as `null` in a names response.
     #[serde(skip_serializing_if = "Option::is_none")]
     streams: Option<Option<[(); 0]>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -292,8 +292,8 @@ impl Nothing {
 
 const REQUIRED_LEVEL: &str = "Nats-Required-Api-Level";
 
-/// Whether a request's headers demand a higher API level than this server has; such a request is
-/// refused with [`ApiError::REQUIRED_API_LEVEL`], or the status `412 Required Api Level` where answers are messages.
+/// Whether a request's headers require a higher API level than this server supports. Such a request is refused with
+/// [`ApiError::REQUIRED_API_LEVEL`], or with the status `412 Required Api Level` if its replies are not JSON.
 pub fn demands_higher_level(headers: &[u8]) -> bool {
     let Some(level) = wire::headers::get(headers, REQUIRED_LEVEL) else {
         return false;
@@ -303,7 +303,7 @@ pub fn demands_higher_level(headers: &[u8]) -> bool {
     !level.is_empty() && !level.parse().is_ok_and(is_known)
 }
 
-/// The headers of a message without the API level that it demands; `None` if it demands none.
+/// Returns the headers without `Nats-Required-Api-Level`, or `None` if that header is absent.
 pub(crate) fn without_demand(headers: &Bytes) -> Option<Bytes> {
     wire::headers::get(headers, REQUIRED_LEVEL)?;
     let kept = wire::headers::without(headers, |name| name == REQUIRED_LEVEL.as_bytes());

@@ -1,10 +1,11 @@
-//! The objects that hold a stream's archived messages, as replicated state.
+//! The replicated table of the objects that hold a stream's archived messages.
 //!
-//! An object is live, then retired, then forgotten. Replicas give up their files only for live objects, and an object is deleted
-//! only once it is forgotten.
+//! An object is first live, then retired, then forgotten. A replica deletes local files only if a live object covers
+//! them. An object is deleted from the object store only after it is forgotten.
 //!
-//! Every [`Change`] names the version of the table that it was made for, and raises it. An object's name has that version too.
-//! So once the table is past it, an object that the table does not list can never be added, and anybody may delete it.
+//! Every [`Change`] applies to one version of the table, and increments that version. An object's name contains the
+//! version that it was uploaded for. Once the table has a higher version, an object that is not listed can never be
+//! added, so it is safe to delete.
 
 mod encoding;
 #[cfg(test)]
@@ -19,52 +20,53 @@ use messages::{Filters, MessageStore};
 
 /// Most objects that one [`Step::Retire`] names.
 pub const RETIRED_AT_ONCE_MAX: usize = 4096;
-/// An object's entry in a map.
+/// The estimated memory of one object's map entry.
 const OBJECT_MEMORY_BYTES: u64 = 96;
 
-/// Identifies an object of a stream. It displays as its name within the owner's folder for that stream.
+/// Identifies an object of a stream. `Display` gives the object's name within its owner's folder for that stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectName {
     pub first_seq: u64,
-    /// The version of the table that it was uploaded for.
+    /// The table version for which the object was uploaded.
     pub version: u64,
-    /// Distinguishes this attempt from others.
+    /// Distinguishes this upload attempt from other attempts for the same sequences.
     pub tag: u64,
-    /// The cluster or standalone server that uploaded it. No other changes or deletes it.
+    /// The cluster or standalone server that uploaded the object. Only the owner changes or deletes it.
     pub owner: u64,
 }
 
-/// An object with all messages of a range of sequences that were there when it was written.
+/// An object that holds the messages which existed in a range of sequences when it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Object {
     pub name: ObjectName,
     pub last_seq: u64,
 }
 
-/// A key that encrypts the stream's objects. Brokers' own keys encrypt it in their logs and checkpoints.
+/// A key that encrypts the stream's objects. In logs and checkpoints, this key is itself encrypted with the broker's key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key(pub Bytes);
 
 /// A change of an [`ObjectTable`]. Needs feature level 4.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
-    /// The change is refused at any other version.
+    /// The table version that the change applies to. At any other version the change is refused.
     pub version: u64,
     pub step: Step,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Encrypts further objects with this key. Those without encryption become outdated.
+    /// Encrypts future objects with this key. Existing unencrypted objects become outdated.
     AddKey(Key),
-    /// Adds an object, and retires one with the same sequences. It has `messages` messages, read after the command at
-    /// `read_index`.
+    /// Adds an object, and retires any live object with the same sequences. The new object holds `messages` messages,
+    /// which were read after the command at `read_index` was applied.
     Add {
         object: Object,
         messages: u64,
         read_index: u64,
     },
-    /// Retires the live objects with these first sequences. Without any, it only raises the version, which also opens the table.
+    /// Retires the live objects with these first sequences. An empty list only increments the version, which opens the
+    /// table.
     Retire(Vec<u64>),
     /// Forgets the objects that were retired up to this version, which no replica needs any more.
     Forget { version: u64 },
@@ -72,16 +74,17 @@ pub enum Step {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObjectTable {
-    /// 0 until the table is opened, which precedes the first upload so that no erasure goes unnoticed.
+    /// 0 until the table is opened. It is opened before the first upload, so that erasures during that upload are
+    /// tracked.
     version: u64,
     keys: Vec<Key>,
-    /// By first sequence. They do not overlap.
+    /// The live objects by first sequence. Their ranges do not overlap.
     live: BTreeMap<u64, Object>,
     /// The first sequences of the live objects that have to be written again.
     outdated: BTreeSet<u64>,
     /// The retired objects, each with its last sequence and the version that retired it.
     retired: BTreeMap<ObjectName, (u64, u64)>,
-    /// The last command that erased a message.
+    /// The log index of the last command that erased a message.
     erased_index: u64,
 }
 
@@ -148,7 +151,7 @@ impl ObjectTable {
         self.version > 0
     }
 
-    /// The last one encrypts.
+    /// The encryption keys, oldest first. New objects use the last key.
     pub fn keys(&self) -> &[Key] {
         &self.keys
     }
@@ -178,7 +181,7 @@ impl ObjectTable {
             .filter_map(|first_seq| self.live.get(first_seq).copied())
     }
 
-    /// The live objects of which no message is left.
+    /// The live objects whose messages have all been removed from the stream.
     pub fn emptied(&self, store: &dyn MessageStore) -> impl Iterator<Item = Object> {
         let state = store.state();
         let end = if state.num_deleted == 0 {
@@ -197,7 +200,7 @@ impl ObjectTable {
             .map(|(&name, &(last_seq, version))| (Object { name, last_seq }, version))
     }
 
-    /// The objects from which a message can be read, the best first.
+    /// The objects whose range contains `seq`: the live object first, then the retired ones.
     pub fn holding(&self, seq: u64) -> impl Iterator<Item = Object> {
         let last = ObjectName {
             first_seq: seq,
@@ -225,7 +228,7 @@ impl ObjectTable {
         name.version < self.version && !self.is_live(name) && !self.retired.contains_key(name)
     }
 
-    /// The first stretch of `seqs` that has messages and no live object. It begins with a message.
+    /// The first range within `seqs` that has messages and that no live object covers. The range starts at a message.
     pub fn uncovered(
         &self,
         store: &dyn MessageStore,
@@ -248,7 +251,7 @@ impl ObjectTable {
         (self.live.len() + self.retired.len()) as u64 * OBJECT_MEMORY_BYTES
     }
 
-    /// Follows the erasure of a message by the command at `index`.
+    /// Records that the command at `index` erased a message, and marks the object that holds it as outdated.
     pub(crate) fn note_erasure(&mut self, seq: u64, index: u64) {
         if self.is_open() {
             self.erased_index = index;
@@ -258,7 +261,7 @@ impl ObjectTable {
         }
     }
 
-    /// False if the change is refused, which leaves the table as it was.
+    /// Applies a change. Returns false, and leaves the table unchanged, if the change is refused.
     pub(crate) fn apply(&mut self, change: &Change, store: &dyn MessageStore) -> bool {
         if change.version != self.version {
             return false;

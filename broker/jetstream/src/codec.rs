@@ -24,7 +24,7 @@ pub struct Damaged {
 pub enum Cause {
     #[error("is corrupt")]
     Damage,
-    /// Nothing is wrong with it, but this version does not know it.
+    /// The input is intact, but a newer version wrote it in a format that this version does not know.
     #[error("is from a newer version")]
     Newer,
 }
@@ -56,12 +56,12 @@ impl Writer {
         varint::put(&mut self.out, value);
     }
 
-    /// Eight bytes: for values that use their whole range, such as times in nanoseconds.
+    /// Writes eight fixed bytes. Suits large values, such as times in nanoseconds.
     pub fn i64(&mut self, value: i64) {
         self.out.put_i64_le(value);
     }
 
-    /// Bytes with their length before them.
+    /// Writes length-prefixed bytes.
     pub fn bytes(&mut self, value: &[u8]) {
         self.u64(value.len() as u64);
         self.out.put_slice(value);
@@ -147,7 +147,8 @@ impl Reader {
         Ok(i64::from_le_bytes(array))
     }
 
-    /// A count of items of at least one byte each, so that no count can exceed what follows it.
+    /// Reads an item count of at most `limit`. Each item takes at least one byte, so a count above the remaining input
+    /// is corrupt.
     pub fn count(&mut self, limit: usize, what: &'static str) -> Result<usize, Damaged> {
         let count = self.u64(what)?;
         match usize::try_from(count) {

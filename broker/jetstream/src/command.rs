@@ -1,7 +1,7 @@
-//! What a stream's log contains: commands in a compact binary form.
+//! The commands in a stream's log, and their compact binary form.
 //!
-//! Publishes are encoded field by field, and decoding them copies nothing: subjects, headers and
-//! payloads are slices of the log entry. Rare commands carry their configuration as JSON.
+//! Publishes are encoded field by field, and decoding them copies nothing: subjects, headers and payloads are slices of
+//! the log entry. Rare commands carry their configuration as JSON.
 
 pub(crate) mod encoding;
 #[cfg(test)]
@@ -19,7 +19,7 @@ pub const MAX_BATCH_MESSAGES: usize = 512;
 /// Bytes after which a proposer stops adding messages to a publish command.
 pub const MAX_BATCH_BYTES: usize = 512 * 1024;
 
-/// Most messages in one atomic batch, whatever a server allows.
+/// The hard limit on the messages in one atomic batch, regardless of the server's configuration.
 pub const MAX_ATOMIC_MESSAGES: usize = 100_000;
 
 /// Largest header block of a stored message, bytes.
@@ -28,41 +28,41 @@ pub const MAX_HEADER_BYTES: usize = u16::MAX as usize;
 /// Most message ids in one command.
 pub const MAX_BATCH_IDS: usize = 16_384;
 
-/// Names one proposal, so that the server that made it can answer its client.
+/// Identifies a proposal, so that the proposing server can respond to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ProposalId {
     /// The server that proposed.
     pub origin: u64,
-    /// Unique on that server while it runs.
+    /// Unique on the proposing server until it restarts.
     pub number: u64,
 }
 
 /// One entry of a stream's log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
-    /// Stream time, as [`Timeline`](crate::stream::Timeline) explains it. All time rules of the machine use it.
+    /// The command's stream time (see [`Timeline`](crate::stream::Timeline)). All time-based rules of the state machine
+    /// use it.
     pub time_ns: i64,
-    /// Who waits for the outcome; `None` if nobody does.
+    /// The proposal that waits for the outcome, if any.
     pub proposal: Option<ProposalId>,
-    /// What to do.
     pub action: Action,
 }
 
 /// What a command does.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
-    /// Messages to store, each judged on its own, in order.
+    /// Messages to store in order. Each is validated separately.
     PublishBatch(Vec<Publish>),
-    /// Messages to store, each judged on its own, in order. Some belong to fast batches.
+    /// Messages to store in order, some of which belong to fast batches. Each is validated separately.
     FastBatch {
         messages: Vec<Publish>,
-        /// For each message, its reply subject if it belongs to a fast batch, or an empty one.
+        /// For each message, its reply subject if it belongs to a fast batch; otherwise empty.
         replies: Vec<Bytes>,
         bounds: BatchBounds,
     },
     /// Messages to store all together, or none of them.
     AtomicBatch {
-        /// The id its publisher chose.
+        /// The batch ID that the publisher chose.
         id: String,
         messages: Vec<Publish>,
     },
@@ -80,7 +80,7 @@ pub enum Action {
     Purge(Purge),
     /// Replace the stream's configuration; it was validated by the proposer.
     UpdateConfig(Box<StreamConfig>),
-    /// Record which version of its assignment the stream follows from here on. Needs feature level 3.
+    /// Record the version of the stream's assignment that is now in effect. Needs feature level 3.
     SetAssignmentVersion(u64),
     /// Add a consumer; its configuration was validated and completed by the proposer.
     CreateConsumer {
@@ -94,21 +94,22 @@ pub enum Action {
     },
     /// Remove a consumer.
     DeleteConsumer { name: String },
-    /// The next part of the backup that the stream is made of.
+    /// Apply the next part of the backup from which the stream is being restored.
     Restore(Restore),
     /// Deliveries and acknowledgements, one entry per consumer that progressed.
     ConsumerProgress(Vec<ConsumerProgress>),
     /// Change which objects hold the archived messages. Needs feature level 4.
     Archive(archive::Change),
-    /// Nothing but the time: lets messages expire on an idle stream.
+    /// Only advances stream time, so that messages expire on an idle stream.
     Tick,
     /// The next sequences belong to the [epoch](crate::lineage) with this ID. Needs feature level 3.
     BeginEpoch(u64),
     /// The leader's clock has stepped. Needs feature level 3.
     SetClock {
-        /// The clock minus stream time.
+        /// Wall-clock time minus stream time.
         offset_ns: i64,
-        /// How much of the clock's reading the leader doubts, if that is more than the step itself; otherwise 0.
+        /// How much of the leader's wall-clock time comes from forward steps that are still on probation, if that
+        /// exceeds this step; otherwise 0.
         doubt_ns: i64,
     },
 }
@@ -130,33 +131,34 @@ pub struct Publish {
     pub payload: Bytes,
 }
 
-/// A stretch of the messages of a mirror's or source's origin, in order.
+/// A contiguous range of the origin's sequences with their messages, which a mirror or source has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Copied {
     /// The key of the source, see [`StreamSource::key`](crate::config::StreamSource::key).
     pub source: String,
     /// The identity that the origin reports, which distinguishes streams of the same name; empty if it reports none.
     pub identity: String,
-    /// The stretch begins after this sequence of the origin.
+    /// The range begins after this sequence of the origin.
     pub after: u64,
-    /// The stretch ends with this sequence of the origin.
+    /// The range ends with this sequence of the origin.
     pub up_to: u64,
     pub messages: Vec<CopiedMessage>,
     /// A mirror adds the ids of these messages to its duplicate window. Needs feature level 2.
     pub remembers_ids: bool,
-    /// The origin removed these sequences before they were copied. Such a stretch has no messages. An empty one marks the
-    /// start of gap detection. Needs feature level 3.
+    /// The origin removed these sequences before they were copied, so `messages` is empty. A gap with an empty range
+    /// marks the start of gap detection. Needs feature level 3.
     pub is_gap: bool,
-    /// Comes with an empty stretch. Needs feature level 3.
+    /// Information about the origin. It is set only if the range is empty. Needs feature level 3.
     pub note: Option<OriginNote>,
 }
 
-/// What a leader has learned about an origin, besides its messages.
+/// Information about an origin's history that a leader records in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OriginNote {
-    /// The history of the messages that follow. A source goes back to where that left the one before.
+    /// The lineage of the messages that follow. A source's position moves back to where this lineage diverges from the
+    /// previous one.
     Lineage(Option<Lineage>),
-    /// Replaces the mark.
+    /// Sets or clears the stored [`Mark`].
     Mark(Option<Mark>),
     /// The stream with this identity was replaced before the sequences in `after + 1..=up_to` were copied.
     Lost {
@@ -166,12 +168,12 @@ pub enum OriginNote {
     },
 }
 
-/// A point that distinguishes the copied history from other histories. For a source, it is a message that it copied. For a
-/// mirror, it is where the origin diverged from the mirror's history.
+/// A sequence and a time that distinguish the copied history from other histories of the origin. A source marks a
+/// message that it copied. A mirror marks the point at which the origin diverged from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub seq: u64,
-    /// By the origin's clock.
+    /// The time according to the origin's clock.
     pub time_ns: i64,
 }
 
@@ -206,10 +208,10 @@ pub struct CopiedMessage {
     pub message: Publish,
 }
 
-/// A part of a backup. They come in this order, consumers and messages any number of times.
+/// One step of a restore or of a move. A restore starts with `Begin`, and finishes with `End` or `Abandon`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restore {
-    /// The commands that follow make up the stream, which begins at this sequence.
+    /// Starts the restore. The restored stream begins at `first_seq`.
     Begin { first_seq: u64 },
     /// A consumer with its delivery state.
     Consumer {
@@ -219,25 +221,26 @@ pub enum Restore {
     },
     /// Messages in the order of their sequences.
     Messages(Vec<CopiedMessage>),
-    /// Sequences whose messages the backup has shown to be deleted after it brought them. From feature level 2.
+    /// Removes restored messages that a later part of the backup lists as deleted. Needs feature level 2.
     Remove(Vec<std::ops::RangeInclusive<u64>>),
-    /// The rest will not come: the stream can only be deleted.
+    /// Aborts the restore. Afterwards the stream can only be deleted.
     Abandon,
-    /// That was all; the stream's last sequence may be behind its last message.
+    /// Completes the restore. `last_seq` may be higher than the sequence of the last message.
     End { last_seq: u64 },
-    /// How far the source of a move has copied one of its own sources. Needs feature level 2, like all below.
+    /// Sets how far the stream has copied one of its sources. This and all later variants need at least feature level 2.
     Position {
         source: String,
         seq: u64,
         identity: String,
     },
-    /// For the source of a move: refuse every change from here on.
+    /// Makes a stream that is moving to another cluster refuse all further changes.
     Freeze,
-    /// The move was cancelled.
+    /// Ends a freeze, because the move was cancelled.
     Thaw,
-    /// Lanes of a consumer that an earlier part has brought. Needs feature level 3.
+    /// Adds lanes to a consumer that an earlier part restored. Needs feature level 3.
     Lanes(ConsumerProgress),
-    /// When schedules are due whose messages earlier parts have brought. Needs feature level 4.
+    /// Sets the next firing times of schedules. Earlier parts have restored the schedules' messages. Needs feature
+    /// level 4.
     Schedules(Vec<DueSchedule>),
 }
 
@@ -245,7 +248,7 @@ pub enum Restore {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueSchedule {
     pub subject: Bytes,
-    /// Of the message that is the schedule.
+    /// The sequence of the message that defines the schedule.
     pub seq: u64,
     /// Nanoseconds since 1970.
     pub due_ns: i64,
@@ -262,10 +265,9 @@ pub struct Purge {
     pub keep: u64,
 }
 
-/// What happened to one consumer since its last progress.
+/// One consumer's deliveries and acks since its previous progress command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerProgress {
-    /// Name of the consumer.
     pub consumer: String,
     pub progress: Progress,
 }

@@ -23,7 +23,7 @@ pub enum Retention {
     /// Until a limit removes them.
     #[default]
     Limits,
-    /// Until every consumer that wants them has acknowledged them.
+    /// Until every consumer whose filters match them has acknowledged them.
     Interest,
     /// Until one consumer has acknowledged them.
     WorkQueue,
@@ -149,10 +149,10 @@ pub struct StreamSource {
     pub consumer: Option<SourceConsumer>,
 }
 
-/// Everything a person can configure about a stream.
+/// A stream's configuration.
 ///
-/// Serialised with the API's field names. Durations are nanoseconds. Limits of -1 (and of 0, as a
-/// client sends it) mean no limit.
+/// Serialised with the API's field names. Durations are nanoseconds. Limits of -1 (and of 0, as a client sends it) mean
+/// no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StreamConfig {
@@ -236,7 +236,8 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Whether `asked` repeats a stored configuration, which has no required level if it comes from an old backup.
+/// Whether the requested configuration `asked` equals the stored one. A stored configuration from an old backup has no
+/// required API level, which counts as level 0.
 pub fn is_same_config(stored: &StreamConfig, asked: &StreamConfig) -> bool {
     let mut asked = asked.clone();
     if !crate::level::is_stamped(&stored.metadata) {
@@ -245,7 +246,7 @@ pub fn is_same_config(stored: &StreamConfig, asked: &StreamConfig) -> bool {
     *stored == asked
 }
 
-/// With `true` for this metadata key, replicas answer direct gets without asking the leader.
+/// If this metadata key is `true`, replicas serve direct gets without contacting the leader.
 pub const STALE_READS_KEY: &str = "weir.dev/stale-reads";
 
 impl StreamConfig {

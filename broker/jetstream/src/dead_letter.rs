@@ -89,8 +89,8 @@ impl Failure<'_> {
     }
 }
 
-/// Appends the headers of `original` to a block, disarmed. Some clients end a line at a lone CR or LF, so those become
-/// spaces.
+/// Appends the headers of `original` to a block, and prefixes the reserved names so that they have no effect. Some
+/// clients end a line at a lone CR or LF, so those become spaces.
 fn followed_by(mut block: Vec<u8>, original: &[u8]) -> Vec<u8> {
     let one_line = |byte: &u8| if b"\r\n".contains(byte) { b' ' } else { *byte };
     block.truncate(block.len() - "\r\n".len());

@@ -1,4 +1,4 @@
-//! Whole numbers of any size, as counters keep them.
+//! Arbitrary-precision integers for counters.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 /// Most digits of a number that a message may carry; a header block can not hold many more.
 pub const MAX_DIGITS: usize = 64 * 1024;
 
-/// A whole number without a bound.
+/// An arbitrary-precision integer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Integer {
     /// False for zero.

@@ -18,7 +18,7 @@ pub struct ApiError {
     /// The exact failure, 10002..=10228.
     #[serde(default)]
     pub err_code: u16,
-    /// Text for a person.
+    /// The human-readable error message.
     #[serde(default)]
     pub description: Cow<'static, str>,
 }

@@ -7,16 +7,16 @@ const SUFFIX: &[u8] = b".$FI";
 /// The default number of messages between acks, for a publisher that specifies none.
 const USUAL_PACE: u16 = 10;
 
-/// A message's place in its batch.
+/// A message's position in its fast batch, and the batch's options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place<'a> {
-    /// The id its publisher chose.
+    /// The batch ID that the publisher chose.
     pub id: &'a [u8],
     /// The publisher requests an ack after at most this many messages.
     pub pace: u16,
     /// Whether the batch continues after some of its messages were lost.
     pub takes_gaps: bool,
-    /// Counted from 1.
+    /// The message's sequence within the batch, starting at 1.
     pub sequence: u64,
     pub operation: Operation,
 }
@@ -35,7 +35,7 @@ pub enum Operation {
     Ping,
 }
 
-/// Whether a publish with this reply subject is for a fast batch, rightly or wrongly.
+/// Whether a reply subject has the suffix of a fast batch. The rest of the subject may still be invalid.
 pub fn is_fast(reply: &[u8]) -> bool {
     reply.len() > SUFFIX.len() && reply.ends_with(SUFFIX)
 }
@@ -56,7 +56,7 @@ pub fn subject_of_place(reply: &Bytes, headers: &[u8]) -> Option<Bytes> {
 }
 
 impl<'a> Place<'a> {
-    /// `None` if the subject makes no sense.
+    /// Parses a reply subject; `None` if it is malformed.
     pub fn parse(reply: &'a [u8]) -> Option<Place<'a>> {
         let mut words = reply.strip_suffix(SUFFIX)?.rsplit(|byte| *byte == b'.');
         let operation = match number(words.next()?)? {
@@ -67,7 +67,7 @@ impl<'a> Place<'a> {
             4 => Operation::Ping,
             _ => return None,
         };
-        // The sequence after it must exist, too.
+        // Refuse `u64::MAX`, so that the next sequence cannot overflow.
         let sequence = number(words.next()?).filter(|sequence| *sequence < u64::MAX)?;
         let is_possible = match operation {
             Operation::Start => sequence == 1,
@@ -84,7 +84,7 @@ impl<'a> Place<'a> {
             Some(pace) => u16::try_from(pace).unwrap_or(u16::MAX),
         };
         let id = words.next()?;
-        // A subject that begins with the id has no prefix to listen to.
+        // The subject needs an inbox prefix before the ID.
         words.next()?;
         is_possible.then_some(Place {
             id,
@@ -95,7 +95,7 @@ impl<'a> Place<'a> {
         })
     }
 
-    /// Whether the batch is over with this message.
+    /// Whether this message ends the batch.
     pub(crate) fn is_last(&self) -> bool {
         matches!(self.operation, Operation::Commit | Operation::End)
     }

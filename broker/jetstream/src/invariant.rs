@@ -1,8 +1,8 @@
 //! Invariants that the state machines check with every command, in constant time.
 //!
 //! A violation is a bug, and takes the replica out of service. So a check must hold for every state that a backup, a
-//! released version or corruption can produce. That rules out two obvious ones: a consumer may be ahead of its stream,
-//! and the byte count of a stream with corrupt messages is an estimate.
+//! released version or corruption can produce. Two obvious checks are therefore omitted, because a consumer may be
+//! ahead of its stream, and the byte count of a stream with corrupt messages is an estimate.
 
 /// An invariant that does not hold, with the values that show it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,5 @@
-//! JSON of API requests: strict about unknown fields unless told otherwise, lenient about `null` and the case of names.
+//! Parses the JSON of API requests. Unknown fields are errors by default, `null` means unset, and names are
+//! case-insensitive.
 
 mod fields;
 
@@ -33,17 +34,17 @@ pub fn parse_document<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
     read(value, Unknown::Shown)
 }
 
-/// Reads a request as [`parse`] does, and passes over the fields that nobody knows.
+/// Like [`parse`], but ignores unknown fields.
 pub fn parse_tolerantly<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
     pass_over(or_no_fields(text)).map_err(refused)
 }
 
-/// Reads what is already JSON as [`parse`] does.
+/// Like [`parse`], but for an already parsed JSON value.
 pub fn read<T: DeserializeOwned>(value: Value, unknown: Unknown) -> Result<T, ApiError> {
     T::deserialize(Given { value, unknown }).map_err(refused)
 }
 
-/// Reads what clients send outside of the API, without the fields that nobody knows.
+/// Parses JSON that is not a regular API request, such as a pull request, and ignores unknown fields.
 pub fn pass_over<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Error> {
     let value = serde_json::from_slice(text)?;
     let unknown = Unknown::PassedOver;
@@ -98,8 +99,8 @@ fn cut_off() -> ApiError {
 
 const CUT_OFF: &str = "unexpected end of JSON input";
 
-/// Gives nats-server's texts for truncated input and for unknown values. Clients recognise an unknown field by the text
-/// `json: unknown field "name"`.
+/// Formats a JSON error with nats-server's texts for truncated input and unknown values. Clients recognise an unknown
+/// field by the text `json: unknown field "name"`.
 pub(crate) fn words(error: &serde_json::Error) -> String {
     if error.is_eof() {
         return CUT_OFF.to_owned();
@@ -118,7 +119,8 @@ pub(crate) fn words(error: &serde_json::Error) -> String {
     }
 }
 
-/// `expected` names the values that there are.
+/// nats-server's error text for an unknown enum value. `expected` is serde's list of valid values, which identifies the
+/// enum.
 fn unknown_value(value: &str, expected: &str) -> String {
     if expected.ends_with("`s2`") {
         return "unknown compression algorithm".to_owned();

@@ -5,28 +5,28 @@ use std::collections::BTreeMap;
 
 /// The JetStream API level this server implements.
 pub const API_LEVEL: u32 = 5;
-/// The nats-server version whose API this server speaks.
+/// The nats-server version whose API this server implements.
 pub const VERSION: &str = "2.15.3";
 
-/// Metadata with such keys are written by servers, not by people.
+/// The prefix of the metadata keys that only servers write.
 const PREFIX: &str = "_nats.";
 /// The prefixes of the metadata keys with which a mirror or source identifies itself on its consumer.
 const READERS: [&str; 2] = ["_nats.mirror.", "_nats.src."];
 /// The level that a stream or consumer needs; stored with it.
 const REQUIRED: &str = "_nats.req.level";
-/// The version and the level of the server that answers; only in responses.
+/// The responding server's version and API level. These keys appear only in responses.
 const SERVER_VERSION: &str = "_nats.ver";
 const SERVER_LEVEL: &str = "_nats.level";
 /// Marks the consumer of a mirror or source of this JetStream system. It is never shown, and no client or backup sets it.
 pub(crate) const LOCAL_READER: &str = "_nats.weir.local";
 
-/// Replaces what a client claims by the level that is needed.
+/// Sets the required API level, and removes the server's version and level if the client sent them back.
 pub(crate) fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
     forget_server(metadata);
     metadata.insert(REQUIRED.to_owned(), needed.to_string());
 }
 
-/// Whether the metadata name a required level. Those of nats-server before 2.11 do not.
+/// Whether the metadata has a required level. nats-server before 2.11 does not write one.
 pub fn is_stamped(metadata: &BTreeMap<String, String>) -> bool {
     metadata.contains_key(REQUIRED)
 }
@@ -43,20 +43,20 @@ pub fn add_server(metadata: &mut BTreeMap<String, String>) {
     metadata.insert(SERVER_VERSION.to_owned(), VERSION.to_owned());
 }
 
-/// Takes out what is only true of the server that answered.
+/// Removes the responding server's version and API level.
 pub fn forget_server(metadata: &mut BTreeMap<String, String>) {
     metadata.remove(SERVER_LEVEL);
     metadata.remove(SERVER_VERSION);
 }
 
-/// Takes out all that servers write: clients send back what they were shown. Which stream copies with a consumer
-/// stays.
+/// Removes the keys that servers write, because clients send back the metadata that they received. The keys that
+/// identify a consumer's mirror or source are kept.
 pub fn forget_all(metadata: &mut BTreeMap<String, String>) {
     let names_reader = |key: &str| READERS.iter().any(|reader| key.starts_with(reader));
     metadata.retain(|key, _| !key.starts_with(PREFIX) || names_reader(key));
 }
 
-/// Why this server cannot serve what has these metadata, in nats-server's words; `None` if it can.
+/// Why this server cannot serve a stream or consumer with this metadata, in nats-server's words; `None` if it can.
 pub fn unsupported(metadata: &BTreeMap<String, String>) -> Option<String> {
     let needed = metadata.get(REQUIRED).filter(|level| !level.is_empty())?;
     let is_known = needed.parse::<u32>().is_ok_and(|level| level <= API_LEVEL);

@@ -1,9 +1,9 @@
 //! JetStream's rules as pure state machines.
 //!
-//! This crate knows what a stream and a consumer are: how their configurations are judged, how a
-//! committed command changes them, and what the JetStream API says about them. It must not know
-//! where time, networks, disks or consensus come from: time arrives inside commands, messages live
-//! behind `messages::MessageStore`, and everything to be sent leaves as an [`Effect`].
+//! This crate defines streams and consumers: how their configurations are validated, how a committed command changes
+//! them, and how the JetStream API reports them. It must not depend on clocks, networks, disks or consensus. Time
+//! arrives inside commands, messages live behind `messages::MessageStore`, and everything to be sent leaves as an
+//! [`Effect`].
 //!
 //! Start with [`StreamMachine`], which applies [`Command`]s in log order.
 

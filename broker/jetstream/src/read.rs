@@ -22,19 +22,19 @@ pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, parse_reques
 /// Most deleted sequences a stream info response lists.
 pub const MAX_DELETED_DETAILS: usize = 1_000_000;
 
-/// Why a read gave nothing.
+/// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// An error for the client.
     #[error(transparent)]
     Api(#[from] ApiError),
-    /// The store of this server failed; a damaged message may exist on another replica.
+    /// The store of this server failed; a corrupt message may be intact on another replica.
     #[error(transparent)]
     Store(#[from] messages::Error),
 }
 
 impl StreamMachine {
-    /// What the stream holds, with the details the request asks for.
+    /// The stream's state, with the details that the request selects.
     pub fn info_state(&self, request: &InfoRequest) -> (Paged, StreamState) {
         let store = self.store();
         let mut state = summary(store);
@@ -84,7 +84,7 @@ pub fn summary(store: &dyn MessageStore) -> StreamState {
     }
 }
 
-/// Finds the message a `STREAM.MSG.GET` asks for.
+/// Finds the message that a `STREAM.MSG.GET` request selects.
 ///
 /// # Errors
 /// [`ApiError::BAD_REQUEST`] if the request contradicts itself, [`ApiError::NO_MESSAGE_FOUND`].
@@ -126,7 +126,8 @@ fn last_message(
     seq.map_or(Ok(None), |seq| store.get(seq))
 }
 
-/// The message with the wanted sequence, or the first one from there or from a time on.
+/// The message at the requested sequence. With `next_by_subj` or `start_time`, the first match from the requested start
+/// on.
 fn first_message(
     store: &dyn MessageStore,
     timeline: &Timeline,

@@ -1,4 +1,4 @@
-//! Values by name and by a small id, for indexes that refer to them.
+//! A map whose values can be looked up by name or by a small numeric ID. Indexes refer to the values by ID.
 
 use std::collections::BTreeMap;
 

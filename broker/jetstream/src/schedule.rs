@@ -1,4 +1,5 @@
-//! When a scheduled message is due: `@at`, `@every`, cron patterns and their names.
+//! Parses message schedules and computes their firing times: `@at`, `@every`, cron patterns, and aliases such as
+//! `@daily`.
 
 mod cron;
 
@@ -11,10 +12,10 @@ use cron::Cron;
 
 const SECOND_NS: i64 = 1_000_000_000;
 
-/// A pattern of times.
+/// The times at which a scheduled message fires.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Schedule {
-    /// Once, nanoseconds since 1970.
+    /// Fires once at this time, in nanoseconds since 1970.
     At(i64),
     /// Repeats at this interval, in nanoseconds.
     Every(i64),
@@ -29,13 +30,13 @@ pub enum Invalid {
 }
 
 impl Schedule {
-    /// Reads a pattern. Only cron patterns may have a time zone.
+    /// Parses a pattern. Only cron patterns may have a time zone.
     ///
     /// # Errors
-    /// The pattern or the time zone is none, or the pattern names no time of the next years.
+    /// The pattern or the time zone is invalid.
     pub fn parse(text: &str, time_zone: Option<&str>) -> Result<Schedule, Invalid> {
         let time_zone = match time_zone {
-            // Servers may be anywhere: their own time zone must not decide.
+            // `Local` means UTC, because replicas in different time zones must agree.
             Some("Local") => Some(TimeZone::UTC),
             Some(name) => Some(named_time_zone(name).ok_or(Invalid::TimeZone)?),
             None => None,
@@ -72,8 +73,8 @@ impl Schedule {
         Some(begun_ns.saturating_add(pause_ns.saturating_mul(firings + 1)))
     }
 
-    /// The first time after `now_ns` of a schedule that began or was due at `from_ns`; `None` if
-    /// there is none. A time that has passed already is due at once.
+    /// The next firing time of a schedule that began or was last due at `from_ns`; `None` if there is none. It is after
+    /// `now_ns`, except that an `@at` time in the past is returned unchanged and so fires at once.
     pub fn next_ns(&self, from_ns: i64, now_ns: i64) -> Option<i64> {
         match self {
             Schedule::At(time_ns) => Some(*time_ns),
@@ -93,13 +94,13 @@ fn rounded(time_ns: i64) -> i64 {
     time_ns.saturating_add(SECOND_NS / 2).div_euclid(SECOND_NS) * SECOND_NS
 }
 
-/// The time zone of this very name, by the tables in this program: all servers have the same.
+/// Looks up a time zone by its exact IANA name. It uses the bundled database, so that all servers agree.
 pub fn named_time_zone(name: &str) -> Option<TimeZone> {
     let time_zone = TimeZoneDatabase::bundled().get(name).ok()?;
     (time_zone.iana_name() == Some(name)).then_some(time_zone)
 }
 
-/// The pattern that a name stands for.
+/// Expands an alias such as `@daily` to its cron pattern.
 fn named(text: &str) -> &str {
     match text {
         "@yearly" | "@annually" => "0 0 0 1 1 *",

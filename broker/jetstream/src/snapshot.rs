@@ -1,11 +1,12 @@
-//! Backups of streams: what is in them, and in which order.
+//! The contents of a stream's backup.
 //!
-//! First comes what the stream holds, as a file, then each consumer with what it has delivered, then the
-//! messages. The configuration of the stream is not in it: who makes a backup gets it beside, and names it
-//! when restoring. This is the form of nats-server 2.15, so that backups of either server restore into both.
-//! Backups of nats-server 2.10 to 2.14 are only read; see [`stream_snapshot::legacy`].
+//! A backup has a file with the stream's state, then a file for each consumer, then the messages. It does not contain
+//! the stream's configuration: the client receives that separately, and supplies it when restoring. This is the format
+//! of nats-server 2.15, so each server can restore the other's backups. Backups of nats-server 2.10 to 2.14 can be read
+//! but not written; see [`stream_snapshot::legacy`].
 //!
-//! [`Contents`] tells what to write; [`Restoring`] judges what is read and turns it into commands.
+//! [`Contents`] produces the entries to write. [`Restoring`] validates the entries that are read, and turns them into
+//! commands.
 
 mod consumer;
 mod restoring;
@@ -28,10 +29,10 @@ use consumer::ConsumerFile;
 
 const STATE_FILE: &str = "state.json";
 const CONSUMERS: &str = "consumers/";
-/// Runs of sequences that are listed while the stream is locked. Messages after them are sent.
+/// Most sequence ranges that an incremental backup lists while the stream is locked. Later messages are sent in full.
 const RETAINED_RUNS_MAX: usize = 1 << 20;
-/// Messages of an incremental backup that are read together with the state. A small one is thus consistent however
-/// fast the stream changes.
+/// Limits the messages of an incremental backup that are read together with the state. A backup within these limits is
+/// consistent however fast the stream changes.
 const FIRST_BATCH: ReadLimits = ReadLimits {
     messages_max: 4096,
     bytes_max: 1024 * 1024,
@@ -41,14 +42,16 @@ const FIRST_BATCH: ReadLimits = ReadLimits {
 struct StateFile<'a> {
     #[serde(flatten)]
     state: &'a StreamState,
-    /// An extension, which nats-server ignores.
+    /// The positions of the stream's sources. This is a Weir extension, which nats-server ignores.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     weir_positions: Vec<SourcePosition>,
-    /// Another one. Unlike the positions, it holds for a backup that is restored only in part.
+    /// The stream's lineage, also a Weir extension. Unlike the positions, it stays valid if only part of the backup is
+    /// restored.
     weir_lineage: Vec<SourcePosition>,
 }
 
-/// An entry among a stream's positions. A source's last message has its position too, but the stream may have removed that.
+/// An entry of the stream's position table. A source's position is also in the header of its last copied message, but
+/// the stream may have removed that message.
 #[derive(Debug, Serialize, Deserialize)]
 struct SourcePosition {
     source: String,
@@ -70,24 +73,24 @@ impl SourcePosition {
     }
 }
 
-/// The entries that say how far the sources were copied.
+/// The keys of the position table entries that record how far each source was copied.
 fn position_keys(config: &StreamConfig) -> Vec<String> {
     let sources = config.sources.iter().map(|source| source.key());
     sources.flat_map(|key| [origin_key(&key), key]).collect()
 }
 
-/// What a backup begins with, as it was at one moment, and which messages follow.
+/// The first entries of a backup, captured at one moment, and the sequence at which its messages continue.
 pub struct Contents {
-    /// What the stream held then.
+    /// The stream's state at the start of the backup.
     pub state: StreamState,
-    /// The sequence from which messages follow the entries.
+    /// The first sequence to send after the entries in `files`.
     pub next_seq: u64,
     /// Entries that are not written yet.
     files: VecDeque<Entry>,
 }
 
 impl Contents {
-    /// Of the stream as it is now, with or without its consumers.
+    /// Captures the stream's current state and, if `with_consumers`, its consumers.
     pub fn of(stream: &StreamMachine, with_consumers: bool, now_ns: i64) -> Contents {
         let (_, mut state) = stream.info_state(&InfoRequest::default());
         let last_seq = state.last_seq;
@@ -114,8 +117,8 @@ impl Contents {
         }
     }
 
-    /// Lists the messages up to `after_seq` instead of sending them. The last of them is still sent: its time shows
-    /// the client whether this is the history that it has.
+    /// Lists the messages up to `after_seq` instead of sending them. The last of them is still sent, so that the client
+    /// can check by its timestamp that it has the same history.
     pub fn skip_through(&mut self, stream: &StreamMachine, after_seq: u64) {
         let store = stream.store();
         let end = after_seq.min(self.state.last_seq);
@@ -143,7 +146,8 @@ impl Contents {
             payload: retained.to_bytes().into(),
             ..Entry::default()
         });
-        // What cannot be read now is fetched from the archive, or reported, when its turn comes.
+        // Ignore read errors here. When the message is sent later, it is fetched from the archive or the error is
+        // reported.
         for message in store
             .read_batch(self.next_seq, FIRST_BATCH)
             .unwrap_or_default()

@@ -7,7 +7,7 @@ pub const ZONE_TAG: &str = "zone:";
 /// The prefix of the server tag that names the machine that a server runs on.
 pub const NODE_TAG: &str = "node:";
 
-/// The failure domains of a server. It shares an unknown one with no other server.
+/// The failure domains of a server. An unknown zone or node counts as different from every other.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Location<'a> {
     pub zone: Option<&'a str>,
@@ -15,7 +15,7 @@ pub struct Location<'a> {
 }
 
 impl<'a> Location<'a> {
-    /// The first tag with each prefix counts.
+    /// Reads the location from a server's tags. If several tags have the same prefix, the first counts.
     pub fn of(tags: &'a [String]) -> Self {
         let value = |prefix: &str| {
             tags.iter().find_map(|tag| {
@@ -51,7 +51,7 @@ impl Overlap {
     }
 }
 
-/// A zone without which the other replicas are no majority.
+/// A zone whose failure would leave the replicas without a majority, if there is one.
 pub fn critical_zone<'a>(replicas: &[Location<'a>]) -> Option<&'a str> {
     let mut zones = replicas.iter().filter_map(|one| one.zone);
     zones.find(|zone| {

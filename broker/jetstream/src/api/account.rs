@@ -1,4 +1,4 @@
-//! What an account uses and may use.
+//! An account's JetStream usage and limits.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +75,7 @@ pub struct AccountInfo {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
     pub api: ApiStats,
-    /// By name, if the account's limits are tiered.
+    /// The usage of each tier, by tier name. Empty unless the account's limits are tiered.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tiers: BTreeMap<String, Tier>,
 }

@@ -43,7 +43,7 @@ pub enum Advisory {
     ApiLimitReached(ApiLimitReached),
 }
 
-/// What happened to a stream or consumer.
+/// The change that a stream or consumer advisory reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ActionKind {
@@ -97,7 +97,7 @@ pub struct Delivery {
     pub domain: String,
 }
 
-/// A stream, or a consumer, that has a new leader or none.
+/// Reports that a stream or consumer has elected a leader or lost its quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Leader {
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -112,7 +112,7 @@ pub struct Leader {
     pub domain: String,
 }
 
-/// The server that leads the meta group now.
+/// Reports the new leader of the meta group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DomainLeader {
     /// The leader's ID in the group.
@@ -123,12 +123,12 @@ pub struct DomainLeader {
     pub domain: String,
 }
 
-/// A server that left the cluster, or has no room left.
+/// Reports that a server was removed from the cluster or has run out of storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ServerEvent {
     pub server: String,
     pub server_id: String,
-    /// The stream for which there was no room.
+    /// The stream that ran out of storage.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub stream: String,
     pub cluster: String,
@@ -163,13 +163,13 @@ pub struct BatchAbandoned {
     pub stream: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
-    /// The id its publisher chose.
+    /// The batch ID that the publisher chose.
     pub batch: String,
     /// `timeout`, `large` or `incomplete`.
     pub reason: String,
 }
 
-/// A backup of a stream begins to be sent.
+/// Reports that the transfer of a stream's backup has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SnapshotCreate {
     pub stream: String,
@@ -180,7 +180,7 @@ pub struct SnapshotCreate {
     pub domain: String,
 }
 
-/// No more of a backup is sent.
+/// Reports that the transfer of a stream's backup has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SnapshotComplete {
     pub stream: String,
@@ -194,7 +194,7 @@ pub struct SnapshotComplete {
     pub error: String,
 }
 
-/// A stream is about to be made of a backup.
+/// Reports that the restore of a stream has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestoreCreate {
     pub stream: String,
@@ -203,7 +203,7 @@ pub struct RestoreCreate {
     pub domain: String,
 }
 
-/// A stream was made of a backup, or could not be.
+/// Reports that the restore of a stream has finished or failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestoreComplete {
     pub stream: String,
@@ -277,7 +277,7 @@ impl Advisory {
         }
     }
 
-    /// Where the event is published.
+    /// The subject on which the event is published.
     pub fn subject(&self) -> String {
         let of_consumer = |event: &str, stream: &str, consumer: &str| {
             format!("{PREFIX}.CONSUMER.{event}.{stream}.{consumer}")

@@ -6,28 +6,28 @@ use super::{ClusterInfo, Paged, is_default};
 use crate::consumer::{ConsumerConfig, ConsumerInfo};
 use crate::timestamp::Timestamp;
 
-/// What a create request does with a consumer of that name.
+/// How a create request treats an existing consumer of the same name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CreateAction {
-    /// Create it, or update it if it exists.
+    /// Create the consumer, or update it if it exists.
     #[default]
     #[serde(rename = "")]
     CreateOrUpdate,
-    /// Fail if a different one exists.
+    /// Fail if the consumer exists with a different configuration.
     Create,
-    /// Fail if none exists.
+    /// Fail if the consumer does not exist.
     Update,
 }
 
-/// The body of a create.
+/// The body of a create request.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CreateRequest {
     pub stream_name: String,
     pub config: ConsumerConfig,
     pub action: CreateAction,
-    /// Refuse what would be corrected silently otherwise.
+    /// Reject invalid settings instead of correcting them silently.
     pub pedantic: bool,
 }
 
@@ -39,28 +39,28 @@ pub struct ListRequest {
     pub offset: usize,
 }
 
-/// The body of a pause; empty to resume.
+/// The body of a pause request. An empty body resumes the consumer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PauseRequest {
     pub pause_until: Option<Timestamp>,
 }
 
-/// The body of an unpin.
+/// The body of an unpin request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct UnpinRequest {
     pub group: String,
 }
 
-/// The body of a reset; `seq` 0 goes back to the ack floor.
+/// The body of a reset request. A `seq` of 0 resets the consumer to its ack floor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ResetRequest {
     pub seq: u64,
 }
 
-/// The body of a release, which names one blocked key or all.
+/// The body of a release request, which names one blocked key or all of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReleaseRequest {

@@ -9,27 +9,28 @@ use crate::error::ApiError;
 /// Confirms that a message, or all messages of an atomic batch, are stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PubAck {
-    /// Sequence of the stored message, of the last one of a batch, or of the earlier copy.
+    /// The sequence of the stored message. For a batch it is that of the last message, and for a duplicate that of the
+    /// original.
     pub seq: u64,
     /// The message id was seen within the duplicate window.
     pub duplicate: bool,
-    /// The counter after the message, on a stream of counters; empty if damage took what was before it.
+    /// On a counter stream, the counter's value after this message. Empty if the previous value was lost to corruption.
     pub value: Option<Box<str>>,
     /// The batch that was stored.
     pub batch: Option<Box<StoredBatch>>,
 }
 
-/// A word to the publisher of a fast batch. The first three have this form as JSON.
+/// A reply to the publisher of a fast batch. All variants except `End` are serialized directly as JSON.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub enum BatchReply {
-    /// The messages up to `seq` were dealt with; the next word comes `msgs` messages later.
+    /// Acknowledges the batch's messages up to `seq`. The next ack follows after `msgs` more messages.
     Ack { seq: u64, msgs: u16 },
-    /// Message `last_seq` was to come next, but it was `seq`.
+    /// Reports a gap: message `last_seq` was expected, but message `seq` arrived.
     Gap { last_seq: u64, seq: u64 },
     /// Message `seq` was refused.
     Err { seq: u64, error: ApiError },
-    /// The batch is over, or was never begun.
+    /// The batch has ended, or could not be started.
     #[serde(skip)]
     End(Result<PubAck, ApiError>),
 }
@@ -37,9 +38,9 @@ pub enum BatchReply {
 /// A batch of messages that is stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredBatch {
-    /// The id its publisher chose.
+    /// The batch ID that the publisher chose.
     pub id: String,
-    /// How many messages it had.
+    /// The number of messages in the batch.
     pub count: u64,
 }
 
@@ -50,7 +51,7 @@ struct Refused<'a> {
     seq: u64,
 }
 
-/// The beginning of every acknowledgement of one stream, prepared once.
+/// Writes the publish acks of one stream. It serializes their common JSON prefix only once.
 #[derive(Clone, Debug)]
 pub struct PubAckWriter {
     stream: String,

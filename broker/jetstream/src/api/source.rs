@@ -6,15 +6,16 @@ use super::is_default;
 use crate::config::{External, SubjectTransform};
 use crate::error::ApiError;
 
-/// How far an origin has been copied.
+/// The progress of a mirror or source in copying its origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SourceInfo {
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
-    /// Messages of the origin that are not here yet.
+    /// The number of the origin's messages that have not been copied yet.
     pub lag: u64,
-    /// The last sequence copied from the origin; 0 for a mirror, whose own last sequence is the same.
+    /// The last sequence copied from the origin. It is 0 for a mirror, where the stream's own last sequence gives the
+    /// position.
     #[serde(skip_serializing_if = "is_default")]
     pub seq: u64,
     /// Nanoseconds since the last contact with the origin; -1 for never.
@@ -26,12 +27,12 @@ pub struct SourceInfo {
     pub filter_subject: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subject_transforms: Vec<SubjectTransform>,
-    /// Only Weir has this.
+    /// A Weir extension, which nats-server does not report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<Gap>,
 }
 
-/// Sequences that the origin removed before they were copied. Several gaps make one, from the first to the last.
+/// Sequences that the origin removed before they were copied. Several gaps are merged into one range that spans them all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Gap {
     pub first_seq: u64,

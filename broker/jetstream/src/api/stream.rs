@@ -12,11 +12,11 @@ use crate::error::ApiError;
 use crate::json::{self, Unknown};
 use crate::timestamp::Timestamp;
 
-/// The body of a create or update: a configuration, and whether to be strict about it.
+/// The body of a create or update request: a configuration and the `pedantic` flag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigRequest {
     pub config: StreamConfig,
-    /// Refuse what would be corrected silently otherwise.
+    /// Reject invalid settings instead of correcting them silently.
     pub pedantic: bool,
 }
 
@@ -54,11 +54,11 @@ pub struct InfoRequest {
     #[serde(deserialize_with = "crate::json::page_offset")]
     pub offset: usize,
     pub deleted_details: bool,
-    /// Counts messages of each subject that matches.
+    /// If set, the response includes the message count of each subject that matches this filter.
     pub subjects_filter: String,
 }
 
-/// The body of a purge; may be empty.
+/// The body of a purge request; may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PurgeRequest {
@@ -85,7 +85,7 @@ impl PurgeRequest {
     }
 }
 
-/// The body of a message delete.
+/// The body of a request to delete a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MsgDeleteRequest {
@@ -105,7 +105,7 @@ pub struct MsgGetRequest {
     /// Most bytes to send; 0 for the server's limit.
     pub max_bytes: i64,
     pub start_time: Option<Timestamp>,
-    /// The last message of each matching subject.
+    /// Requests the last message of each subject that matches these filters.
     pub multi_last: Vec<String>,
     pub up_to_seq: u64,
     pub up_to_time: Option<Timestamp>,
@@ -119,12 +119,13 @@ pub struct MsgGetRequest {
 pub struct SnapshotRequest {
     pub deliver_subject: String,
     pub no_consumers: bool,
-    /// Bytes; 0 for the default.
+    /// The chunk size in bytes; 0 for the default.
     pub chunk_size: i64,
-    /// Bytes; 0 for the default.
+    /// The flow control window in bytes; 0 for the default.
     pub window_size: i64,
     pub jsck: bool,
-    /// Weir's own: the client has the messages up to this sequence, so those that remain are listed instead of sent.
+    /// A Weir extension for incremental backups. The client already has the messages up to this sequence, so the backup
+    /// only lists which of them still exist.
     pub weir_after_seq: Option<u64>,
 }
 
@@ -141,7 +142,8 @@ pub struct SnapshotResponse {
 pub struct RestoreRequest {
     pub config: StreamConfig,
     pub state: BackupState,
-    /// The creation time of the live stream of that name. The backup is then staged beside it, until a [`ReplaceRequest`].
+    /// The creation time of the live stream that the backup is to replace. If set, the backup is staged beside that
+    /// stream until a [`ReplaceRequest`] arrives.
     pub weir_replace: Option<Timestamp>,
 }
 
@@ -163,11 +165,11 @@ pub struct BackupState {
 /// The body of a restore response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RestoreResponse {
-    /// Where the chunks of the backup go.
+    /// The subject to which the client sends the chunks of the backup.
     pub deliver_subject: String,
 }
 
-/// What a stream holds.
+/// A stream's message counts, size and sequence range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StreamState {
     pub messages: u64,
@@ -217,7 +219,7 @@ pub struct StreamInfo {
     /// If the stream has mirrors: the streams of this cluster that hold the same messages, itself included.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub alternates: Vec<Alternate>,
-    /// When this was gathered.
+    /// When this info was collected.
     pub ts: Timestamp,
 }
 
@@ -226,7 +228,7 @@ pub struct StreamInfo {
 pub struct CreateResponse {
     #[serde(flatten)]
     pub info: StreamInfo,
-    /// False if an equal stream existed before.
+    /// False if the stream already existed with the same configuration.
     #[serde(skip_serializing_if = "is_default")]
     pub did_create: bool,
 }

@@ -8,7 +8,7 @@ pub struct ApiRequest<'a> {
     pub stream: &'a str,
     /// The consumer, empty if the verb concerns none.
     pub consumer: &'a str,
-    /// The rest of the subject: the filter subject of a create, the subject of a direct get, or an
+    /// The rest of the subject. Depending on the verb, it is a consumer's filter, the subject of a direct get, or an
     /// account.
     pub rest: &'a str,
     /// The domain in `$JS.<domain>.API`.
@@ -27,14 +27,14 @@ macro_rules! verbs {
             /// Every verb.
             pub const ALL: &[Verb] = &[$(Verb::$verb),*];
 
-            /// The fixed tokens of the subject, `STREAM.CREATE`.
+            /// The fixed tokens of the subject, such as `STREAM.CREATE`.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Verb::$verb => $name,)*
                 }
             }
 
-            /// The last part of the response's type; empty for verbs that answer with messages.
+            /// The last part of the response's type. Empty for verbs that reply with stream messages instead of JSON.
             pub fn response_name(self) -> &'static str {
                 match self {
                     $(Verb::$verb => $response,)*
@@ -95,9 +95,9 @@ enum Tail {
     Nothing,
     Stream,
     StreamAndConsumer,
-    /// A stream, then perhaps a subject.
+    /// A stream, then an optional subject.
     StreamAndSubject,
-    /// A stream, then perhaps a consumer, then perhaps a subject.
+    /// A stream, then an optional consumer, then an optional subject.
     StreamConsumerSubject,
     Account,
     AccountAndStream,
@@ -119,14 +119,14 @@ impl Verb {
         }
     }
 
-    /// Only the system account may ask for this.
+    /// Whether only the system account may send this request.
     pub fn is_system_only(self) -> bool {
         matches!(self.tail(), Tail::Account | Tail::AccountAndStream)
             || self.name().starts_with("META.")
             || self.name().starts_with("SERVER.")
     }
 
-    /// Whether the system account moves an account's stream with it, or cancels that.
+    /// Whether this is the system account's request to move an account's stream, or to cancel such a move.
     pub fn is_account_move(self) -> bool {
         matches!(
             self,
@@ -134,7 +134,7 @@ impl Verb {
         )
     }
 
-    /// Only servers that form a cluster can do this.
+    /// Whether this request is valid only in clustered mode.
     pub fn needs_cluster(self) -> bool {
         use Verb::*;
         matches!(
@@ -158,7 +158,7 @@ impl Verb {
 }
 
 impl<'a> ApiRequest<'a> {
-    /// Understands `$JS.API.…` and `$JS.<domain>.API.…`; `None` if the API has no such subject.
+    /// Parses `$JS.API.…` and `$JS.<domain>.API.…`; `None` if the API has no such subject.
     pub fn parse(subject: &'a str) -> Option<ApiRequest<'a>> {
         let after = subject.strip_prefix("$JS.")?;
         let (domain, call) = match after.strip_prefix("API.") {

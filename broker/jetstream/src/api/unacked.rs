@@ -19,7 +19,7 @@ pub struct InfoRequest {
 pub struct UnackedRequest {
     /// The first stream sequence to list.
     pub seq: u64,
-    /// Only those that were delivered again, or have reached `max_deliver`.
+    /// List only the messages that were redelivered or have reached `max_deliver`.
     pub redelivered: bool,
 }
 

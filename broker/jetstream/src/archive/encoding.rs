@@ -13,7 +13,7 @@ const FORGET: u8 = 4;
 const KEY_BYTES_MAX: usize = 1024;
 
 impl Object {
-    /// `owner` is that of the object before, which is nearly always the same.
+    /// `owner` is the previous object's owner. Owners rarely differ, so the XOR of the two is stored to save space.
     fn write(&self, out: &mut Writer, owner: &mut u64) {
         out.u64(self.name.first_seq);
         out.u64(self.last_seq.wrapping_sub(self.name.first_seq));
@@ -93,7 +93,7 @@ impl Change {
     }
 }
 
-/// Copies it, so that it does not keep a log entry or a checkpoint in memory.
+/// Copies the key out of the input, so that the key does not keep a whole log entry or checkpoint in memory.
 fn read_key(input: &mut Reader) -> Result<Key, Damaged> {
     Ok(Key(Bytes::copy_from_slice(
         &input.bytes(KEY_BYTES_MAX, "archive key")?,
@@ -101,7 +101,7 @@ fn read_key(input: &mut Reader) -> Result<Key, Damaged> {
 }
 
 impl ObjectTable {
-    /// `None` until it is open.
+    /// Encodes the table; `None` until the table is opened.
     pub(crate) fn encode(&self) -> Option<Bytes> {
         let mut out = self.is_open().then(Writer::default)?;
         out.u64(self.version);

@@ -21,7 +21,8 @@ pub const MAX_FIELD_BYTES: usize = 64 * 1024 * 1024;
 const MAX_CONFIG_BYTES: usize = 8 * 1024 * 1024;
 /// Most consumers in one progress command.
 pub const MAX_PROGRESS_CONSUMERS: usize = 65_536;
-/// Longest consumer name. Also one that no consumer has may come here: what a subject has room for.
+/// Longest consumer name in a command. It is as long as a subject, because a request may name a consumer that cannot
+/// exist.
 const MAX_NAME_BYTES: usize = 64 * 1024;
 
 const PUBLISH_BATCH: u8 = 1;
@@ -82,7 +83,7 @@ impl Command {
     /// Reads what [`encode`](Command::encode) wrote, without copying subjects, headers or payloads.
     ///
     /// # Errors
-    /// The input was not written by `encode`: the log is damaged, or of another version.
+    /// The input was not written by `encode`: the log is corrupt, or another version wrote it.
     pub fn decode(input: Bytes) -> Result<Command, Damaged> {
         let mut input = Reader::new(input);
         let kind = input.u8("command kind")?;
@@ -141,8 +142,8 @@ impl Publish {
 }
 
 impl Action {
-    /// Whether every replica will be able to decode the command. It cannot be removed from the log
-    /// later.
+    /// Whether every replica will be able to decode the command. Check this before proposing, because a committed
+    /// command cannot be removed from the log.
     pub fn is_readable(&self) -> bool {
         let mut out = Writer::default();
         write_action(&mut out, self);
@@ -150,7 +151,7 @@ impl Action {
         read_action(self.kind(), &mut input).is_ok() && input.remaining() == 0
     }
 
-    /// The configuration that it gives a consumer. Some settings need a feature level.
+    /// The consumer configuration in this action, if any. Some of its settings need a feature level.
     pub fn consumer_config(&self) -> Option<&crate::consumer::ConsumerConfig> {
         match self {
             Action::CreateConsumer { config, .. }
@@ -393,7 +394,7 @@ fn write_copies(out: &mut Writer, copies: &[CopiedMessage]) {
 }
 
 impl DeadLetterBatch {
-    /// The form for the log, and for the way to the target's leader.
+    /// Writes the binary form, which is used both in the log and in requests to the target stream's leader.
     pub fn write(&self, out: &mut Writer) {
         out.str(&self.stream);
         out.str(&self.consumer);

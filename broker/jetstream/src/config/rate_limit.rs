@@ -1,4 +1,4 @@
-//! A stream's limit on publishes, which its metadata holds.
+//! A stream's publish rate limits, which are set in its metadata.
 
 use crate::StreamConfig;
 
@@ -6,7 +6,7 @@ pub const MESSAGES_KEY: &str = "weir.dev/max-messages-per-second";
 pub const BYTES_KEY: &str = "weir.dev/max-bytes-per-second";
 
 impl StreamConfig {
-    /// The value of one of these keys; 0 if there is no limit, and `None` if it is no number.
+    /// The limit under the metadata key `key`: 0 if there is no limit, and `None` if the value is not a number.
     pub fn rate_limit(&self, key: &str) -> Option<u64> {
         self.metadata
             .get(key)

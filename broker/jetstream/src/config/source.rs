@@ -7,7 +7,7 @@ use subject::{Transform, TransformError};
 
 /// Separates the several filters of one source in keys and headers.
 const BETWEEN_FILTERS: &str = "\x0c";
-/// Letters of a hash.
+/// The number of characters in a short hash.
 const HASH_LENGTH: usize = 8;
 
 impl StreamSource {
@@ -17,8 +17,8 @@ impl StreamSource {
         format!("{} {filters} {destinations}", self.origin())
     }
 
-    /// The origin's name. One in another account or domain carries a hash of its API's prefix, one that
-    /// is read through a consumer that a person made carries a hash of that consumer's name.
+    /// The origin's name with suffixes that make it unique. An external origin gets a hash of its API prefix. An origin
+    /// that is read through a user-created consumer gets a hash of that consumer's name.
     pub(super) fn origin(&self) -> String {
         let mut origin = self.name.clone();
         if let Some(external) = &self.external {
@@ -57,8 +57,8 @@ impl StreamSource {
         )
     }
 
-    /// The value of `Nats-Stream-Source` on a message that was copied: origin, sequence there,
-    /// filters, destinations, subject there, and which stream of that name it was.
+    /// The value of `Nats-Stream-Source` on a copied message. Its fields are the origin, the sequence in the origin,
+    /// the filters, the destinations, the original subject and the origin's identity.
     pub fn header(&self, seq: u64, subject: &[u8], identity: &str) -> Vec<u8> {
         let (filters, destinations) = self.routes();
         let mut value = format!("{} {seq} {filters} {destinations} ", self.origin()).into_bytes();
@@ -70,7 +70,7 @@ impl StreamSource {
         value
     }
 
-    /// The subjects wanted of the origin; empty for all.
+    /// The subject filters for reading the origin; empty for all subjects.
     pub fn filters(&self) -> Vec<&str> {
         let rewrites = self.subject_transforms.iter();
         std::iter::once(&self.filter_subject)
@@ -80,10 +80,10 @@ impl StreamSource {
             .collect()
     }
 
-    /// How subjects are rewritten.
+    /// The source's subject transforms.
     ///
     /// # Errors
-    /// A rewrite is impossible; validation refuses such a source.
+    /// A transform is invalid. Validation refuses such a source.
     pub fn transforms(&self) -> Result<Vec<Transform>, TransformError> {
         let rewrites = self.subject_transforms.iter();
         rewrites
@@ -92,7 +92,7 @@ impl StreamSource {
     }
 }
 
-/// Eight letters and digits that stand for a text.
+/// Hashes `text` to eight base-62 characters.
 pub fn short_hash(text: &[u8]) -> String {
     const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     let hash = Sha256::digest(text);

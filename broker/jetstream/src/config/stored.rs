@@ -1,7 +1,7 @@
-//! Configurations as a cluster keeps them, also those that a newer server wrote.
+//! Serializes stored stream configurations, including those that a newer server wrote. Use it with `#[serde(with)]`.
 //!
-//! After a downgrade a server may find a stream with settings that it does not know. It does not serve that stream, but knows
-//! the others; and where it writes down what it found, nothing is missing. To be used `with` serde.
+//! After a downgrade, a server may find a stream with settings that it does not know. It does not serve that stream,
+//! but still loads the other streams. When it writes the configuration again, it preserves the unknown settings.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
@@ -13,7 +13,7 @@ use crate::json;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Newer {
     text: Value,
-    /// The part of it that this server does not support.
+    /// Why this server does not support the configuration.
     pub(super) reason: String,
 }
 
@@ -41,7 +41,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<StreamC
     Ok(config)
 }
 
-/// The same for a configuration that may be missing.
+/// Like the parent module, but for an optional configuration.
 pub mod optional {
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Which configurations a stream may have, and which changes.
+//! Validates stream configurations and their updates.
 
 use crate::config::StreamConfig;
 use crate::error::ApiError;
@@ -22,9 +22,9 @@ pub const MAX_NAME_BYTES: usize = 255;
 pub const MAX_DESCRIPTION_BYTES: usize = 4096;
 /// Most metadata, keys and values together, bytes.
 pub const MAX_METADATA_BYTES: usize = 128 * 1024;
-/// The duplicate window of a stream that asks for none, nanoseconds.
+/// The default duplicate window, in nanoseconds.
 pub const DEFAULT_DUPLICATE_WINDOW_NS: i64 = 120_000_000_000;
-/// The highest sequence at which a stream may begin. It leaves more sequences than can ever be used.
+/// The highest sequence at which a stream may begin. The sequences above it can never run out in practice.
 pub const MAX_FIRST_SEQ: u64 = 1 << 62;
 /// Shortest age limit and duplicate window, nanoseconds.
 pub const MIN_AGE_NS: i64 = 100_000_000;
@@ -34,15 +34,15 @@ pub const MIN_AGE_NS: i64 = 100_000_000;
 pub struct Limits {
     /// Longest duplicate window, nanoseconds.
     pub max_duplicate_window_ns: i64,
-    /// The account wants every stream to have `max_bytes`.
+    /// The account requires every stream to set `max_bytes`.
     pub max_bytes_required: bool,
-    /// Most `max_bytes` of one stream in memory.
+    /// The highest `max_bytes` that a memory stream may have.
     pub memory_max_stream_bytes: i64,
-    /// Most `max_bytes` of one stream on disk.
+    /// The highest `max_bytes` that a file stream may have.
     pub store_max_stream_bytes: i64,
 }
 
-/// An existing stream, as far as a new one may collide with it.
+/// The settings of an existing stream that a new configuration can conflict with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamSubjects {
     pub name: String,
@@ -50,7 +50,7 @@ pub struct StreamSubjects {
     pub max_msg_size: i32,
     pub allow_direct: bool,
     pub is_mirror: bool,
-    /// The streams of this account that it mirrors or sources.
+    /// The streams of the same account that this stream mirrors or sources.
     pub origins: Vec<Origin>,
 }
 
@@ -97,10 +97,10 @@ pub struct Context {
     pub limits: Limits,
     /// Whether this server belongs to a cluster, so that streams can have replicas.
     pub clustered: bool,
-    /// Refuse what would be corrected silently otherwise.
+    /// Reject invalid settings instead of correcting them silently.
     pub pedantic: bool,
-    /// The account's other streams, at least those that take messages of its subjects and those that it copies, directly
-    /// or through others. Also the stream itself, if it exists.
+    /// The account's existing streams, including the stream being updated. The list must have at least the streams
+    /// whose subjects overlap with the configuration's, and the streams that it copies directly or indirectly.
     pub streams: Vec<StreamSubjects>,
 }
 
@@ -114,7 +114,7 @@ pub fn is_valid_name(name: &str) -> bool {
 }
 
 impl Origin {
-    /// Whether messages of these subjects would come from there.
+    /// Whether this origin's filter overlaps with any of `subjects`.
     fn brings_any_of(&self, subjects: &[String]) -> bool {
         let filter = self.filter.as_bytes();
         let mut subjects = subjects.iter();

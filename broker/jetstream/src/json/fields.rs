@@ -5,7 +5,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer, Map
 use serde::forward_to_deserialize_any;
 use serde_json::{Error, Map, Value, map};
 
-/// What happens to fields that a structure does not have.
+/// How to treat JSON fields that the target structure does not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unknown {
     /// The fields are passed to the structure, which may refuse them.
@@ -13,7 +13,7 @@ pub enum Unknown {
     PassedOver,
 }
 
-/// A value, and all in it, to be read into structures.
+/// A JSON value as a deserializer, which applies this module's rules to all nested values too.
 pub struct Given {
     pub value: Value,
     pub unknown: Unknown,
@@ -25,10 +25,10 @@ impl Given {
         Given { value, unknown }
     }
 
-    /// The fields as the structure calls them. If one is there several times, its exact name counts.
+    /// Renames the JSON fields to the structure's spelling. If a field occurs in several spellings, the exact one wins.
     fn named(&self, given: Map<String, Value>, fields: &[&str]) -> Map<String, Value> {
         let mut named = Map::new();
-        // Names come in the order of their bytes: the exact one, in small letters, is the last.
+        // Names are sorted bytewise, so the exact lower-case name comes last and overwrites the others.
         for (name, value) in given {
             let field = fields
                 .iter()

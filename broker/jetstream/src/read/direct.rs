@@ -1,4 +1,4 @@
-//! Direct gets: messages sent as they are, without an API response around them.
+//! Direct gets, which return stored messages without a JSON response around them.
 
 use std::fmt::Write;
 use std::vec;
@@ -12,14 +12,14 @@ use crate::api::stream::MsgGetRequest;
 use crate::stream::Timeline;
 use crate::timestamp::Timestamp;
 
-/// Most subjects a request for the last message of many can match.
+/// Most subjects that a `multi_last` request may match.
 pub const MULTI_LAST_MAX: usize = 1024;
 /// The size of the headers added to a message, without the names of its stream and its subject.
 const HEADERS_BYTES: usize = 208;
 /// The header blocks of a batch share allocations of this size.
 const HEADER_BLOCKS_BYTES: usize = 4096;
 
-/// The body of a direct get is not JSON; the client is told `408 Malformed Request`.
+/// The body of a direct get is not JSON; the client gets `408 Malformed Request`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -53,7 +53,8 @@ pub struct DirectGet {
     stream: String,
     source: Source,
     no_headers: bool,
-    /// Replies carry how many follow, and a last one ends the batch.
+    /// Whether this is a batch request. Each reply then has the number of remaining messages, and an end-of-batch
+    /// status follows.
     batch: bool,
     remaining_messages: u64,
     remaining_bytes: u64,
@@ -61,9 +62,10 @@ pub struct DirectGet {
     last_seq: u64,
     up_to_seq: Option<u64>,
     sent: u64,
-    /// The time of the last reply, and its text. Messages that were stored together share it.
+    /// The last reply's timestamp and its text form. It is cached because messages that were stored together share a
+    /// timestamp.
     time: (Option<i64>, String),
-    /// Where the header blocks of a batch are built, and where they are kept.
+    /// A batch's header blocks are built in `scratch`, and then copied into the shared allocation `blocks`.
     scratch: Vec<u8>,
     blocks: BytesMut,
     done: bool,
@@ -71,18 +73,18 @@ pub struct DirectGet {
 
 #[derive(Debug)]
 enum Source {
-    /// One sequence, without looking further.
+    /// Exactly the message with this sequence.
     Exact(u64),
-    /// The newest of a subject.
+    /// The newest message of a subject.
     Last(String),
-    /// From a sequence on.
+    /// The matching messages from a sequence on.
     Next { filters: Filters, from_seq: u64 },
-    /// Chosen sequences.
+    /// The sequences that a `multi_last` request selected.
     Chosen(vec::IntoIter<u64>),
 }
 
 impl DirectGet {
-    /// Judges a request. `max_bytes` is the most the server sends for one request.
+    /// Validates a request and starts the direct get. `max_bytes` is the most the server sends for one request.
     ///
     /// # Errors
     /// The outer error is the store's. The inner one is the only reply to send.
@@ -217,12 +219,12 @@ impl DirectGet {
                 let Some(seq) = store.next_matching(filters, *from_seq) else {
                     return Ok(None);
                 };
-                // If it cannot be read now, the next call tries again.
+                // Read before advancing, so that the next call retries a failed read.
                 let message = store.get(seq)?;
                 *from_seq = seq + 1;
                 Ok(message)
             }
-            // A chosen message may be gone by now; the ones after it are still wanted.
+            // A selected message may have been removed since. Skip it and continue with the next.
             Source::Chosen(chosen) => {
                 while let Some(seq) = chosen.as_slice().first() {
                     let message = store.get(*seq)?;

@@ -68,7 +68,7 @@ impl Cron {
         })
     }
 
-    /// If both kinds of days are restricted, either of them counts.
+    /// Whether the pattern matches a date. If both the day of the month and the weekday are restricted, either may match.
     fn has_day(&self, date: Date) -> bool {
         let day = self.days.has(date.day());
         let weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
@@ -86,7 +86,7 @@ impl Cron {
         now: Timestamp,
         time_zone: &TimeZone,
     ) -> Option<i64> {
-        // Earlier times of today are passed over quickly, but not those that clocks show twice.
+        // On the current day, start the search at the current hour and minute.
         let is_today = local.date() == date;
         let first_hour = if is_today { local.hour() } else { 0 };
         for hour in self.hours.from(first_hour) {
@@ -106,7 +106,7 @@ impl Cron {
     }
 }
 
-/// When clocks of the time zone show this, if that is after `now`.
+/// The first instant after `now` at which the local time in the time zone is `time`, if any.
 fn instant(time: DateTime, now: Timestamp, time_zone: &TimeZone) -> Option<i64> {
     let offsets = match time_zone.to_ambiguous_timestamp(time).offset() {
         AmbiguousOffset::Gap { .. } => [None, None],
@@ -154,7 +154,7 @@ fn is_star(text: &str) -> bool {
     text == "*" || text == "?"
 }
 
-/// A number, or the name of one.
+/// Parses a number, or the name of a month or weekday.
 fn value(text: &str, first: u32, names: &[&str]) -> Option<u32> {
     let mut known = (first..).zip(names);
     match known.find(|(_, name)| name.eq_ignore_ascii_case(text)) {

@@ -17,7 +17,7 @@ pub(super) struct ConsumerFile {
     pub(super) state: Delivered,
 }
 
-/// What a consumer has delivered.
+/// A consumer's delivery state in a backup.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Delivered {
@@ -29,17 +29,17 @@ pub(super) struct Delivered {
         deserialize_with = "or_null"
     )]
     pending: BTreeMap<u64, Pending>,
-    /// How often messages were delivered again. One that is not pending will not be delivered any more.
+    /// The redelivery count of each message. A message that is listed here but is not pending has reached `max_deliver`.
     #[serde(
         skip_serializing_if = "BTreeMap::is_empty",
         deserialize_with = "or_null"
     )]
     redelivered: BTreeMap<u64, u64>,
-    /// Up to here only the newest message of each subject is delivered. Only Weir writes this.
+    /// Up to this stream sequence, only the newest message of each subject is delivered. Only Weir writes this.
     #[serde(skip_serializing_if = "crate::api::is_default")]
     last_per_subject_until: u64,
-    /// The exact state of a consumer with lanes. The other fields then stop before its first undelivered message, so
-    /// that a server which ignores this one repeats messages and loses none.
+    /// The exact state of a consumer with lanes. The other fields then end before the first undelivered message, so a
+    /// server that ignores this field redelivers messages but loses none.
     #[serde(skip_serializing_if = "Option::is_none")]
     weir_scheduled: Option<Box<Delivered>>,
     /// Within `weir_scheduled`: the binary form of the lanes, in base64.
@@ -64,7 +64,7 @@ struct Pending {
 }
 
 impl ConsumerFile {
-    /// What a consumer has done of the messages up to `last_seq`.
+    /// The backup file of a consumer, with its state limited to the messages up to `last_seq`.
     pub(super) fn of(config: &ConsumerConfig, state: &State, last_seq: u64) -> ConsumerFile {
         let exact = state.lanes().map(|lanes| {
             let mut out = Writer::default();
@@ -125,7 +125,8 @@ impl Delivered {
         }
     }
 
-    /// Such a backup reads its consumers after its messages, so they can be ahead of `last_seq`.
+    /// Converts a consumer from a legacy backup. Such a backup captures consumers after the messages, so their
+    /// sequences can exceed `last_seq` and are clamped.
     pub(super) fn of_legacy(state: ConsumerState, last_seq: u64) -> Delivered {
         let pair = |pair: Sequences| SequencePair {
             consumer_seq: pair.consumer_seq,
@@ -147,7 +148,7 @@ impl Delivered {
         }
     }
 
-    /// The consumer's state; `None` if no consumer can be in it.
+    /// The consumer's state; `None` if it is invalid.
     pub(super) fn state(self) -> Option<State> {
         if let Some(exact) = self.weir_scheduled {
             return exact.state();

@@ -1,7 +1,7 @@
 //! Validates the entries of a backup one by one.
 //!
-//! A backup holds what a server once held, so the rules for new messages and consumers do not apply. It is refused only
-//! if it is malformed, or exceeds a limit of the account or the server.
+//! A server has already accepted the contents of a backup, so the rules for new messages and consumers do not apply. It
+//! is refused only if it is malformed, or exceeds a limit of the account or the server.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,10 @@ use crate::lineage::{Lineage, TEXT_BYTES_MAX};
 use crate::schedule::Schedule;
 use crate::stream::lineages::{OWN_KEY, history_keys, origin_key};
 
-/// Highest sequence a stream can have, so that counting on never overflows.
+/// The highest sequence that a restored stream may have. It is low enough that further sequences cannot overflow.
 const SEQ_MAX: u64 = i64::MAX as u64;
 
-/// Why a backup is no stream.
+/// Why a backup cannot be restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error(transparent)]
@@ -56,7 +56,7 @@ pub enum RestoreError {
     CutOff,
 }
 
-/// What the first file of a backup says.
+/// The contents of `state.json`, the first file of a backup.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Held {
@@ -68,23 +68,23 @@ struct Held {
     weir_lineage: Vec<SourcePosition>,
 }
 
-/// A stream on its way out of a backup.
+/// A restore in progress. It validates the backup's entries, and converts them to [`Restore`] commands.
 pub struct Restoring {
     config: StreamConfig,
     limits: CreateLimits,
-    /// What the backup says it holds, once that is known.
+    /// The backup's `state.json`, once it has been read.
     held: Option<Held>,
-    /// The names of the consumers so far.
+    /// The names of the consumers that have been restored so far.
     consumers: BTreeSet<String>,
-    /// How many of them count towards limits, unlike those of mirrors and sources.
+    /// The number of restored consumers that count towards limits. Those of mirrors and sources do not.
     counted_consumers: u64,
     last_seq: u64,
-    /// When the backup was taken, if it says so.
+    /// When the backup was taken, if it records that.
     taken_ns: Option<i64>,
 }
 
 impl Restoring {
-    /// Into a stream of this configuration, whose consumers have these limits.
+    /// Starts a restore into a stream with this configuration. `limits` apply to the restored consumers.
     pub fn new(config: StreamConfig, limits: CreateLimits) -> Restoring {
         Restoring {
             config,
@@ -97,7 +97,7 @@ impl Restoring {
         }
     }
 
-    /// What the next item adds to the stream.
+    /// Converts the backup's next item to a restore command; `None` if the item needs no command.
     pub fn item(&mut self, item: Item) -> Result<Option<Restore>, RestoreError> {
         let part = match item {
             Item::Entry(entry) => self.entry(entry)?,
@@ -145,8 +145,8 @@ impl Restoring {
         }
     }
 
-    /// When the `@every` schedules among these messages fire next: at their first time after the backup. They would
-    /// otherwise start a whole interval again. Needs feature level 4.
+    /// The next firing times of the `@every` schedules among `messages`. Each fires at its first regular time after the
+    /// backup was taken, instead of restarting its interval. Needs feature level 4.
     pub fn schedules(&self, messages: &[CopiedMessage], now_ns: i64) -> Option<Restore> {
         let after_ns = self
             .taken_ns
@@ -165,15 +165,16 @@ impl Restoring {
         (!due.is_empty()).then_some(Restore::Schedules(due))
     }
 
-    /// The positions of the sources that the stream still has. They follow the messages, whose headers have earlier ones.
+    /// The saved positions of the sources that the stream still has. Apply them after the messages, whose headers set
+    /// older positions.
     pub fn positions(&self) -> Vec<Restore> {
         let saved = self.held.iter().flat_map(|held| &held.weir_positions);
         let keys = self.config.sources.iter().map(|source| source.key());
         restored_entries(saved, keys.collect())
     }
 
-    /// Which history the restored messages and positions belong to. Later messages belong to the epoch with this ID.
-    /// Needs feature level 3, below which a position moves on without its lineage.
+    /// The commands that restore the lineages of the stream and its origins, and start the epoch `epoch_id` for later
+    /// messages. Needs feature level 3, because at lower levels a position advances without its lineage.
     pub fn lineage(&self, epoch_id: u64) -> Vec<Restore> {
         let Some(held) = &self.held else {
             return Vec::new();
@@ -195,7 +196,7 @@ impl Restoring {
         parts
     }
 
-    /// What is left to do when the archive has ended.
+    /// The command that completes the restore at the end of the archive. Fails if the state or a consumer is missing.
     pub fn end(&self) -> Result<Restore, RestoreError> {
         let held = self.held.as_ref().ok_or(RestoreError::NoState)?;
         if held.consumer_count > self.consumers.len() as u64 {
@@ -269,7 +270,7 @@ impl Restoring {
             return Err(RestoreError::TooLarge(seq));
         }
         self.last_seq = seq;
-        // Refusing whitespace would make the backup of a stream that holds such a subject useless.
+        // Escape whitespace in a subject instead of refusing it, or the whole backup could not be restored.
         let subject = match Field::new(&entry.name) {
             Some(_) => entry.name,
             None => Bytes::copy_from_slice(Escaped::new(&entry.name).as_ref()),

@@ -1,4 +1,4 @@
-//! The rules for a configuration on its own, and the defaults it gets.
+//! Validates a stream configuration and fills in its defaults.
 
 use super::*;
 use crate::config::{Discard, PersistMode, Retention, Storage, level};
@@ -231,7 +231,7 @@ fn complete_features(config: &mut StreamConfig, context: &Context) -> Result<(),
         if context.pedantic && !config.allow_rollup_hdrs {
             return refuse("message scheduling cannot be set if roll-ups are disabled");
         }
-        // Schedules replace each other, and are removed when they are over.
+        // Schedules need roll-ups to replace each other, and purges to be removed when they end.
         config.allow_rollup_hdrs = true;
         config.deny_purge = false;
     }
@@ -339,7 +339,7 @@ fn complete_rewrites(config: &mut StreamConfig, context: &Context) -> Result<(),
             let text = "implicit republish based on subject transform";
             return Err(ApiError::pedantic(text));
         }
-        // Everything is republished under the subject it is stored with, which is none that the stream listens on.
+        // Republish each message under its transformed subject, which the stream does not listen on.
         republish.src.clone_from(&rewrite.dest);
         republish.dest.clone_from(&rewrite.dest);
     }

@@ -6,10 +6,11 @@ use super::{Context, check_overlap};
 use crate::config::StreamConfig;
 use crate::error::ApiError;
 
-/// Checks a configuration that a stream has had, and returns it with its defaults filled in.
+/// Validates a configuration from a backup, and returns it with its defaults filled in.
 ///
-/// Updates lead to configurations that no new stream may have, and other streams change. So it is checked on its own and
-/// as it was requested. Of the other streams, only overlapping subjects matter.
+/// Updates can produce a configuration that is invalid for a new stream, and other streams may have changed since the
+/// backup. So the configuration is checked without the settings that the server added. Other streams are checked only
+/// for overlapping subjects.
 ///
 /// # Errors
 /// The API error that the client gets.

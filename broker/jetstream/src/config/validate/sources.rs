@@ -9,7 +9,7 @@ use subject::Transform;
 /// The prefix of the API that every account has, without its last dot.
 const API_PREFIX: &str = "$JS.API";
 
-/// Checks where the stream's messages are copied from, and fills in what a mirror inherits.
+/// Validates the mirror and the sources, and fills in the settings that a mirror inherits from its origin.
 pub(super) fn complete(config: &mut StreamConfig, context: &Context) -> Result<(), ApiError> {
     if let Some(mirror) = &config.mirror {
         check_mirror(config, mirror, context)?;
@@ -123,7 +123,7 @@ fn check_source(
     Ok(())
 }
 
-/// A consumer that a person made decides itself what is read and from where.
+/// A user-created consumer has its own filter and start position, so the mirror or source must not set them too.
 fn has_valid_consumer(origin: &StreamSource) -> bool {
     let Some(consumer) = &origin.consumer else {
         return true;
@@ -182,7 +182,7 @@ fn check_distinct(sources: &[StreamSource]) -> Result<(), ApiError> {
     if has_twins(sources.iter().map(StreamSource::key)) {
         return Err(ApiError::SOURCE_DUPLICATE_DETECTED);
     }
-    // A consumer has one reader.
+    // Two sources must not read through the same consumer.
     let through_consumers = sources.iter().filter(|source| source.consumer.is_some());
     if has_twins(through_consumers.map(StreamSource::origin)) {
         return Err(ApiError::SOURCE_DURABLE_CONSUMER_DUPLICATE_DETECTED);
@@ -245,11 +245,11 @@ fn check_delivery(prefix: &str, config: &StreamConfig, context: &Context) -> Res
     }
 }
 
-/// Refuses a stream whose messages would come back to it, or reach it on two paths, such as from a
-/// stream and from its mirror. Streams may copy each other if neither gets its own subjects back.
+/// Refuses a stream whose messages would loop back to it, or would reach it on two paths, such as from a stream and
+/// from that stream's mirror. Two streams may copy each other if neither gets its own subjects back.
 ///
-/// As in nats-server, a second path counts only if a breadth-first walk has already visited its
-/// origin, so the order of the sources matters.
+/// As in nats-server, a second path counts only if a breadth-first walk has already visited its origin, so the order of
+/// the sources matters.
 fn check_cycles(config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
     let root = StreamSubjects::of(config);
     // An existing stream with two paths can still be updated in other respects.

@@ -13,7 +13,8 @@ pub fn validate_update(
     new: &StreamConfig,
     context: &Context,
 ) -> Result<StreamConfig, ApiError> {
-    // Counters and schedules exclude settings that a server may have added. They must not make every update, and so every move, fail.
+    // The server may have added settings that conflict with counters or schedules. Remove them before validation, or
+    // every update, and so every move, would fail.
     let has_conflict =
         (old.allow_msg_counter || old.allow_msg_schedules) && as_requested(old) != *old;
     let mut new = if has_conflict {
@@ -22,11 +23,11 @@ pub fn validate_update(
         new.clone()
     };
     if old.mirror.is_some() && new.mirror.is_none() {
-        // The mirror becomes a stream of its own.
+        // Removing `mirror` promotes the mirror to an ordinary stream.
         new.mirror_direct = false;
     }
     let mut config = complete(&new, context)?;
-    // Delete markers allow purges, but not on a sealed stream.
+    // Enabling delete markers clears `deny_purge`, but a sealed stream must keep it.
     config.deny_purge |= old.sealed && new.deny_purge;
     if config.name != old.name {
         refuse("stream configuration name must match original")?;
@@ -42,7 +43,7 @@ pub fn validate_update(
     Ok(config)
 }
 
-/// Takes back the settings that a server adds, and that a client may not combine with the others.
+/// Removes the settings that the server added itself, and that validation would refuse in a client's request.
 pub(super) fn as_requested(config: &StreamConfig) -> StreamConfig {
     let mut requested = config.clone();
     if config.sealed && !config.discard_new_per_subject {
@@ -54,7 +55,7 @@ pub(super) fn as_requested(config: &StreamConfig) -> StreamConfig {
     requested
 }
 
-/// Turns off all that would remove a message.
+/// Disables every setting that could remove a message.
 pub(super) fn seal(config: &mut StreamConfig) {
     config.max_age_ns = 0;
     config.discard = Discard::New;
