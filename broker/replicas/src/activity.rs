@@ -24,7 +24,7 @@ pub enum Duty {
     Repack,
     CheckCopies,
     Balance,
-    // These are also due after a read, so they must use `Tracked::untracked` themselves.
+    // The following duties also become due after a read, so their own visits must use `Tracked::untracked`.
     ReportPulls,
     Repair,
     ReleaseBuffers,
@@ -46,7 +46,8 @@ impl Duty {
 pub struct Queues([Mutex<Option<BTreeSet<u64>>>; Duty::COUNT]);
 
 impl Queues {
-    /// `None` the first time, when all groups are due. So a duty that never runs on this server queues nothing.
+    /// Takes the groups that are due. Returns `None` on the first call, which means all groups. Nothing is queued
+    /// before that call, so a duty that never runs on this server uses no memory.
     pub fn take(&self, duty: Duty) -> Option<BTreeSet<u64>> {
         self.0[duty as usize].lock().replace(BTreeSet::new())
     }
@@ -85,7 +86,7 @@ impl Activity {
         self.queued.fetch_and(!duty.bit(), Ordering::SeqCst);
     }
 
-    /// For a duty that is not done with this replica.
+    /// Queues the replica again, for a duty that has more work on it.
     pub fn revisit(&self, duty: Duty) {
         self.queue(duty.bit());
     }
@@ -113,8 +114,8 @@ impl Activity {
     }
 }
 
-/// A replica's state, which queues the replica on every access. It is kept inside the lock, so that a visit cannot come
-/// between the queueing and the change.
+/// A replica's state, wrapped so that every access queues the replica. The wrapper is inside the state's lock, so no
+/// visit can happen between queueing the replica and changing its state.
 pub(crate) struct Tracked<T> {
     value: T,
     activity: Arc<Activity>,

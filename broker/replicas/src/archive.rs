@@ -61,7 +61,7 @@ pub trait ObjectStorage: Send + Sync {
 /// The administrator's settings for the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rules {
-    /// Age of the newest message of a segment that is archived.
+    /// A segment is archived once its newest message reaches this age.
     pub after: Duration,
     /// The maximum disk space for archived data that was downloaded for reads, over all streams.
     pub max_cache_bytes: u64,
@@ -73,8 +73,8 @@ pub struct Archive {
     rules: RwLock<Rules>,
     copies: Mutex<Copies>,
     counts: Counts,
-    /// Groups that met a rule for which they need an archived message. They keep everything here
-    /// until the server is started again.
+    /// Groups that needed an archived message to apply a command. They keep all segments on the local disk until the
+    /// server restarts.
     homebound: Mutex<BTreeSet<u64>>,
     /// Folders in which a replica may have left objects behind.
     to_check: Mutex<BTreeSet<Folder>>,
@@ -109,7 +109,7 @@ pub struct ArchiveNumbers {
     pub failures: u64,
 }
 
-/// Why something did not get into the archive, or back.
+/// Why an upload to the archive, or a download from it, failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     #[error("no archive is configured; restore the previous jetstream.archive configuration")]
@@ -131,7 +131,7 @@ pub enum ArchiveError {
 }
 
 impl ArchiveError {
-    /// Whether the object is not there any more, or not as it was.
+    /// Whether the object is missing or corrupt.
     pub(crate) fn is_loss(&self) -> bool {
         match self {
             ArchiveError::Damaged(_) => true,
@@ -157,14 +157,13 @@ impl Archive {
         *self.rules.read()
     }
 
-    /// Puts other rules in force.
     pub fn set_rules(&self, rules: Rules) {
         *self.rules.write() = rules;
     }
 
-    /// When segments of a stream are archived; `None` if they have to stay, or come back.
+    /// The age at which a stream's segments are archived; `None` if they must be on the local disk.
     pub fn after(&self, config: &StreamConfig) -> Option<Duration> {
-        // The log decides by the content of older messages, and the applier cannot wait for a download.
+        // These features read older messages while a command is applied, and applying cannot wait for a download.
         let reads_content = config.allow_msg_counter
             || config.allow_msg_schedules
             || config.subject_delete_marker_ttl_ns > 0;
@@ -246,7 +245,7 @@ impl Archive {
             .collect())
     }
 
-    /// The servers and clusters that have folders.
+    /// The IDs of the servers and clusters that have folders in the archive.
     pub async fn owners(&self) -> Result<Vec<u64>, ArchiveError> {
         let names = self.count_failure(self.storage.folders(String::new()).await)?;
         Ok(names
@@ -276,15 +275,15 @@ impl Archive {
         Ok(outcome?)
     }
 
-    /// Notes a downloaded copy, for which the cache was [trimmed](Archive::trim_cache).
+    /// Adds a downloaded copy to the cache. The caller has [trimmed](Archive::trim_cache) the cache to make space for it.
     pub(crate) fn note_copy(&self, replica: Weak<dyn CopyHolder>, seq: u64, size_bytes: u64) {
         let mut copies = self.copies.lock();
         copies.list.push_back((replica, seq, size_bytes));
         copies.bytes += size_bytes;
     }
 
-    /// Deletes the oldest copies, so that with `needed_bytes` more they take neither more than the cache may nor more than
-    /// they leave free on the volume.
+    /// Evicts the oldest copies until `needed_bytes` more fit. The cache may exceed neither its configured limit nor
+    /// the free space that it leaves on the volume.
     pub fn trim_cache(&self, needed_bytes: u64, free_bytes: u64) {
         let mut given_up = Vec::new();
         {
@@ -305,7 +304,7 @@ impl Archive {
         }
     }
 
-    /// The bytes and segments that streams have in the archive, with this server's counts.
+    /// Sums the archived bytes and segments of the given streams, and adds this server's request counters.
     pub fn numbers(&self, archived: impl Iterator<Item = (u64, u64)>) -> ArchiveNumbers {
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let mut numbers = ArchiveNumbers {

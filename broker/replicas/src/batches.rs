@@ -55,17 +55,17 @@ impl Batches {
         *self.limits.write() = limits;
     }
 
-    /// For the atomic batches of one more stream.
+    /// Creates the counter of one stream's open atomic batches.
     pub(crate) fn atomic(&self, account: &str) -> OpenBatches {
         self.open(&self.atomic, account, ATOMIC_PER_STREAM, ATOMIC_TOTAL)
     }
 
-    /// For the fast batches of one more stream.
+    /// Creates the counter of one stream's open fast batches.
     pub(crate) fn fast(&self, account: &str) -> OpenBatches {
         self.open(&self.fast, account, FAST_PER_STREAM, FAST_TOTAL)
     }
 
-    /// Most messages of an atomic batch.
+    /// The maximum number of messages in an atomic batch.
     pub fn messages_max(&self) -> usize {
         let messages = usize::try_from(self.limits.read().messages.unwrap_or(MESSAGES));
         messages.map_or(MAX_ATOMIC_MESSAGES, |messages| {
@@ -83,12 +83,12 @@ impl Batches {
     }
 }
 
-/// One stream's part of the open batches on this server, which ends when it is dropped.
+/// Counts one stream's open batches towards the server's total, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct OpenBatches {
     limits: Arc<RwLock<BatchLimits>>,
     own: Lease,
-    /// The limits unless others are set.
+    /// The default limits, used if none are configured.
     per_stream: u64,
     total: u64,
 }

@@ -1,4 +1,4 @@
-//! Keeps one stream's long work, and waits for its locks, from holding up the runtime's other tasks.
+//! Keeps long work on one stream, and waiting for that stream's locks, from blocking the runtime's other tasks.
 
 pub mod parallel;
 

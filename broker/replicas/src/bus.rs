@@ -1,5 +1,5 @@
-//! The message bus as JetStream sees it: subscribe, publish, ask for interest. The server joins it
-//! to live connections; the simulation joins it to a queue in memory.
+//! The message bus as JetStream sees it: subscribe, publish, and query interest. The server implements it with live
+//! connections, and the simulation with a queue in memory.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use budget::Ticket;
 use bytes::Bytes;
 use serde_json::Value;
 
-/// Names one subscription of [`Bus::subscribe`] until it is given back to [`Bus::unsubscribe`].
+/// Identifies a subscription from [`Bus::subscribe`], to be passed to [`Bus::unsubscribe`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SubscriptionId(pub u64);
 
-/// Names one watch of [`Bus::watch_interest`] until it is given back to [`Bus::unwatch_interest`].
+/// Identifies a watch from [`Bus::watch_interest`], to be passed to [`Bus::unwatch_interest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatchId(pub u64);
 
@@ -28,35 +28,36 @@ pub struct Incoming<'a> {
     /// The header block with its closing empty line, or nothing.
     pub headers: &'a [u8],
     pub payload: &'a [u8],
-    /// The client of this server that sent it; 0 if it came from elsewhere.
+    /// The ID of the local client connection that sent the message; 0 if it came from elsewhere.
     pub connection: u64,
-    /// Present when the message's way is followed.
+    /// Present if the message is traced.
     pub trace: Option<&'a dyn Trace>,
 }
 
-/// Records the fate of a message, for the client that requested a trace.
+/// Records what happens to a message, for the client that requested a trace.
 pub trait Trace: fmt::Debug + Send + Sync {
     /// Records that the message has reached a stream. The stream reports its decision to the returned follower.
     fn enter(&self, stream: &str) -> Arc<dyn Follower>;
-    /// The header block with which the message is kept, so that it is not followed again when it is sent on.
+    /// The header block to store with the message, changed so that later deliveries are not traced again.
     fn kept_headers(&self, headers: &[u8]) -> Vec<u8>;
 }
 
 /// Receives a stream's decision about one message.
 pub trait Follower: fmt::Debug + Send + Sync {
-    /// How the stream keeps it, or why it does not take it.
+    /// Reports how the stream stores the message, or why it rejects it.
     fn decided(&self, outcome: Result<Kept<'_>, String>);
-    /// Whether its sender repeats an undecided message, so that it must not be forwarded to the next leader.
+    /// Whether the sender itself retries a message without an outcome. Such a message must not be forwarded to the next
+    /// leader.
     fn is_retried(&self) -> bool {
         false
     }
 }
 
-/// How a stream keeps a message.
+/// How a stream stores a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kept<'a> {
     pub subject: &'a [u8],
-    /// Whether the stream's retention wants it at all.
+    /// Whether the stream's retention policy keeps the message at all.
     pub is_wanted: bool,
 }
 
@@ -65,8 +66,8 @@ pub struct Kept<'a> {
 pub struct Outgoing {
     /// The subject that the message is sent to.
     pub subject: Bytes,
-    /// The subject the receiver sees; `None` if it is the one above. A consumer sends a message to
-    /// its reader's inbox under the subject it was stored with.
+    /// The subject that the receiver sees; `None` if that is `subject`. A consumer sends a message to its client's
+    /// inbox, but shows the subject with which the message was stored.
     pub shown: Option<Bytes>,
     pub reply: Option<Bytes>,
     pub headers: Bytes,
@@ -96,14 +97,15 @@ impl Outgoing {
 /// It is called on the task that read the message from its connection, so it only queues work.
 pub trait Handler: Send + Sync {
     fn deliver(&self, message: &Incoming<'_>);
-    /// A trace asks what would happen to this message, see [`Incoming::trace`]. It must have no effect.
+    /// Starts a dry run, which reports to [`Incoming::trace`] what would happen to this message. It must have no other
+    /// effect.
     fn start_dry_run(&self, _: &Incoming<'_>) {}
-    /// What the sender of the last message has to wait for, if the handler's queue is full.
+    /// The backpressure ticket that the sender of the last message must wait for, if the handler's queue is full.
     fn backpressure(&self) -> Option<Ticket> {
         None
     }
-    /// Whether it gets what consumers send, under the stored subject. No permission is checked for that subject or for
-    /// the one it is sent to, so a handler that executes requests must not.
+    /// Whether the handler receives consumer deliveries, which show the stored subject. No permission is checked for
+    /// the stored subject or the deliver subject, so a handler that executes requests must return false.
     fn reads_consumers(&self) -> bool {
         false
     }
@@ -114,7 +116,7 @@ pub trait Handler: Send + Sync {
 pub struct Backlog {
     /// The subscribers have so much unsent data that senders should wait if they can.
     pub is_congested: bool,
-    /// One of the connections leads to another server, which knows about its own clients.
+    /// One of the connections is to another server. Only that server knows the backlog of its own clients.
     pub is_remote: bool,
 }
 
@@ -122,8 +124,8 @@ pub struct Backlog {
 pub trait Bus: Send + Sync {
     /// Subscribes in `account`; the interest is visible in the whole cluster.
     fn subscribe(&self, account: &str, subject: &str, handler: Arc<dyn Handler>) -> SubscriptionId;
-    /// Subscribes as one of a queue group: each message reaches one member. A bus that knows no groups
-    /// gives it to all.
+    /// Subscribes as a member of a queue group, so that each message reaches one member. A bus without queue groups
+    /// delivers to all members.
     fn subscribe_in_group(
         &self,
         account: &str,
@@ -136,13 +138,13 @@ pub trait Bus: Send + Sync {
     fn unsubscribe(&self, id: SubscriptionId);
     /// Sends the messages in order.
     fn publish(&self, account: &str, messages: &[Outgoing]);
-    /// Sends the wills of devices, which can reach no subject that is closed to clients.
+    /// Publishes the will messages of MQTT devices. They cannot reach subjects that clients may not publish to.
     fn publish_wills(&self, account: &str, wills: &[Outgoing]) {
         self.publish(account, wills);
     }
 
-    /// Like [`Bus::publish`]. Returns the positions of the messages without a subscriber; a bus that cannot tell names
-    /// none.
+    /// Like [`Bus::publish`], but returns the positions of the messages that had no subscriber. A bus that cannot
+    /// detect this returns an empty list.
     fn deliver(&self, account: &str, messages: &[Outgoing]) -> Vec<usize> {
         self.publish(account, messages);
         Vec::new()
@@ -153,23 +155,23 @@ pub trait Bus: Send + Sync {
     fn has_leafnode_interest(&self, _account: &str, _subject: &[u8]) -> bool {
         false
     }
-    /// A bus without queues has no backlog.
+    /// The backlog of the subscribers of `subject`. It is empty for a bus without queues.
     fn backlog(&self, _account: &str, _subject: &str) -> Backlog {
         Backlog::default()
     }
 
-    /// Whether any client subscribes to exactly `subject`, not to a wildcard. A bus that cannot tell
-    /// counts wildcards.
+    /// Whether any client subscribes to exactly `subject`, not to a wildcard. A bus that cannot distinguish the two
+    /// counts wildcards too.
     fn has_literal_interest(&self, account: &str, subject: &str) -> bool {
         self.has_interest(account, subject)
     }
-    /// Whether any client subscribes to exactly `subject`, in the queue group or in none. A bus that cannot tell
-    /// counts everybody.
+    /// Whether a client subscribes to exactly `subject` in the given queue group, or without a group if that is `None`.
+    /// A bus that cannot distinguish this counts every subscriber.
     fn has_subscriber(&self, account: &str, subject: &str, _queue: Option<&str>) -> bool {
         self.has_interest(account, subject)
     }
-    /// Bytes of headers plus payload that the account's clients may publish at once. A bus that knows no limit names
-    /// the one that servers have by default.
+    /// The maximum size of headers plus payload that the account's clients may publish. A bus without a configured
+    /// limit returns the server default.
     fn max_payload(&self, _account: &str) -> u64 {
         1024 * 1024
     }
@@ -177,12 +179,12 @@ pub trait Bus: Send + Sync {
     fn client(&self, _connection: u64) -> Value {
         Value::Null
     }
-    /// Calls `watcher` whenever the answers about interest in a subject may have changed. A bus that
-    /// cannot tell is asked again now and then instead.
+    /// Calls `watcher` whenever the interest in a subject may have changed. Returns `None` if the bus cannot report
+    /// changes; the caller must then poll.
     fn watch_interest(&self, _: &str, _: &str, _: InterestWatcher) -> Option<WatchId> {
         None
     }
     fn unwatch_interest(&self, _: WatchId) {}
-    /// Ends every subscription and every watch, and begins no more: JetStream stops. It may still publish.
+    /// Ends all subscriptions and watches and accepts no new ones, because JetStream is stopping. Publishing still works.
     fn stop_listening(&self) {}
 }

@@ -20,7 +20,7 @@ const MAX_ABSENCE_NS: i64 = 30 * 86_400_000_000_000;
 /// 2025-01-01. A clock that shows an earlier time has not been set.
 const EARLIEST_NS: i64 = 1_735_689_600_000_000_000;
 
-/// How long a reading is extrapolated, and how far the clock may differ from the result.
+/// The longest time that a reading is extrapolated from an anchor, and the largest error allowed against the real clock.
 const ANCHOR_AGE_MAX_NS: i64 = 100_000_000;
 const ANCHOR_ERROR_MAX_NS: u64 = 5_000;
 
@@ -54,17 +54,17 @@ impl Clock for SystemClock {
 /// The time at one moment, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reading {
-    /// Since 1970, by this broker's clock or by its peers' if they outvote it. Steps in either direction.
+    /// Time since 1970, by this broker's clock, or by its peers' clocks if they outvote it. It can step in either direction.
     pub wall_ns: i64,
-    /// Never goes back and never steps. Only its differences have a meaning.
+    /// A monotonic time without steps. Only differences between its values are meaningful.
     pub steady_ns: i64,
     /// The sum of all forward steps since the start.
     pub stepped_ns: i64,
-    /// How much of the time before the start may be a wrong clock instead of downtime.
+    /// The part of the apparent downtime before this start that may be a clock error.
     pub unverified_ns: i64,
-    /// How much of the wall time is owed to steps that are still on probation.
+    /// The part of the wall time that comes from forward steps which are not trusted yet (on probation).
     pub doubt_ns: i64,
-    /// Whether the wall time is that of the peers.
+    /// Whether the wall time comes from the peers, because they outvoted this broker's clock.
     pub is_outvoted: bool,
 }
 
@@ -83,7 +83,7 @@ pub struct SteadyClock {
     anchor: ArcSwapOption<Anchor>,
 }
 
-/// A reading from which later ones follow by the monotonic clock.
+/// A reading from which later readings are extrapolated with the monotonic clock.
 struct Anchor {
     reading: Reading,
     monotonic_ns: i64,
@@ -114,7 +114,8 @@ struct State {
     highest_skew_ns: i64,
     /// The skew before a forward step, and the monotonic time at which its probation ends.
     probation: Option<(i64, i64)>,
-    /// The time of the last run if the clock did not fit it at the start, and until when that counts against it.
+    /// Set if the clock at startup did not fit the last run: the recorded time of that run, and the monotonic time
+    /// until which the mismatch makes this broker's clock implausible.
     last_run: Option<(i64, i64)>,
     /// The clocks of peers minus the monotonic clock, ascending.
     peers_ns: Vec<i64>,
@@ -122,20 +123,20 @@ struct State {
     streams_off: usize,
 }
 
-/// Whether a broker that last ran at `recorded_ns` may well start at `wall_ns`.
+/// Whether `wall_ns` is a plausible start time for a broker that last ran at `recorded_ns`.
 fn can_follow(wall_ns: i64, recorded_ns: i64) -> bool {
     (-CLOCK_TOLERANCE_NS..=MAX_ABSENCE_NS).contains(&wall_ns.saturating_sub(recorded_ns))
 }
 
 impl State {
-    /// Whether this broker's own clock has a vote.
+    /// Whether this broker's own clock is plausible enough to take part in the vote.
     fn is_plausible(&self, own_ns: i64, monotonic_ns: i64) -> bool {
         let fits =
             |(recorded_ns, until_ns)| monotonic_ns >= until_ns || can_follow(own_ns, recorded_ns);
         own_ns >= EARLIEST_NS && self.last_run.is_none_or(fits)
     }
 
-    /// The median of all clocks with a vote, the earlier on a tie; `None` if this broker's agrees with it.
+    /// The median of all plausible clocks, taking the earlier one on a tie; `None` if this broker's clock agrees with it.
     fn overruled(&self, own_ns: i64, monotonic_ns: i64) -> Option<i64> {
         let peer = |at: usize| self.peers_ns[at].saturating_add(monotonic_ns);
         let median_ns = match (self.peers_ns.len(), self.is_plausible(own_ns, monotonic_ns)) {
@@ -144,12 +145,12 @@ impl State {
             (1, true) => own_ns.min(peer(0)),
             (count, true) => own_ns.clamp(peer(count / 2 - 1), peer(count / 2)),
         };
-        // Less on the way back, so that a clock at the limit does not step to and fro.
+        // Hysteresis: the tolerance is halved while outvoted, so that a clock near the limit does not step back and forth.
         let tolerance_ns = CLOCK_TOLERANCE_NS.unsigned_abs() >> u8::from(self.is_outvoted);
         (median_ns.abs_diff(own_ns) > tolerance_ns).then_some(median_ns)
     }
 
-    /// How far the time is from where it would be if no clock had been set.
+    /// The size of the current clock step: the wall time minus the time that the monotonic clock predicts.
     fn step_ns(&self, own_ns: i64, monotonic_ns: i64) -> i64 {
         let wall_ns = self.overruled(own_ns, monotonic_ns).unwrap_or(own_ns);
         let steady_ns = self
@@ -213,7 +214,7 @@ impl SteadyClock {
     }
 
     fn extrapolate(&self) -> Option<Reading> {
-        // Sampled before the anchor is loaded, and so before its removal.
+        // The clocks are sampled before the anchor is loaded. If the anchor is still there, the samples predate its removal.
         let (own_ns, monotonic_ns) = (self.source.wall_ns(), self.monotonic_ns());
         self.anchor
             .load()
@@ -226,7 +227,7 @@ impl SteadyClock {
         self.remove_anchor(self.state.lock())
     }
 
-    /// Also moves the state past every reading that the anchor may have given.
+    /// Removes the anchor, and advances the state past every reading that may have been extrapolated from it.
     fn remove_anchor<'a>(&self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
         if self.anchor.load().is_some() {
             self.anchor.store(None);
@@ -239,7 +240,7 @@ impl SteadyClock {
 
     fn read_locked(&self) -> Reading {
         let state = self.state.lock();
-        // Threads that have waited here use the anchor of the first, instead of each replacing it.
+        // Threads that waited for the lock use the anchor that the first one set, instead of each replacing it.
         if let Some(reading) = self.extrapolate() {
             return reading;
         }
@@ -248,7 +249,7 @@ impl SteadyClock {
         let sample = || (self.source.wall_ns(), self.monotonic_ns());
         let (mut own_ns, mut monotonic_ns) = sample();
         if is_step(state.step_ns(own_ns, monotonic_ns)) {
-            // The process may have been suspended between the two clocks.
+            // The process may have been suspended between reading the two clocks, so sample them again.
             (own_ns, monotonic_ns) = sample();
         }
         let step_ns = state.step_ns(own_ns, monotonic_ns);
@@ -258,7 +259,7 @@ impl SteadyClock {
             state.steady_ns += passed_ns;
             state.step(step_ns);
         } else {
-            // A small correction backwards is absorbed at half pace.
+            // A small backward correction is absorbed by running the steady time at half speed.
             state.steady_ns += (passed_ns + step_ns).max(passed_ns / 2);
         }
         let reading = Reading {
@@ -283,8 +284,8 @@ impl SteadyClock {
         self.read().wall_ns
     }
 
-    /// Compares the clock with the time at which the broker last ran, and with the [setback](Self::setback_ns) then.
-    /// Returns whether they fit. Call it once, at the start.
+    /// Compares the clock with the recorded time and [setback](Self::setback_ns) of the broker's last run. Returns
+    /// whether the clock is consistent with them. Call it once, at startup.
     pub fn resume(&self, recorded_ns: i64, setback_ns: i64) -> bool {
         let mut state = self.change();
         state.highest_skew_ns = setback_ns;
@@ -303,8 +304,8 @@ impl SteadyClock {
         false
     }
 
-    /// How far the clock has been set back in all, less the forward steps that are trusted. A gap of that length before
-    /// the next start may be the clock's correction instead of downtime.
+    /// The total by which the clock has been set back, minus the trusted forward steps. If a gap of this length
+    /// precedes the next start, it may be a correction of the clock instead of downtime.
     pub fn setback_ns(&self) -> i64 {
         let state = self.state.lock();
         let trusted_ns = state.skew_ns - state.doubt_ns();
@@ -314,33 +315,33 @@ impl SteadyClock {
         }
     }
 
-    /// Replaces what is known of the peers' clocks: each minus [`monotonic_ns`](Self::monotonic_ns).
+    /// Replaces the peers' clock offsets. Each is a peer's time minus [`monotonic_ns`](Self::monotonic_ns).
     pub fn set_peers(&self, mut peers_ns: Vec<i64>) {
         peers_ns.sort_unstable();
         self.change().peers_ns = peers_ns;
     }
 
-    /// Lets the downtime count only up to `trusted_ns`. Returns whether that is the present.
+    /// Counts downtime only up to `trusted_ns`, and marks the rest as unverified. Returns whether all of it is verified.
     pub fn verify_downtime(&self, trusted_ns: i64) -> bool {
         let now = self.read();
         let unverified_ns = now.wall_ns.saturating_sub(trusted_ns);
         let is_verified = unverified_ns <= CLOCK_TOLERANCE_NS;
         self.change().unverified_ns = match is_verified {
             true => 0,
-            // Steps are left out already.
+            // Forward steps are already excluded through `stepped_ns`.
             false => (unverified_ns - now.stepped_ns).max(0),
         };
         is_verified
     }
 
-    /// Ends all doubt, because peers have confirmed the time. Call it only before streams are opened.
+    /// Trusts all steps so far, because peers have confirmed the time. Call it only before streams are opened.
     pub fn confirm(&self) {
         self.read();
         let mut state = self.change();
         (state.stepped_ns, state.probation) = (0, None);
     }
 
-    /// Notes how many streams that are led here have timestamps that differ from the wall time.
+    /// Records how many streams led by this server have timestamps that differ from the wall time.
     pub fn set_streams_off(&self, count: usize) {
         self.state.lock().streams_off = count;
     }

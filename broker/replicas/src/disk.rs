@@ -13,14 +13,15 @@ use tokio::time::Instant;
 
 /// A disk is hung when one operation has taken this long.
 pub const HUNG_AFTER: Duration = Duration::from_secs(5);
-/// A request is given up once it has waited this long and the disk is hung. On a disk that makes progress it may take longer.
+/// A disk request is abandoned once it has waited this long and the disk is hung. It may take longer on a disk that
+/// makes progress.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A disk that has not synced anything for this long is probed.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A fault lasts this long after its last symptom, so that a disk which works now and then gets no leadership.
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
-/// A disk is known to work if it has finished a sync within this time. It is shorter than [`HUNG_AFTER`], so disks that
-/// stop at the same moment do not replace each other.
+/// A disk is known to work if it has finished a sync within this time. This is shorter than [`HUNG_AFTER`], so servers
+/// whose disks stall at the same moment do not take over each other's leaderships.
 const PROOF_LIFETIME: Duration = Duration::from_secs(3);
 /// A peer's report holds for this long, unless it is repeated.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
@@ -43,12 +44,12 @@ impl fmt::Display for DiskProblem {
     }
 }
 
-/// Turns the symptoms of a disk over time into its problem.
+/// Derives a disk's problem from its symptoms over time.
 #[derive(Default)]
 pub struct Diagnosis {
     /// The disk's problem, with the time of its last symptom.
     problem: Option<(DiskProblem, Instant)>,
-    /// Whether the previous check found an overdue operation too. After a pause of the whole process, only one does.
+    /// Whether the previous check also found an overdue operation. A pause of the whole process trips only a single check.
     was_stalled: bool,
 }
 
@@ -92,7 +93,7 @@ pub fn is_working(symptoms: &Symptoms) -> bool {
         && symptoms.synced.is_some_and(|(age, _)| age < PROOF_LIFETIME)
 }
 
-/// A request was given up. Its thread continues, and ends when the disk returns.
+/// A disk request timed out. Its thread stays blocked until the disk responds.
 #[derive(Debug, thiserror::Error)]
 #[error("the disk is hung: a request got no response for {REQUEST_TIMEOUT:?}")]
 pub struct RequestTimeout;
@@ -138,7 +139,7 @@ impl Disk {
         }
     }
 
-    /// Awaits work that runs on another thread, including its wait for a turn, up to the [`REQUEST_TIMEOUT`].
+    /// Awaits disk work that runs on another thread. The [`REQUEST_TIMEOUT`] includes the time that the work is queued.
     pub async fn request<T>(&self, work: impl Future<Output = T>) -> Result<T, RequestTimeout> {
         let timeout = async {
             tokio::time::sleep(REQUEST_TIMEOUT).await;

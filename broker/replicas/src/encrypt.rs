@@ -1,4 +1,4 @@
-//! Encrypts what was stored before the server had its present keys.
+//! Encrypts the files that were written before the server had its current keys.
 
 use std::path::Path;
 
@@ -7,9 +7,9 @@ use storage::fs::{FileSystem, refresh_file};
 /// Longest file that is encrypted as a whole, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Rewrites the files, such as checkpoints, that are not encrypted with the newest key. Call it
-/// before streams are opened. The log and the messages follow while the server runs: checkpoints
-/// retire the log, and segments are repacked.
+/// Rewrites the files, such as checkpoints, that are not encrypted with the newest key. Call it before streams are
+/// opened. The log and the messages are converted later, while the server runs: checkpoints replace the old log, and
+/// segments are repacked.
 pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()> {
     if fs.keys().is_none() {
         return Ok(());
@@ -23,7 +23,7 @@ pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<(
                 let is_log = dir == store_dir && entry.name == "wal";
                 dirs.extend((!is_log).then_some(path));
             } else if entry.name.ends_with(".tmp") {
-                // Left by a crash, and never looked at.
+                // A crash left this file behind, and it is never read.
                 fs.remove_file(&path)?;
             } else if !messages::is_repacked(&entry.name) {
                 count += u64::from(refresh_file(fs, &path, FILE_BYTES_MAX)?);

@@ -30,7 +30,7 @@ pub struct Options {
     pub server_name: String,
     /// Public server key, `N…`.
     pub server_id: String,
-    /// The cluster's name at the start; `None` on a server that stands alone.
+    /// The cluster's name at startup; `None` on a standalone server.
     pub cluster: Option<String>,
     /// JetStream domain, empty if there is none.
     pub domain: String,
@@ -86,14 +86,14 @@ pub struct Ceilings {
     pub max_replicated_streams: usize,
     /// Bytes of messages in files on one server.
     pub max_stored_bytes: u64,
-    /// API requests that wait for the worker of one stream, or of one account; more are refused.
+    /// The maximum number of queued API requests for one stream or one account. Further ones are refused.
     pub max_waiting_requests: usize,
     /// Messages that wait to be proposed for one stream, and their bytes; more are refused.
     pub max_buffered_messages: usize,
     pub max_buffered_bytes: usize,
     /// The feature level is not raised above this.
     pub max_feature_level: Level,
-    /// Of each account's MQTT session store.
+    /// The limits of each account's MQTT session store.
     pub mqtt: mqtt::limits::Limits,
 }
 
@@ -129,7 +129,7 @@ pub trait PeerCalls: Send + Sync {
     /// The other servers that are connected now.
     fn online(&self) -> Vec<NodeId>;
 
-    /// The size of a new cluster without the servers that have no JetStream, if any are known.
+    /// The expected size of a new cluster, not counting servers without JetStream; `None` if no such server is known.
     fn expected_servers(&self) -> Option<usize> {
         None
     }
@@ -140,7 +140,7 @@ pub trait PeerCalls: Send + Sync {
     }
 }
 
-/// The outside world.
+/// The server's configuration and its external dependencies.
 pub struct Env {
     pub options: Options,
     pub offer: RwLock<Offer>,
@@ -156,13 +156,13 @@ pub struct Env {
     pub contention: Contention,
     pub executions: Executions,
     pub latencies: Latencies,
-    /// Where old segments go, if anywhere.
+    /// The archive for old segments, if one is configured.
     pub archive: Option<Arc<Archive>>,
-    /// For names and ids.
+    /// The source of random names and IDs.
     pub random: Random,
     /// Which formats and commands may be written; maintained by the engine.
     pub level: ActiveLevel,
-    /// Set before the engine starts, if the server has one; see [`Env::system_account`].
+    /// The name of the system account, if any. Set before the engine starts; see [`Env::system_account`].
     pub system: OnceLock<String>,
 }
 

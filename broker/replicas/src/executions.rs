@@ -1,7 +1,7 @@
 //! Which recent API requests were executed, so that none takes effect twice across a leader change.
 //!
-//! A leader notes a request when it begins to execute it. The command that results carries the [`RequestId`], and every
-//! replica notes that when it applies the command. So the knowledge outlives the leader.
+//! A leader records a request when it begins to execute it. The resulting command carries the [`RequestId`], and every
+//! replica records that ID when it applies the command. So the record survives the loss of the leader.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use sha2::{Digest, Sha256};
 
 const REMEMBERED_MAX: usize = 8192;
 
-/// A fingerprint that all copies of a request share. Its top bit is set, which tells it from a proposal's serial number.
+/// A fingerprint that all copies of a request share. Its top bit is set, to distinguish it from a proposal's serial number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RequestId(u64);
 
 impl RequestId {
     const MARK: u64 = 1 << 63;
 
-    /// Servers compare these, so every release must compute the same.
+    /// Servers compare these IDs with each other, so the hash must not change between releases.
     pub fn of(parts: &[&[u8]]) -> RequestId {
         let mut hasher = Sha256::new();
         for part in parts {
@@ -40,7 +40,7 @@ impl RequestId {
     }
 }
 
-/// One server's table. Clones share it.
+/// One server's table of recent requests. Clones share it.
 #[derive(Default, Clone)]
 pub struct Executions(Arc<Mutex<Table>>);
 
@@ -58,7 +58,8 @@ struct Entry {
 }
 
 impl Executions {
-    /// Notes the client's copy. True if there was one before: the client repeats itself, which is a new request.
+    /// Records that the request arrived directly from its client. Returns true if it had done so before: the client has
+    /// sent it again, which counts as a new request.
     pub fn hear(&self, request: RequestId) -> bool {
         self.with(request, |entry| {
             entry.is_executed &= !entry.is_heard;
@@ -78,7 +79,7 @@ impl Executions {
         (table.entries.get(&request)).is_some_and(|entry| entry.is_executed)
     }
 
-    /// For a replica that has just been opened.
+    /// Creates the recorder for a replica that has just been opened.
     pub fn recorder(&self, group: &Group) -> Recorder {
         Recorder {
             executions: self.clone(),
@@ -106,7 +107,8 @@ impl Executions {
 /// Notes the requests whose commands one replica applies.
 pub struct Recorder {
     executions: Executions,
-    /// Entries from before a restart may be of any age, and a new connection may use their reply subjects again.
+    /// Log entries up to this index predate the restart and are not recorded. They may be of any age, and a new
+    /// connection may reuse their reply subjects.
     replayed_until: u64,
 }
 

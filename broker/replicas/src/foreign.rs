@@ -1,12 +1,13 @@
-//! Connected servers whose stores belong to another cluster, and what follows from meeting one. Pure.
+//! The rules for meeting a server whose store belongs to another cluster. No I/O.
 //!
 //! Servers that start with empty stores while the last survivor is down bootstrap a new cluster. When the survivor
-//! returns, a new cluster without streams stops serving JetStream, so that it stays empty. It yields once an
-//! administrator has approved a forced recovery from the survivor. A cluster with streams never yields by itself.
+//! returns, a new cluster without streams stops serving JetStream, so that it stays empty. Its servers join the
+//! survivor once an administrator has approved a forced recovery from it. A cluster with streams never gives up its
+//! stores automatically.
 
 use consensus::formation::ClusterId;
 
-/// What a server announces about its store. Older releases announce neither.
+/// The state that a server announces about its store. Older releases announce neither field.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreState {
     /// The server's metadata is loaded and has no streams.
@@ -28,7 +29,7 @@ impl ForeignStore {
         own.is_empty && !self.state.is_empty
     }
 
-    /// Whether a server with the store `own` must move it aside and join this one's cluster.
+    /// Whether a server with the store `own` must move that store aside and join the cluster of this foreign store.
     pub fn supersedes(&self, own: StoreState) -> bool {
         // Two empty, recovered clusters must not yield to each other.
         let is_tie = self.state.is_empty && own.is_recovered;

@@ -1,4 +1,4 @@
-//! Histograms of the latencies that clients feel. They are recorded once for each batch, not for each message.
+//! Histograms of the latencies that clients observe. They are recorded once for each batch, not for each message.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

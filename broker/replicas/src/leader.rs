@@ -1,4 +1,4 @@
-//! What the leader of a stream does: propose what clients send, deliver to consumers.
+//! The leader of a stream: it proposes clients' publishes and delivers to consumers.
 //!
 //! One task per led stream does all of it in rounds, so that its parts need no coordination:
 //! changes the log made, then publishes, then requests of consumers, then deliveries that are due.
@@ -56,7 +56,7 @@ use crate::replica::{Replica, traces};
 
 /// Publish commands proposed in one round.
 const MAX_BATCHES_PER_ROUND: usize = 16;
-/// Bounds of the longest sleep of a leader that has consumers or deadlines. It doubles while nothing wakes the leader.
+/// Bounds on how long a leader with consumers or deadlines sleeps. The time doubles while nothing wakes the leader.
 const RECHECK_MIN: Duration = Duration::from_millis(500);
 const RECHECK_MAX: Duration = Duration::from_secs(60);
 /// How long a client that changed a stream waits at most for the leader to adopt the change.
@@ -76,13 +76,13 @@ pub struct Leadership {
     /// The state of copying for the stream's mirror or sources.
     pub copying: Mutex<Copying>,
     mailbox: Arc<Mailbox>,
-    /// The others are being asked whether this replica still leads.
+    /// A lease renewal is in progress.
     is_renewing: AtomicBool,
     /// Held during a leadership transfer.
     transfer: tokio::sync::Mutex<()>,
 
     pub order: order::Order,
-    /// How many changes of the configuration this leader works by.
+    /// The number of configuration changes that this leader has adopted.
     configs_followed: watch::Sender<u64>,
     /// Whether this leader has stopped receiving from clients.
     is_over: watch::Sender<bool>,
@@ -94,7 +94,7 @@ impl Leadership {
         crate::blocking::lock(&self.consumers).take_reports(local)
     }
 
-    /// Whether the next leader has the waiting pulls.
+    /// Whether the waiting pull requests have been handed over to the next leader.
     pub fn is_handed_over(&self) -> bool {
         crate::blocking::lock(&self.consumers).is_handed_over()
     }
@@ -110,8 +110,8 @@ impl Leadership {
         }
     }
 
-    /// Returns once clients find the subjects and direct gets that the configuration names now, or after a while if this
-    /// replica does not lead any more.
+    /// Waits until the leader subscribes to the subjects and direct gets of the current configuration. Gives up after a
+    /// timeout, because the leadership may have ended.
     pub async fn follows_config(&self, replica: &Replica) {
         let changes = self.with_consumers(replica, |consumers| consumers.config_changes());
         let mut followed = self.configs_followed.subscribe();
@@ -126,7 +126,7 @@ impl Leadership {
         tokio::time::timeout(MAX_FOLLOWING, over).await.ok();
     }
 
-    /// Works with the consumers' deliveries, brought up to date with the log first.
+    /// Runs `work` on the consumers, after applying the pending changes from the log to them.
     pub fn with_consumers<T>(
         &self,
         replica: &Replica,
@@ -140,8 +140,8 @@ impl Leadership {
         work(&mut consumers)
     }
 
-    /// Accesses the consumers after the requests that clients sent earlier, so that a query that follows an ack reflects
-    /// it.
+    /// Runs `work` on the consumers after handling all queued client requests, so that a query reflects the acks sent
+    /// before it.
     pub fn with_settled_consumers<T>(
         &self,
         replica: &Replica,
@@ -159,8 +159,8 @@ impl Leadership {
         outcome
     }
 
-    /// Returns once everything that clients sent before shows in the stream: messages are stored, and those
-    /// that are not kept after their acknowledgement are gone; after [`SETTLE_MAX`] each in any case.
+    /// Waits until the stream reflects everything that clients sent earlier: publishes are stored, and acknowledged
+    /// messages are removed if the retention policy requires it. Each of the two waits is limited to [`SETTLE_MAX`].
     pub async fn settle(&self, replica: &Replica) {
         self.inbox.settle().await;
         if replica.read(|machine| machine.config().retention) == Retention::Limits {
@@ -214,7 +214,7 @@ impl Leader {
         &self.leadership
     }
 
-    /// Never ends.
+    /// Runs the leader's loop. Never returns.
     pub async fn run(&mut self) {
         lead(
             &self.local.replica,
@@ -268,7 +268,7 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
         configs_followed: watch::Sender::default(),
         is_over: watch::Sender::default(),
     });
-    // From here on the log's changes are noted; consumers that exist are taken from the state.
+    // Install the mailbox first, so that it catches every change after the consumers are loaded from the state.
     local
         .replica
         .role
@@ -284,8 +284,8 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
     leadership
 }
 
-/// Removes the consumers that were in memory only before this server started. Their clients make
-/// new ones, and would otherwise get what the old ones deliver, too.
+/// Deletes the consumers with memory storage that date from before this server started. Their clients create new ones,
+/// and would otherwise receive deliveries from both.
 fn forget_memory_consumers(replica: &Replica) {
     let names: Vec<String> = replica.read(|machine| {
         let consumers = machine.consumers().iter();
@@ -325,7 +325,7 @@ async fn lead(
             leadership.configs_followed.send_replace(followed);
         }
         if outbox.is_blocked() && !more {
-            // The log is busy or full: wait for it, but look at time-driven work now and then.
+            // The log is busy or full. Wait for it, but wake up regularly to handle timers.
             let _ = tokio::time::timeout(Duration::from_millis(10), applied).await;
         } else if more {
             tokio::task::yield_now().await;
@@ -407,7 +407,7 @@ fn round(
     rest == Rest::More || !outbox.is_blocked() && has_input()
 }
 
-/// Sends what consumers deliver. A message without a subscriber goes to the next reader at once.
+/// Sends the consumers' deliveries. A message that finds no subscriber is offered to the next client at once.
 fn deliver(replica: &Replica, leadership: &Leadership, messages: &[Outgoing]) {
     if messages.is_empty() {
         return;
@@ -426,8 +426,8 @@ fn deliver(replica: &Replica, leadership: &Leadership, messages: &[Outgoing]) {
     }
 }
 
-/// Asks the others whether this replica still leads, beside everything else, and wakes it when it knows.
-/// If another one does, this leadership ends soon.
+/// Renews the lease in a background task, and wakes the leader when that is done. If another replica leads by now, this
+/// leadership ends soon.
 fn renew_lease(replica: &Arc<Replica>, leadership: &Arc<Leadership>) {
     if leadership.is_renewing.swap(true, Ordering::AcqRel) {
         return;

@@ -59,7 +59,7 @@ impl fmt::Display for LevelRange {
 
 /// The level that this server may use now. Clones share it.
 ///
-/// Consult it when proposing or writing, never when applying: replicas learn of a raise at different times.
+/// Check it when proposing or writing, never when applying: replicas learn of a raise at different times.
 #[derive(Debug, Clone, Default)]
 pub struct ActiveLevel(watch::Sender<Level>);
 

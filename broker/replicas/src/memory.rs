@@ -16,21 +16,22 @@ use tokio::time::Instant;
 const DISK_READS_MAX: usize = 128;
 /// Streams that write a short backlog at once, each with a thread.
 const DISK_WRITES_MAX: usize = 32;
-/// A larger read counts as several.
+/// A read that is larger than this takes several slots.
 const DISK_READ_BYTES: usize = 256 << 10;
-/// The checkpoints that run at once take at most this part of the pool, unless one alone needs more.
+/// Concurrent checkpoints use at most the pool size divided by this, unless a single one needs more.
 const POOL_PER_CHECKPOINTS: u64 = 16;
-/// The number of units into which the memory for checkpoints is divided.
+/// The memory for checkpoints is divided into this many semaphore permits.
 const CHECKPOINT_UNITS: u32 = 1024;
 /// A transfer to or from the archive holds a segment in two forms.
 const TRANSFER_BYTES: u64 = 16 << 20;
-/// Uploads and downloads take at most these parts of the pool, unless one alone needs more.
+/// Uploads and downloads each use at most the pool size divided by these, unless a single transfer needs more.
 const POOL_PER_UPLOADS: u64 = 8;
 const POOL_PER_DOWNLOADS: u64 = 4;
-/// In a tiny pool a transfer counts for this part at most, so that two fit the reserve and leave state its room.
+/// A transfer is charged at most the pool size divided by this. So in a tiny pool, two transfers fit in the reserve and
+/// leave memory for state.
 const POOL_PER_TRANSFER_CHARGE: u64 = 11;
 const TRANSFERS_MAX: u64 = 16;
-/// Transfers are charged to this, because a slow bucket must not make a tenant's publishers wait.
+/// The pseudo-account to which transfers are charged, so that slow object storage does not make a tenant's publishers wait.
 const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
 pub const REPORT_LIFETIME: Duration = Duration::from_secs(5);
@@ -40,7 +41,7 @@ pub type PressureReport = BTreeMap<String, Pressure>;
 
 pub struct Memory {
     pub pool: Arc<Pool>,
-    /// Decoded frames of encrypted and compressed streams, and regions of plain ones on a slow disk.
+    /// Caches decoded frames of encrypted and compressed streams, and regions of plain streams on a slow disk.
     pub read_cache: Arc<ReadCache>,
     cache_charge: Holding,
     disk_reads: Arc<Semaphore>,
@@ -49,7 +50,7 @@ pub struct Memory {
     /// Separate from the permits for downloads, because an upload may have to wait for a download.
     uploads: Semaphore,
     downloads: Semaphore,
-    /// The accounts that were short of memory here when they were last looked at.
+    /// The accounts that were short of memory on this server at the last check.
     watched: Mutex<BTreeMap<String, Arc<Share>>>,
     pub has_watched: Notify,
     /// The latest report of each peer, if it is not empty, and when it arrived.
@@ -203,7 +204,8 @@ impl Default for Memory {
     }
 }
 
-/// The buffers of a replica, measured on idle streams that were written to. In a cluster, most of it is the Raft group.
+/// The memory of an idle replica's buffers, as measured on streams that had been written to. In a cluster, the Raft
+/// group uses most of it.
 pub fn idle_stream_bytes(is_clustered: bool) -> u64 {
     match is_clustered {
         true => 128 << 10,
@@ -216,7 +218,7 @@ pub fn idle_stream_bytes(is_clustered: bool) -> u64 {
 pub fn refuse(share: &Share, reason: Reason, count: usize) -> ApiError {
     share.refuse(reason, count);
     match reason {
-        // nats-server has no such limits, so its text alone would not tell which one is meant.
+        // nats-server has no such limits, so its error text does not identify the limit. Append the cause.
         Reason::Memory | Reason::ReplicaMemory | Reason::StateQuota => {
             let error = ApiError::MEMORY_RESOURCES_EXCEEDED;
             let description = format!("{}: {}", error.description, reason.cause()).into();

@@ -1,7 +1,7 @@
 //! The meta group's state: which servers there are and which streams they hold.
 //!
-//! Pure and deterministic. Consumers are not in here: they live in their stream's own group, so
-//! that a hundred thousand of them cost this group nothing.
+//! Pure and deterministic. Consumers are stored in their stream's own group instead, so that even a hundred thousand of
+//! them cost the meta group nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ pub use streams::{Load, Promised, Promises, Streams};
 pub const META_GROUP: GroupId = GroupId(1);
 const FIRST_STREAM_GROUP: u64 = 16;
 
-/// A server as the cluster remembers it.
+/// The cluster's record of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerFacts {
     pub name: String,
@@ -46,7 +46,7 @@ pub struct ServerFacts {
 pub struct MetaState {
     next_group: u64,
     servers: BTreeMap<NodeId, ServerFacts>,
-    /// Servers that are being emptied.
+    /// Servers that are being evacuated.
     #[serde(default)]
     evacuating: BTreeSet<NodeId>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -76,7 +76,7 @@ impl MetaState {
         &self.servers
     }
 
-    /// Whether the server is being emptied, so that it gets no replicas and leaderships.
+    /// Whether the server is being evacuated, so that it gets no replicas or leaderships.
     pub fn is_evacuating(&self, node: NodeId) -> bool {
         self.evacuating.contains(&node)
     }
@@ -90,12 +90,12 @@ impl MetaState {
         &self.retiring
     }
 
-    /// Former members that an administrator has declared lost for good.
+    /// Former members that an administrator has declared permanently lost.
     pub fn fenced_stores(&self) -> &BTreeSet<NodeId> {
         &self.fenced_stores
     }
 
-    /// The other listed stores with this one's name. There are some while a server is being replaced.
+    /// The other listed stores that have the same server name as `node`. They exist while a server is being replaced.
     pub fn namesakes(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         let name = self.servers.get(&node).map(|facts| &facts.name);
         let others = self
@@ -120,8 +120,7 @@ impl MetaState {
         self.streams.get(account, name)
     }
 
-    /// Whether the group was once assigned to a stream, and an applied command has since taken it from
-    /// `node`.
+    /// Whether `group` belongs or belonged to a stream, and `node` no longer holds a replica of it.
     pub fn has_left(&self, group: u64, node: NodeId) -> bool {
         let mut held = self.streams.iter().filter(|stream| stream.is_held_by(node));
         self.stream_groups().contains(&group) && !held.any(|stream| stream.group == group)
@@ -132,8 +131,8 @@ impl MetaState {
         FIRST_STREAM_GROUP..self.next_group.max(FIRST_STREAM_GROUP)
     }
 
-    /// For a forced recovery: leaves one server with the only replicas of the `kept` streams, and drops
-    /// the other streams. Each stream keeps the replica count that it asks for.
+    /// For a forced recovery: leaves one server with the only replicas of the `kept` streams, and drops the other
+    /// streams. Each stream keeps the replica count of its configuration.
     pub fn keep_only<'a>(&mut self, node: NodeId, kept: impl Iterator<Item = &'a Assignment>) {
         self.servers.retain(|server, _| *server == node);
         self.evacuating.clear();
@@ -155,7 +154,7 @@ impl MetaState {
             MetaCommand::PutServer { node, facts } => {
                 let start = facts.start;
                 let before = self.servers.insert(node, facts);
-                // A server that was started again is there to be used, unless it is being removed.
+                // A restart ends a server's evacuation, unless the server is being removed.
                 if before.is_some_and(|before| before.start != start)
                     && !self.retiring.contains(&node)
                 {
@@ -266,7 +265,7 @@ impl MetaState {
             Some(existing) => {
                 let group = existing.group;
                 let mut updated = existing.changed_to(stream);
-                // This level is replicated state, so every server counts the same updates.
+                // The level is replicated state, so every server computes the same version.
                 updated.version += u64::from(self.level >= Level::V3);
                 self.streams.insert(updated);
                 MetaEvent::Updated { key, group, reply }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The increment of SplitMix64 for each draw.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Draws numbers that do not repeat; the same for the same seed. Not for secrets.
+/// Generates numbers that do not repeat. The same seed gives the same sequence. Not for secrets.
 #[derive(Debug)]
 pub struct Random(AtomicU64);
 

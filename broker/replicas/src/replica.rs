@@ -1,7 +1,6 @@
 //! One replica of a stream on this server.
 //!
-//! Only its `owner` changes its state. While it leads, a task proposes what clients send and delivers
-//! to consumers.
+//! Only its `owner` changes its state. While the replica leads, a task proposes what clients send and delivers to consumers.
 
 pub mod acks;
 pub mod advisory;
@@ -70,7 +69,7 @@ pub use crate::replica::proposals::Undecided;
 ///
 /// 1. those that are held during disk or network work: `files.{repairing, repacking, staging, writing}` and
 ///    `files.archiving.{memory, fetching}`; also the index of a volatile log;
-/// 2. that of the `owner`;
+/// 2. the lock of the `owner`;
 /// 3. all others, which are held briefly.
 pub struct Replica {
     pub env: Arc<Env>,
@@ -83,13 +82,13 @@ pub struct Replica {
     pub files: Files,
     pub admission: Admission,
     pub reopening: Mutex<Reopening>,
-    /// Set when this replica stops for good.
+    /// Set when this replica stops permanently.
     ended: watch::Sender<bool>,
     /// Writes the acknowledgements of publishes.
     pub acks: PubAckWriter,
 }
 
-/// What a replica that has stopped passes on to the attempt to reopen it.
+/// The information that a stopped replica passes to the attempt to reopen it.
 #[derive(Default)]
 pub struct Reopening {
     /// The corrupt message without which a command could not be applied.
@@ -176,7 +175,8 @@ impl Replica {
         }
     }
 
-    /// Replaces the replica's copy of its assignment. One of another group, or an older one, stops the replica.
+    /// Replaces the replica's copy of its assignment. An assignment of another group, or with an older version, stops
+    /// the replica.
     pub fn reassign(&self, assignment: Assignment) {
         let before = self.assignment.replace(assignment.clone());
         if before.group != assignment.group || before.version > assignment.version {
@@ -205,7 +205,7 @@ impl Replica {
         self.role.current.subscribe()
     }
 
-    /// Returns when this replica has stopped for good.
+    /// Waits until this replica has stopped permanently.
     pub async fn ended(&self) {
         // The sender lives as long as this replica.
         self.ended.subscribe().wait_for(|ended| *ended).await.ok();
@@ -219,7 +219,7 @@ impl Replica {
         self.role.is_leader()
     }
 
-    /// Whether what is read here is up to date; see [`Group::confirm_leader`].
+    /// Whether this replica is confirmed as the leader, so that reads here are up to date; see [`Group::confirm_leader`].
     pub async fn confirm_leader(&self) -> bool {
         match self.group() {
             Some(group) => group.confirm_leader().await,
@@ -227,7 +227,7 @@ impl Replica {
         }
     }
 
-    /// How long no other replica can lead; see [`Group::lease`].
+    /// The period in which no other replica can become the leader; see [`Group::lease`].
     pub fn lease(&self) -> Lease {
         self.group().map_or(Lease::Endless, Group::lease)
     }
@@ -253,7 +253,7 @@ impl Replica {
         read(&self.owner.read().machine)
     }
 
-    /// `None` if the state is being changed.
+    /// Reads the replicated state without waiting; `None` if it is being changed.
     pub fn try_read<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
         Some(read(&self.owner.try_read()?.machine))
     }
@@ -273,7 +273,7 @@ impl Replica {
             .release_idle_buffers(|machine| self.charge_memory(machine))
     }
 
-    /// At least as many as the publishes that are proposed and not applied, atomic batches aside.
+    /// An upper bound on the publishes that are proposed but not applied, not counting atomic batches.
     pub fn publishes_in_flight(&self) -> usize {
         self.log.proposals.lock().len() * jetstream::command::MAX_BATCH_MESSAGES
     }
@@ -370,7 +370,7 @@ impl Replica {
         }
     }
 
-    /// Marks the replica as stopped for good, which ends its tasks.
+    /// Marks the replica as permanently stopped, which ends its tasks.
     pub fn end(&self) {
         self.ended.send_replace(true);
     }

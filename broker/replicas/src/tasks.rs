@@ -14,7 +14,7 @@ impl Default for Tasks {
 }
 
 impl Tasks {
-    /// Drops the task if JetStream has stopped: one that is being aborted may still spawn others.
+    /// Spawns a task, or drops it if JetStream has stopped. A task that is being aborted may still try to spawn others.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_as("jetstream", task);
     }
@@ -24,7 +24,7 @@ impl Tasks {
         // Boxed, so that the runtime's generic task code is compiled only once.
         let task: BoxFuture<'static, ()> = Box::pin(task);
         if let Some(tasks) = &mut *self.0.lock() {
-            // Frees the finished ones.
+            // Reap the finished tasks.
             while tasks.try_join_next().is_some() {}
             tasks.spawn(task_cpu::measure(kind, task));
         }

@@ -9,14 +9,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long after an interactive publish another one is expected. A rare publish thus costs the others little.
+/// How long an account counts as interactive after such a publish. The time is short, so a rare publish costs other
+/// accounts little.
 const CONTENTION_TIME: Duration = Duration::from_millis(5);
 
-/// The size of a stream's turn and of its slow turn in small messages, for each worker thread, and its longest duration.
+/// A stream's turn: its normal and its slow size, in small messages for each worker thread, and its maximum duration.
 pub(crate) const TURN_MESSAGES: usize = 2;
 const SLOW_TURN_MESSAGES: usize = 96;
 pub const TURN_TIME: Duration = Duration::from_millis(2);
-/// A message counts once more for this much of its size.
+/// A message counts as one more small message for each multiple of this size.
 pub(crate) const BYTES_PER_MESSAGE: usize = 4096;
 
 /// The last two accounts that have published interactively, and when.
@@ -34,7 +35,7 @@ impl Contention {
         latest[0].1 = Some(now);
     }
 
-    /// Whether the account has to make way for another.
+    /// Whether the account must work in turns, because another account is publishing interactively.
     pub fn affects(&self, account: &str, now: Instant) -> bool {
         let is_recent = |at: Instant| now < at + CONTENTION_TIME;
         (self.0.lock().iter()).any(|(other, at)| at.is_some_and(is_recent) && other != account)
@@ -53,7 +54,7 @@ pub struct Turns {
 }
 
 impl Turns {
-    /// The sizes are for each worker thread, since more of those leave more time for others.
+    /// The sizes are multiplied by the number of worker threads, because more threads leave more time for other accounts.
     pub fn new(size: usize, slow_size: usize, duration: Duration) -> Turns {
         let workers =
             tokio::runtime::Handle::try_current().map_or(1, |it| it.metrics().num_workers());
@@ -65,12 +66,13 @@ impl Turns {
         }
     }
 
-    /// For the messages that one stream stores.
+    /// The turns in which one stream stores its messages.
     pub fn of_stream() -> Turns {
         Turns::new(TURN_MESSAGES, SLOW_TURN_MESSAGES, TURN_TIME)
     }
 
-    /// The work that may begin now, or else the time until which to wait, unless the earlier work finishes first.
+    /// Returns the amount of work that may begin now. The error is the time until which to wait, unless the earlier
+    /// work finishes first.
     pub fn allowance(&mut self, now: Instant, has_finished: bool) -> Result<usize, Instant> {
         let size = match self.current.filter(|_| !has_finished) {
             Some((end, 0)) if now < end => return Err(end),

@@ -53,18 +53,19 @@ impl Folder {
 
 /// The owners of the shared folders in which this server may write and delete.
 ///
-/// A forced recovery makes a store the owner of none that existed. It only reads those, since the servers that were declared
-/// lost may be running after all, or be recovered too.
+/// After a forced recovery, the server owns none of the earlier folders. It only reads them, since the servers that
+/// were declared lost may be running after all, or be recovered too.
 #[derive(Debug, Clone, Copy)]
 pub struct Owners {
-    /// Gets the new objects.
+    /// The owner whose folders receive new objects.
     pub current: u64,
     /// The standalone server from which the cluster grew.
     pub founder: Option<NodeId>,
 }
 
 impl Owners {
-    /// A rescued server's former cluster may use the folders from its earlier time as a standalone one.
+    /// The owner ID of a standalone server. A rescued server gets a different ID, because its former cluster may still
+    /// use the folders that the server wrote before it joined that cluster.
     pub fn standalone_id(node: NodeId, is_rescued: bool) -> u64 {
         if is_rescued { !node.0 } else { node.0 }
     }
@@ -81,7 +82,8 @@ impl Owners {
     }
 }
 
-/// Accepts only what Weir writes, so that no other program's folder is taken for one of its own.
+/// Parses a folder ID. Accepts only the exact form that Weir writes, so that another program's folder is never mistaken
+/// for Weir's.
 pub(super) fn parse_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16)
         .ok()

@@ -1,7 +1,7 @@
 //! Fork-join on the runtime's workers, for CPU-bound work whose caller holds locks.
 //!
-//! The caller takes items too, and waits only for those that a helper has begun. So it is no slower when all workers
-//! are busy, and a single-threaded runtime does the items in order.
+//! The caller processes items too, and waits only for items that another worker has started. So it is no slower than a
+//! plain loop when all workers are busy, and a single-threaded runtime processes the items in order.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, mpsc};
@@ -29,7 +29,7 @@ pub fn map<T: Send + 'static, R: Send + 'static>(
             done.send((position, result)).ok();
         }
     });
-    // One more than needed: tokio reserves the task that was spawned last for this worker.
+    // Spawn one task more than needed, because tokio keeps the last spawned task on this worker.
     for _ in 0..count.min(workers()) {
         let drain = drain.clone();
         task_cpu::spawn("fork_join", async move { drain() });

@@ -1,4 +1,4 @@
-//! Stream time as a leader continues it. [`Timeline`] is the replicated side.
+//! The leader's clock for stream time. [`Timeline`] holds the replicated part of that time.
 
 use jetstream::command::Action;
 use jetstream::stream::{CLOCK_TOLERANCE_NS, Timeline};
@@ -11,7 +11,8 @@ use super::Reading;
 pub struct StreamClock {
     /// Stream time minus steady time.
     base_ns: i64,
-    /// A stream time that was ahead of that, with the steady time then. It continues at half pace until it is caught up.
+    /// A lower bound for the stream time, and the steady time at which it was set. The bound advances at half speed
+    /// until the time derived from `base_ns` overtakes it.
     floor: (i64, i64),
     /// The offset that the stream has, or will have once this leader's commands are applied.
     offset_ns: i64,
@@ -21,13 +22,13 @@ pub struct StreamClock {
     is_due: bool,
     /// The part of [`Reading::stepped_ns`] that the stream is known to account for.
     accounted_ns: i64,
-    /// The same for [`Reading::unverified_ns`].
+    /// Whether the stream is known to account for [`Reading::unverified_ns`].
     is_downtime_accounted: bool,
 }
 
 impl StreamClock {
-    /// Begins a leadership. The time since the last command counts by the wall time, except for steps that the
-    /// stream may not know of.
+    /// Resets the clock for a new leadership. The time since the last command is measured by the wall time, minus the
+    /// clock steps that the stream may not have recorded.
     pub fn take_over(&mut self, timeline: &Timeline, now: Reading) {
         let by_wall_ns = now.wall_ns.saturating_sub(timeline.offset_ns());
         let idle_ns = by_wall_ns.saturating_sub(timeline.now_ns());
@@ -36,7 +37,7 @@ impl StreamClock {
             unverified_ns = unverified_ns.saturating_add(now.unverified_ns);
         }
         if idle_ns >= timeline.set_back_ns() - CLOCK_TOLERANCE_NS {
-            // The clock may have been put right again while no leader saw it.
+            // A clock that was set back may have been corrected while no leader was running.
             unverified_ns = unverified_ns.max(timeline.set_back_ns());
         }
         let time_ns = match unverified_ns.min(idle_ns) {
@@ -53,7 +54,8 @@ impl StreamClock {
         };
     }
 
-    /// Notes that a command was applied. If it agrees with the wall time, the stream accounts for all steps so far.
+    /// Records that a command was applied. If its timestamp agrees with the wall time, the stream has accounted for all
+    /// steps so far.
     pub fn applied(&mut self, timeline: &Timeline, now: Reading) {
         if timeline.wall_ns().abs_diff(now.wall_ns) <= CLOCK_TOLERANCE_NS.unsigned_abs() {
             self.accounted_ns = now.stepped_ns;
@@ -78,8 +80,8 @@ impl StreamClock {
         }
     }
 
-    /// The command to propose before any other, if one is due. Only from feature level 3.
-    /// `is_copying` says that messages with another stream's timestamps follow.
+    /// The `SetClock` to propose before any other command, if one is due. Needs feature level 3. `is_copying` means
+    /// that the next messages carry another stream's timestamps.
     pub fn correction(&mut self, now: Reading, is_copying: bool) -> Option<Action> {
         if self.lag_ns(now) != 0 {
             let time_ns = self.at(now);
@@ -95,12 +97,12 @@ impl StreamClock {
         })
     }
 
-    /// Makes the last correction due again, because the log did not take it.
+    /// Makes the last correction due again, because the log did not accept it.
     pub fn repeat(&mut self) {
         self.is_due = true;
     }
 
-    /// The same if the stream does not have it yet.
+    /// Makes the last correction due again, unless `timeline` already has it.
     pub fn repeat_unless_in(&mut self, timeline: &Timeline) {
         self.is_due |= (timeline.offset_ns(), timeline.is_set()) != (self.offset_ns, self.is_set);
     }
@@ -111,8 +113,9 @@ impl StreamClock {
         is_applied && !self.is_due && self.lag_ns(now) == 0
     }
 
-    /// Below feature level 3, stream time itself has to meet the wall time. If it is ahead, it slows to half pace.
-    /// If it is behind, it jumps, but only once the step is trusted and if that ages no message.
+    /// Moves the stream time towards the wall time, for feature levels below 3, which have no offset. A stream time
+    /// that is ahead slows to half speed. One that is behind jumps forward, but only once the clock step is trusted,
+    /// and only if the stream has no expiring messages.
     pub fn converge(&mut self, now: Reading, has_expiring_messages: bool) {
         let (time_ns, lag_ns) = (self.at(now), self.lag_ns(now));
         if lag_ns < 0 || (lag_ns > 0 && now.doubt_ns == 0 && !has_expiring_messages) {

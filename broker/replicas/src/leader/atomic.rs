@@ -1,4 +1,4 @@
-//! Atomic batches of a stream whose messages wait for their commit.
+//! Stages the messages of a stream's atomic batches until each batch is committed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub struct AtomicBatches {
     /// The stream's share of the open batches on this server.
     open: OpenBatches,
     memory: Holding,
-    /// Followers of their messages, by batch.
+    /// The trace followers of the staged messages, by batch ID.
     followers: HashMap<String, Traces>,
 }
 
@@ -28,7 +28,7 @@ pub struct AtomicBatches {
 pub struct Complete {
     pub id: String,
     pub messages: Vec<Publish>,
-    /// Of the message that committed it.
+    /// The reply subject of the message that committed the batch.
     pub reply: Option<Bytes>,
     pub traces: Traces,
 }
@@ -43,8 +43,7 @@ impl AtomicBatches {
         }
     }
 
-    /// Sets a message aside until its batch is complete. `out` collects the messages for its publisher
-    /// and others.
+    /// Stages a message until its batch is complete. Replies and other outgoing messages are added to `out`.
     pub fn accept(
         &mut self,
         replica: &Replica,
@@ -119,7 +118,7 @@ impl AtomicBatches {
         self.memory.set(self.staging.bytes() as u64);
     }
 
-    /// When there is work even if nothing arrives.
+    /// The next time at which a staged batch times out.
     pub fn next_deadline(&self) -> Option<i64> {
         self.staging.next_deadline()
     }
@@ -141,14 +140,14 @@ impl AtomicBatches {
         }
     }
 
-    /// Forgets all batches: the stream does not allow them any more.
+    /// Discards all staged batches, because the stream no longer allows atomic publishes.
     pub fn clear(&mut self) {
         self.staging.clear();
         self.report();
         self.followers.clear();
     }
 
-    /// A batch that was waiting for its commit is none any more.
+    /// Reports to the trace followers of a discarded batch why its messages were not stored.
     fn refuse_followers(&mut self, id: &str, reason: &str) {
         if let Some(followers) = self.followers.remove(id) {
             followers.refuse(reason);
@@ -156,7 +155,7 @@ impl AtomicBatches {
     }
 }
 
-/// A copy that does not keep alive the buffer which the message shares with all that arrived with it.
+/// Copies a message, so that staging it does not keep the whole receive buffer alive.
 fn detached(message: &Publish) -> Publish {
     let parts = [&message.subject[..], &message.headers, &message.payload];
     let mut whole = Bytes::from(parts.concat());

@@ -54,14 +54,14 @@ impl ConsumerLock {
         crate::blocking::lock(&self.leadership.consumers).hold(&self.name);
     }
 
-    /// Whether the consumer's delivery can follow this update. Call it after [`ConsumerLock::begin_change`].
+    /// Checks that the running delivery can adopt this configuration. Call it after [`ConsumerLock::begin_change`].
     pub fn check_update(&self, config: &ConsumerConfig) -> Result<(), ApiError> {
         let consumers = crate::blocking::lock(&self.leadership.consumers);
         let delivery = consumers.delivery(&self.name);
         delivery.map_or(Ok(()), |delivery| delivery.check_filters(config))
     }
 
-    /// The stream's consumers whose change has begun and is not answered yet.
+    /// The consumers with a create or update request in progress.
     pub fn changes_in_flight(&self) -> BTreeSet<String> {
         crate::blocking::lock(&self.leadership.consumers)
             .held()

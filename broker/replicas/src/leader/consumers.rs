@@ -1,4 +1,4 @@
-//! The live deliveries of a led stream's consumers.
+//! The running deliveries of a stream's consumers, on the stream's leader.
 
 mod actions;
 mod dead_letters;
@@ -39,16 +39,17 @@ use crate::replica::events::{ChangeEvent, Mailbox};
 /// Distant deadlines of push consumers are rounded up to this, so that their heartbeats share wake-ups.
 const TIMER_SLACK_NS: i64 = 20_000_000;
 const DISTANT_NS: i64 = 1_000_000_000;
-/// How long the progress of ordered consumers may wait, so that a watched put costs one log entry instead of two.
+/// How long the progress of ordered consumers may be delayed, so that a key-value put with a watcher costs one log
+/// entry instead of two.
 const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
-/// The delay of progress for the consumers of mirrors and sources, whose position is kept by the copy.
+/// How long the progress of a mirror's or source's consumer may be delayed. The copying stream tracks its own position.
 const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
 
 /// All deliveries of the stream, and which of them have something to do.
 #[derive(Default)]
 pub struct Consumers {
     account: String,
-    /// The stream in ack and flow control subjects.
+    /// The tokens that name the stream in ack and flow control subjects.
     ack_stream: String,
     all: Registry<String, Consumer>,
     feed: Feed,
@@ -57,7 +58,7 @@ pub struct Consumers {
     loads: loads::Loads,
     /// Consumers that may have progress to be collected.
     touched: Queue,
-    /// Ordered consumers among them, which are collected together at `deferred_until_ns`.
+    /// Ordered consumers with uncollected progress, which is collected for all of them at `deferred_until_ns`.
     deferred: Queue,
     deferred_until_ns: Option<i64>,
     /// Consumers whose progress may not be applied yet.
@@ -75,9 +76,9 @@ pub struct Consumers {
     /// When to check whether a consumer has passed its inactivity threshold.
     inactivity_checks: BTreeSet<(i64, u32)>,
     config_changes: u64,
-    /// The outcomes of copying, for the mirror or sources.
+    /// The outcomes of the applied batches of the stream's mirror or sources.
     copied: Vec<(String, Option<ApiError>)>,
-    /// The leadership is over: what clients still send here is for the next leader.
+    /// The leadership has ended. Requests that still arrive are left for the next leader.
     has_ended: bool,
 }
 
@@ -101,7 +102,7 @@ impl Queue {
         }
     }
 
-    /// False if it is queued already.
+    /// Marks an ID as queued. Returns false if it already was.
     fn mark(&mut self, id: u32) -> bool {
         let at = id as usize;
         if self.is_queued.len() <= at {
@@ -122,8 +123,8 @@ impl Queue {
 pub enum Rest {
     Nothing,
     More,
-    /// There is more work once the leadership is confirmed. Another leader would know of acks for messages that seem overdue
-    /// here.
+    /// There is more work, but the leadership must be confirmed first. A newer leader may have received acks for
+    /// messages that look overdue here.
     Unconfirmed,
     /// Deliveries and requests wait for the outcome of a leadership transfer.
     Suspended,
@@ -172,7 +173,7 @@ impl Consumers {
         }
     }
 
-    /// Begins with the consumers the stream has.
+    /// Starts a delivery for each of the stream's existing consumers.
     pub fn load(&mut self, replica: &Replica) {
         self.ack_stream = super::subscriptions::ack_stream(replica);
         let names: Vec<String> =
@@ -194,7 +195,7 @@ impl Consumers {
         self.get(name).map(|consumer| &consumer.delivery)
     }
 
-    /// How many deliveries are over, for each consumer whose replicated state has fewer.
+    /// The number of finished deliveries of each consumer whose replicated state has not reached that number yet.
     pub fn finished(&mut self, replica: &Replica) -> Vec<(String, u64)> {
         self.touched
             .order
@@ -219,12 +220,12 @@ impl Consumers {
         self.config_changes
     }
 
-    /// The outcomes of the stretches copied from sources since the last call.
+    /// Takes the outcomes of the batches copied from sources since the last call.
     pub fn take_copied(&mut self) -> Vec<(String, Option<ApiError>)> {
         std::mem::take(&mut self.copied)
     }
 
-    /// Brings the deliveries up to date with what the log changed.
+    /// Applies the log's change events to the deliveries.
     pub fn follow(&mut self, replica: &Replica, events: Vec<ChangeEvent>) {
         if self.has_ended {
             return;
@@ -257,7 +258,8 @@ impl Consumers {
                     }
                 }
                 ChangeEvent::ConfigUpdated => self.config_changes += 1,
-                // Pauses end at another stream time.
+                // A pause ends at a wall time, which now maps to a different stream time. Run every consumer to
+                // recompute its deadline.
                 ChangeEvent::ClockSet => self.all.ids().for_each(|id| self.ready.push(id)),
                 ChangeEvent::Copied { source, stalled } => self.copied.push((source, stalled)),
                 ChangeEvent::InterestChanged(name) => {
@@ -317,14 +319,13 @@ impl Consumers {
         out.push(crate::replica::advisory::consumer_deleted(replica, name));
     }
 
-    /// The id of a consumer, which runs in the next round.
+    /// Schedules a consumer for the next round, and returns its ID.
     fn wake(&mut self, name: &str) -> Option<u32> {
         self.all.id(name).inspect(|id| self.ready.push(*id))
     }
 
-    /// Starts a consumer again at `seq`, or after its ack floor if that is 0. Returns where it
-    /// starts; `None` if there is no such consumer. Say so to the client with
-    /// [`Consumers::confirm`].
+    /// Restarts a consumer at `seq`, or after its ack floor if `seq` is 0. Returns the new start sequence, or `None` if
+    /// there is no such consumer. Respond to the client with [`Consumers::confirm`].
     pub fn reset(
         &mut self,
         replica: &Replica,
@@ -358,7 +359,7 @@ impl Consumers {
         });
     }
 
-    /// Releases blocked keys, and returns how many. Tell the client with [`Consumers::confirm`].
+    /// Releases blocked keys, and returns how many. Respond to the client with [`Consumers::confirm`].
     pub fn release_keys(
         &mut self,
         replica: &Replica,
@@ -374,8 +375,8 @@ impl Consumers {
         released.unwrap_or(Err(ApiError::CONSUMER_NOT_FOUND))
     }
 
-    /// Lets another client of a priority group be served. `None` if there is no such consumer,
-    /// false if it has no such group.
+    /// Unpins the client of a priority group, so that another can be served. Returns `None` if there is no such
+    /// consumer, and false if it has no such group.
     pub fn unpin(
         &mut self,
         replica: &Replica,
@@ -418,12 +419,12 @@ impl Consumers {
         Some(&self.all.get(id)?.1.delivery)
     }
 
-    /// Sends a message once all that happened so far is committed.
+    /// Queues a message to be sent once the consumers' progress so far is committed.
     pub fn confirm(&mut self, message: Outgoing) {
         self.confirmations.push(message);
     }
 
-    /// Moves progress out, for the log.
+    /// Moves the consumers' progress into `into`, to be proposed to the log.
     pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
         let now_ns = std::cell::LazyCell::new(|| replica.now_ns());
         let is_due = !self.confirmations.is_empty()
@@ -461,7 +462,7 @@ impl Consumers {
         into.confirmations.append(&mut self.confirmations);
     }
 
-    /// When there is work even if nothing arrives.
+    /// The next time at which a consumer's timer is due.
     pub fn next_deadline(&self) -> Option<i64> {
         if self.all.is_empty() || self.is_suspended() {
             return None;
@@ -478,7 +479,7 @@ impl Consumers {
         )
     }
 
-    /// Ends the waiting pulls, unless the next leader has them.
+    /// Ends the waiting pull requests, unless they were handed over to the next leader.
     pub fn end(&mut self, replica: &Replica, why: End, out: &mut Vec<Outgoing>) {
         let (stream, mut actions) = (replica.config(), Vec::new());
         for id in Vec::from_iter(self.all.ids()) {
@@ -527,7 +528,8 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// How long its progress may wait, if it is an ordered consumer, push or pull. Such a reader detects what a new leader repeats.
+    /// How long an ordered consumer's progress may be delayed; `None` for other consumers. The delay is safe because
+    /// the client of an ordered consumer detects the messages that a new leader repeats.
     fn progress_delay_ns(&self) -> Option<i64> {
         let config = self.delivery.config();
         let is_ordered = config.ack_policy == AckPolicy::None
@@ -540,7 +542,7 @@ impl Consumer {
     }
 
     fn next_deadline(&self, now_ns: i64) -> Option<i64> {
-        // The end of a pause has an advisory, even if no client waits.
+        // Wake up at the end of a pause to publish its advisory, even if no client is waiting.
         let pause_ns = self
             .paused_until
             .map(|until| until.0.saturating_sub(self.delivery.wall_ns(0)));

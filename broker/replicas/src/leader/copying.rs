@@ -18,15 +18,15 @@ use source::Source;
 use super::Leadership;
 use crate::replica::Replica;
 
-/// All that is copied into one stream.
+/// The state of a stream's mirror or sources.
 #[derive(Default)]
 pub struct Copying {
     sources: BTreeMap<Key, Source>,
-    /// The order of the configuration.
+    /// The keys of `sources`, in the order of the configuration.
     order: Vec<Key>,
     schedule: Schedule,
     retired: Retired,
-    /// Whether the stream has been as far as what it mirrors during this leadership.
+    /// Whether the mirror has caught up with its origin at some point during this leadership.
     has_caught_up: bool,
 }
 
@@ -36,7 +36,7 @@ impl Copying {
         self.sources.is_empty() && self.retired.is_empty()
     }
 
-    /// Copies what the stream's configuration names now.
+    /// Starts and stops copiers to match the stream's current configuration.
     pub fn follow_config(&mut self, replica: &Replica) {
         let domain = &replica.env.options.domain;
         let mut before = std::mem::take(&mut self.sources);
@@ -60,7 +60,7 @@ impl Copying {
         }
     }
 
-    /// The stream was deleted: external origins need not keep anything for it.
+    /// Deletes this stream's consumers on external origins, after the stream itself was deleted.
     pub fn release_origins(&mut self, replica: &Replica) {
         for source in std::mem::take(&mut self.sources).values() {
             self.retired.add(source.copier.setup());
@@ -99,7 +99,7 @@ impl Copying {
         }
     }
 
-    /// Whether the mirror has caught up since this was last asked; true once in a leadership.
+    /// Returns true once in each leadership: on the first call after the mirror has caught up.
     pub fn take_caught_up(&mut self) -> bool {
         if self.has_caught_up {
             return false;
@@ -111,9 +111,9 @@ impl Copying {
         self.has_caught_up
     }
 
-    /// The direct gets that this stream answers, as what follows `DIRECT.GET.` in their subjects: its
-    /// own, and those of the stream that it mirrors once it has caught up, as far as its configuration
-    /// allows that. A mirror with a filter answers only for subjects of which it has everything.
+    /// The direct get subjects that this stream serves, without the prefix up to `DIRECT.GET.`. These are its own, and
+    /// its origin's once the mirror has caught up, as far as the configuration allows. A filtered mirror serves only
+    /// the subjects that it has completely.
     pub fn readable(&self, replica: &Replica) -> Vec<String> {
         let config = replica.config();
         let mut readable = Vec::new();
@@ -132,7 +132,7 @@ impl Copying {
         readable
     }
 
-    /// When there is work even if nothing arrives.
+    /// The next time at which a source or a retired origin has work.
     pub fn next_deadline(&self) -> Option<i64> {
         let deadlines = self.schedule.next_deadline().into_iter();
         deadlines.chain(self.retired.next_deadline()).min()

@@ -23,9 +23,9 @@ use crate::replica::Replica;
 /// Replaces `$JS.API.` in a get that a follower forwards to the leader.
 pub const TO_LEADER: &str = "$JS.LEADER.";
 
-/// Gets of one stream that wait for the disk at once.
+/// The maximum number of one stream's gets that wait for the disk at the same time.
 const COLD_GETS_MAX: usize = 64;
-/// Gets of one stream that continue outside their lane: long ones, and those that wait for the archive.
+/// The maximum number of one stream's gets that continue outside their lane: long ones, and those that wait for the archive.
 const LONG_GETS_MAX: usize = 1000;
 
 /// The direct gets that are under way at one replica.

@@ -12,7 +12,7 @@ use super::{Consumers, Leadership, LocalStream};
 use crate::level::Level;
 use crate::peer::{WaitingPulls, rpc};
 
-/// Longest wait for the consumers' progress to commit. The successor repeats deliveries that did not.
+/// Longest wait for the consumers' progress to commit. The successor repeats the deliveries that were not committed.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pulls in one request to another server.
@@ -57,7 +57,7 @@ impl LocalStream {
     }
 }
 
-/// Deliveries continue if this is dropped while the replica still leads.
+/// Suspends deliveries. They resume if this is dropped while the replica still leads.
 struct Suspension<'a> {
     local: &'a LocalStream,
     leadership: &'a Leadership,

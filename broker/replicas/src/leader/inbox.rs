@@ -1,4 +1,4 @@
-//! What clients have sent to a stream's leader and its task has not handled yet.
+//! The queue of client messages that a stream leader's task has not handled yet.
 //!
 //! Filled on the tasks that read connections, emptied by the stream's own task. Publishes are
 //! copied once, into one buffer for the whole batch, so that a message costs no allocation.
@@ -23,25 +23,26 @@ use crate::peer::Forwarded;
 use crate::replica::batch::{PublishBatch, Settled, Unanswered, Unsettled};
 use crate::replica::traces::{DryRun, Traces};
 
-/// Most acknowledgements and pull requests waiting for one stream.
+/// The maximum number of acks and pull requests that are queued for one stream.
 const MAX_WAITING_REQUESTS: usize = 200_000;
 /// The maximum bytes of queued requests and of dry runs.
 const MAX_REQUEST_BYTES: usize = 64 * 1024 * 1024;
-/// Senders wait while a stream has more than this of requests, or of publishes that are not applied yet. The second keeps
-/// a slow disk busy; more would only add latency.
+/// Backpressure thresholds: senders wait while a stream has more bytes than this of queued requests, or of unapplied
+/// publishes. The publish window is enough to keep a slow disk busy; a larger one would only add latency.
 const REQUEST_WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 const PUBLISH_WINDOW_BYTES: usize = 16 * 1024 * 1024;
 /// Memory that a request takes besides its text.
 const REQUEST_OVERHEAD_BYTES: usize = 192;
 /// Memory that a publish takes besides its text until it is answered: its command, outcome and acknowledgement.
 const PUBLISH_OVERHEAD_BYTES: usize = 512;
-/// Two such publishes share no batch: another command costs less than moving the first to a larger buffer.
+/// Two publishes of this size are not batched together, because a second command costs less than copying the first
+/// publish to a larger buffer.
 const LARGE_PUBLISH_BYTES: usize = 96 * 1024;
 /// Longest time that [`Inbox::settle`] waits.
 pub const SETTLE_MAX: Duration = Duration::from_secs(2);
 
-/// A message to a consumer of the stream: an acknowledgement, a pull request or a flow control
-/// reply, told apart by its subject.
+/// A message to a consumer of the stream: an acknowledgement, a pull request or a flow control reply, distinguished by
+/// its subject.
 #[derive(Debug, Clone)]
 pub struct Request {
     pub kind: RequestKind,
@@ -84,7 +85,8 @@ pub enum RequestKind {
     Throttled,
 }
 
-/// The publishes without a reply subject that arrived before a read. Their publishers cannot wait for them.
+/// Lets a read wait for the earlier publishes without a reply subject. Their publishers get no ack, so they cannot wait
+/// for these themselves.
 pub struct Settlement {
     settled: Arc<Settled>,
     arrived: u64,
@@ -92,7 +94,7 @@ pub struct Settlement {
 }
 
 impl Settlement {
-    /// Returns once they are stored or lost, and [`SETTLE_MAX`] after the read's arrival in any case.
+    /// Waits until those publishes are stored or lost, but at most until [`SETTLE_MAX`] after the read arrived.
     pub async fn wait(&self) {
         let settled = async {
             loop {
@@ -108,32 +110,32 @@ impl Settlement {
 }
 
 pub struct Inbox {
-    /// Most messages that wait to be proposed while the stream is stalled, and most bytes of them.
+    /// The maximum number and bytes of messages that wait to be proposed while the stream is stalled.
     max_messages: usize,
     max_bytes: usize,
     queues: Mutex<Queues>,
     /// Wakes the stream's task when something arrives.
     pub wake: Arc<Notify>,
     settled: Arc<Settled>,
-    /// The requests and the dry runs.
+    /// Accounts for the memory of queued requests and dry runs.
     requests: Arc<Queue>,
 }
 
 #[derive(Default)]
 struct Queues {
-    /// The batches that are complete: how many publishes each has, their text, and when the first arrived.
+    /// The full batches, each with its number of publishes, their bytes, and the arrival time of the first.
     full: VecDeque<(usize, Bytes, Instant)>,
-    /// Subject, reply, headers and payload of each publish after those, and how many they are.
+    /// The open batch: the subject, reply, headers and payload of each publish, followed by the number of publishes.
     arena: BytesMut,
     in_arena: usize,
-    /// When the first of them arrived.
+    /// When the first publish of the open batch arrived.
     arena_since: Option<Instant>,
     publishes: VecDeque<Lengths>,
     bytes: usize,
     traces: Traces,
     requests: Vec<Request>,
     dry_runs: Vec<DryRun>,
-    /// Publishes without a reply subject so far.
+    /// The total number of publishes without a reply subject that have arrived.
     unanswered: u64,
 }
 
@@ -171,22 +173,22 @@ impl Inbox {
         }
     }
 
-    /// What the sender of the last publish has to wait for, if anything.
+    /// The backpressure ticket that the sender of the last publish must wait for, if any.
     pub fn publish_ticket(&self) -> Option<Ticket> {
         self.settled.queue.ticket()
     }
 
-    /// What the sender of the last request has to wait for, if anything.
+    /// The backpressure ticket that the sender of the last request must wait for, if any.
     pub fn request_ticket(&self) -> Option<Ticket> {
         self.requests.ticket()
     }
 
-    /// Takes a publish, also beyond the window. It fails only if senders have stopped waiting, or cannot.
+    /// Queues a publish, even beyond the backpressure window. It fails only if the stream is stalled and its queue is full.
     pub fn publish(&self, message: &Incoming<'_>) -> Result<(), Reason> {
         self.add(message, None)
     }
 
-    /// Takes a publish whose way is followed.
+    /// Queues a traced publish.
     pub fn publish_followed(
         &self,
         message: &Incoming<'_>,
@@ -205,7 +207,8 @@ impl Inbox {
         let queue = &self.settled.queue;
         if queue.is_stalled()
             && (queues.publishes.len() >= self.max_messages
-                // The other streams of its account must not be congested by it.
+                // A stalled stream may use a quarter of its account's queue memory, so that it does not congest the
+                // account's other streams.
                 || queue.bytes() > queue.share().queue_limit() / 4
                 || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty())
         {
@@ -320,7 +323,7 @@ impl Inbox {
         self.take_while(|_| true)
     }
 
-    /// Takes publishes up to the first whose size `fits` rejects.
+    /// Takes publishes until `fits` rejects the size of one.
     pub fn take_while(&self, mut fits: impl FnMut(usize) -> bool) -> PublishBatch {
         let mut queues = self.queues.lock();
         if queues.publishes.is_empty() {
@@ -385,7 +388,7 @@ impl Inbox {
         ready
     }
 
-    /// What a read that arrives now has to wait for, if anything.
+    /// The earlier publishes that a read arriving now must wait for, if any.
     pub fn unsettled(&self) -> Option<Settlement> {
         let arrived = self.queues.lock().unanswered;
         (self.settled.count.load(Ordering::Acquire) < arrived).then(|| Settlement {
@@ -413,7 +416,7 @@ impl Inbox {
         queues.publishes.is_empty() && queues.requests.is_empty()
     }
 
-    /// Counts a request in, if there is room beside `count` others. The caller holds the lock.
+    /// Charges a request to the queue if it fits beside the `count` requests already queued. The caller holds the lock.
     fn count_request(&self, count: usize, message: &Incoming<'_>) -> Result<(), Reason> {
         let added = REQUEST_OVERHEAD_BYTES + size(message) + message.reply.map_or(0, <[u8]>::len);
         let held = self.requests.bytes() as usize;
@@ -436,7 +439,7 @@ impl Drop for Inbox {
 }
 
 impl Queues {
-    /// The memory of what is left when some were taken, which are few.
+    /// The memory of the queued requests and dry runs. It is recomputed after some were taken, when few are left.
     fn request_bytes(&self) -> u64 {
         let requests = self.requests.iter().map(|one| {
             one.subject.len()
@@ -451,7 +454,7 @@ impl Queues {
             .sum()
     }
 
-    /// Counts a publish into the open batch, or into a new one. A backlog thus grows without being copied.
+    /// Reserves space for a publish in the open batch, or starts a new batch. So a growing backlog is never copied.
     fn make_space(&mut self, size: usize) {
         let limit_bytes = match size < LARGE_PUBLISH_BYTES {
             true => MAX_BATCH_BYTES,

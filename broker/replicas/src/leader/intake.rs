@@ -1,4 +1,5 @@
-//! Takes a stream's publishes from its inbox: in full batches, or in [turns](crate::turns) while another account needs them.
+//! Takes a stream's publishes from its inbox: in full batches, or in short [turns](crate::turns) while another account
+//! publishes interactively.
 
 use tokio::time::Instant;
 
@@ -7,7 +8,7 @@ use crate::replica::Replica;
 use crate::replica::batch::PublishBatch;
 use crate::turns::{BYTES_PER_MESSAGE, Turns};
 
-/// A stream that had nothing to store and gets no more publishes than this has publishers that wait for each.
+/// If at most this many publishes reach an idle stream, their publishers are assumed to wait for each ack.
 const INTERACTIVE_MESSAGES_MAX: usize = 4;
 
 pub(super) struct Intake {
@@ -24,7 +25,7 @@ impl Intake {
         }
     }
 
-    /// If publishes wait for their turn: when that begins, unless the replica applies the last one earlier.
+    /// When the next turn begins, if publishes wait for one. It begins earlier if the previous turn is applied before then.
     pub(super) fn next_turn(&self) -> Option<Instant> {
         self.wait.map(|(_, until)| until)
     }

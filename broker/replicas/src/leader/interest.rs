@@ -1,7 +1,7 @@
 //! Detects at once when a push consumer's deliver subject gains or loses subscribers.
 //!
-//! Clients create a consumer first and subscribe then. What they were told about pending messages
-//! must still hold when delivery starts, so it can not wait for the next look at the bus.
+//! Clients create a consumer first and subscribe afterwards. The pending count in the create response must still be
+//! right when delivery starts, so delivery cannot wait for the next poll of the bus.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,13 +16,13 @@ pub struct InterestWatch {
     env: Arc<Env>,
     id: Option<WatchId>,
     subject: String,
-    /// A change was noted and not looked at. Keeps clients that come and go from filling the list
-    /// of events.
+    /// An event is queued and not handled yet. This keeps clients that subscribe and unsubscribe rapidly from flooding
+    /// the event list.
     noted: Arc<AtomicBool>,
 }
 
 impl InterestWatch {
-    /// Notes an event for the consumer `name` when the interest in `subject` may have changed.
+    /// Starts a watch, which queues an event for the consumer `name` when the interest in `subject` may have changed.
     pub fn open(
         replica: &Replica,
         mailbox: &Arc<Mailbox>,
@@ -54,7 +54,7 @@ impl InterestWatch {
         self.id.is_some()
     }
 
-    /// To be called before the interest is looked at.
+    /// Re-arms the watch. Call it before checking the interest.
     pub fn look(&self) {
         self.noted.store(false, Ordering::Release);
     }

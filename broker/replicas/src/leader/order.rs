@@ -1,8 +1,8 @@
-//! The order of a publisher's messages over a change of leader.
+//! Keeps each publisher's messages in order across a leader change.
 //!
-//! What the last leader could not store is handed to the next one, which hears the same publishers itself by then. A
-//! message that came after a later one, or a second time, would break what was put together of several: an object for example.
-//! So it is refused.
+//! The former leader forwards the publishes that it could not store. By then the new leader may have received later
+//! messages from the same publishers directly. A forwarded message would then be out of order or a duplicate, which
+//! corrupts data that spans several messages, such as an object. So the new leader refuses it.
 
 use std::collections::HashSet;
 use std::collections::hash_map::DefaultHasher;
@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use crate::bus::Incoming;
 
-/// How long after an election messages are handed over. Longer than the last leader tries to.
+/// How long after an election forwarded publishes are accepted. This is longer than the former leader tries to forward them.
 const OPEN: Duration = Duration::from_secs(5);
-/// Publishers and subjects that are remembered; with more nothing is handed over.
+/// The maximum number of remembered pairs of publisher and subject. Beyond it, all forwarded publishes are refused.
 const HEARD_MAX: usize = 100_000;
 
 /// The publishers seen since this leadership began, kept for as long as they affect the order.
@@ -28,7 +28,7 @@ pub struct Order {
 }
 
 impl Order {
-    /// Of a server that stands alone there is no other leader.
+    /// A standalone server has no former leader, so it tracks nothing.
     pub fn new(is_clustered: bool) -> Order {
         Order {
             is_open: AtomicBool::new(is_clustered),
@@ -37,7 +37,7 @@ impl Order {
         }
     }
 
-    /// Notes a message before it is taken.
+    /// Records the publisher of a message that arrived directly. Call it before the message is queued.
     pub fn hear(&self, message: &Incoming<'_>) {
         if !self.is_open.load(Ordering::Relaxed) {
             return;
@@ -60,7 +60,7 @@ impl Order {
     }
 }
 
-/// Clients have their acknowledgements sent to subjects that differ in the last token.
+/// Identifies a publisher by the subject and the reply prefix. A client's reply subjects differ only in their last token.
 fn publisher(message: &Incoming<'_>) -> u64 {
     let reply = message.reply.unwrap_or_default();
     let last = reply.iter().rposition(|byte| *byte == b'.').unwrap_or(0);

@@ -18,18 +18,19 @@ use crate::replica::proposals::Waiter;
 use crate::replica::traces::Traces;
 use crate::replica::{Propose, Replica};
 
-/// Progress of consumers kept while the log is busy, in commands.
+/// The maximum number of commands with consumer progress that are buffered while the log is busy.
 const MAX_WAITING_PROGRESS: usize = 1024;
 
-/// Least time between two ticks.
+/// The minimum time between two ticks.
 const TICK_INTERVAL_NS: i64 = 10_000_000;
-/// Facts in one command at most, unless they are one consumer's. A name counts as [`NAME_FACTS`].
+/// The maximum number of progress facts in one command, unless all belong to one consumer. A consumer name counts as
+/// [`NAME_FACTS`].
 const MAX_COMMAND_FACTS: usize = 16_384;
 const NAME_FACTS: usize = 8;
 
 /// The output of a round that the log has not accepted yet.
 pub struct Outbox {
-    /// The leadership it is for.
+    /// The role count that identifies this outbox's leadership.
     role_count: u64,
     publishes: VecDeque<Proposal>,
     /// Atomic batches that are not complete.
@@ -72,7 +73,7 @@ impl Proposal {
         }
     }
 
-    /// Refuses what is beyond a limit of the server or the account; false if that is everything.
+    /// Refuses the messages that exceed a limit of the server or the account. Returns false if none is left.
     fn admit(&mut self, replica: &Replica) -> bool {
         let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
             < replica.publishes_in_flight() + self.messages().len();
@@ -171,7 +172,7 @@ impl Proposal {
 }
 
 impl Outbox {
-    /// For the leadership that has this number, see [`Replica::propose_as`].
+    /// Creates the outbox of the leadership with this role count; see [`Replica::propose_as`].
     pub fn new(replica: &Replica, role_count: u64) -> Self {
         Outbox {
             role_count,
@@ -192,7 +193,7 @@ impl Outbox {
         self.waiting.len() < MAX_WAITING_PROGRESS
     }
 
-    /// When there is work even if nothing arrives.
+    /// The next time at which a batch times out or a tick is due.
     pub fn next_deadline(&self, replica: &Replica) -> Option<i64> {
         self.atomic
             .next_deadline()
@@ -222,10 +223,10 @@ impl Outbox {
         }
     }
 
-    /// Hands over what waits, oldest first, until the log is busy.
+    /// Proposes the queued commands, oldest first, until the log is busy.
     pub fn flush(&mut self, replica: &Replica) {
         let collected = std::mem::take(&mut self.progress);
-        // A consumer that could not read the index may have skipped messages.
+        // Drop the progress if the replica has failed: a consumer that could not read the index may have skipped messages.
         if !collected.is_empty() && replica.failure().is_none() {
             let (mut command, mut facts) = (Vec::new(), 0);
             for one in collected.progress {
@@ -252,7 +253,7 @@ impl Outbox {
         self.propose(replica);
     }
 
-    /// Takes publishes, which go to the log at once if it is not busy.
+    /// Queues publishes. They are proposed at once unless the log is busy.
     pub fn publish(&mut self, replica: &Replica, batch: PublishBatch) {
         if replica.read(|machine| machine.config().allow_atomic) {
             self.stage(replica, batch);
@@ -263,7 +264,7 @@ impl Outbox {
         self.propose(replica);
     }
 
-    /// Leaves what the log did not take to the leader that follows.
+    /// Defers the proposals that the log did not accept to the next leader.
     pub fn leave_over(self, replica: &Replica) {
         for proposal in self.publishes {
             leave(replica, proposal);
@@ -339,8 +340,8 @@ impl Outbox {
         }
     }
 
-    /// While publishes come one by one their publisher waits for each answer, and so there is nothing else to do
-    /// here. If more come, they are collected while the log is written.
+    /// Chooses how to propose. If publishes arrive one at a time, their publisher waits for each ack, so this task has
+    /// nothing else to do and may block on the log write. Otherwise it keeps collecting publishes during the write.
     fn way_of(&mut self, replies: &[Option<Bytes>]) -> Propose {
         let is_single = matches!(replies, [Some(_)]);
         match std::mem::replace(&mut self.was_single, is_single) && is_single {
@@ -354,7 +355,7 @@ fn is_busy(outcome: Result<(), ProposeError>) -> bool {
     matches!(outcome, Err(ProposeError::Busy | ProposeError::Full))
 }
 
-/// Atomic batches end with the leadership under which they were sent: their clients send them again.
+/// Defers a proposal to the next leader. Atomic batches are refused instead, and their clients send them again.
 fn leave(replica: &Replica, proposal: Proposal) {
     match proposal {
         Proposal::Each(batch) => replica.defer(batch),
@@ -375,8 +376,7 @@ fn size(replica: &Replica, messages: &[Publish]) -> u64 {
     })
 }
 
-/// Sends publishers the reason why nothing was stored. Nothing else changes: the next publish is attempted as
-/// usual.
+/// Notifies the publishers of why nothing was stored. This changes no state, so the next publish is attempted as usual.
 fn refuse(replica: &Replica, proposal: &Proposal, error: ApiError) {
     proposal.traces().refuse(&error.to_string());
     replica.refuse(proposal.replies().into_iter().flatten(), error);

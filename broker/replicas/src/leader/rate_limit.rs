@@ -13,7 +13,7 @@ use crate::bus::{Incoming, Outgoing};
 use crate::replica::Replica;
 use crate::replica::acks::publish_reply;
 
-/// The longest that batches make other publishes wait.
+/// The limit on how far batches may overdraw the rate, and so on how long they make other publishes wait.
 const DEBT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct RateLimit {
@@ -30,7 +30,7 @@ impl RateLimit {
     }
 
     pub fn follow(&self, config: &StreamConfig) {
-        // A refusal would reach no client.
+        // With `no_ack`, a refusal would reach no client, so the limit is off.
         let rate = |key| {
             config
                 .rate_limit(key)
@@ -44,8 +44,9 @@ impl RateLimit {
         });
     }
 
-    /// A publisher that cannot be told to try again is never refused, and neither is the rest of an atomic batch. A fast
-    /// batch has no end, so it goes on only until it is [`DEBT_MAX`] ahead.
+    /// Whether the rate limit admits a publish. A publish without a reply subject is always admitted, because its
+    /// publisher cannot be told to retry. So is the rest of an atomic batch that has begun. A fast batch can be
+    /// endless, so it may overdraw the rate by only [`DEBT_MAX`].
     #[inline]
     pub fn admits(&self, message: &Incoming<'_>) -> bool {
         if !self.limiter.is_limited() {
@@ -71,7 +72,7 @@ impl RateLimit {
     }
 }
 
-/// The stream refuses such a message unless its batch has begun.
+/// Whether a message claims to continue an atomic batch. The stream refuses it later if that batch has not begun.
 fn continues_atomic_batch(message: &Incoming<'_>) -> bool {
     let header = |name| wire::headers::get(message.headers, name).filter(|value| !value.is_empty());
     let number = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<u64>().ok();
@@ -81,7 +82,7 @@ fn continues_atomic_batch(message: &Incoming<'_>) -> bool {
     sequence.is_some_and(|sequence| sequence > 1)
 }
 
-/// Answers a publish that exceeded the limit. A retry of a stored message is acknowledged all the same.
+/// Responds to a publish that exceeded the limit. A duplicate of a stored message is still acknowledged.
 pub(super) fn answer(replica: &Replica, request: Request, out: &mut Vec<Outgoing>) {
     let original = replica.read(|machine| machine.original_of(&request.headers));
     let ack = original.map(|seq| PubAck {

@@ -12,8 +12,8 @@ use crate::env::Env;
 /// How long a follower's read waits for earlier publishes without a reply subject.
 const SETTLE_MAX: Duration = Duration::from_millis(500);
 
-/// How long obtaining a read index may take. A lease lasts two of the longest round trips, and a follower needs two if
-/// the leader has to renew it.
+/// How long obtaining a read index may take. A lease lasts two worst-case round trips, which is also what a follower
+/// needs if the leader has to renew its lease.
 pub(super) fn time_limit(env: &Env) -> Duration {
     SETTLE_MAX + 2 * lease_time(env)
 }
@@ -22,7 +22,8 @@ fn lease_time(env: &Env) -> Duration {
     Duration::from_millis(env.consensus.timing().lease_ms)
 }
 
-/// Heartbeats are too rare to keep a lease, so a read in its second half renews it for the next ones.
+/// Whether the lease holds. Heartbeats are too rare to maintain it, so a read in the second half of the lease starts a
+/// renewal.
 fn use_lease(local: &LocalStream, group: &Group) -> bool {
     let lease = group.lease();
     let Lease::Until(end) = lease else {
@@ -60,7 +61,7 @@ async fn confirm(local: &LocalStream, group: &Group) -> bool {
     use_lease(local, group) || group.renew_lease().await
 }
 
-/// `None` unless this replica serves as the leader, and holds or can renew its lease.
+/// The read index for a follower; `None` unless this replica serves as the leader, and holds or can renew its lease.
 pub async fn for_follower(local: &LocalStream) -> Option<u64> {
     let (leadership, group) = (local.leadership()?, local.replica.group()?);
     timeout(SETTLE_MAX, leadership.inbox.settle()).await.ok();

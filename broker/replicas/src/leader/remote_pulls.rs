@@ -1,4 +1,4 @@
-//! The pulls that wait at a stream's leader, as another replica knows them.
+//! A follower's copy of the pull requests that wait at the stream's leader.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ pub struct RemotePulls(Mutex<Known>);
 #[derive(Default)]
 struct Known {
     leader: Option<NodeId>,
-    /// Of the last reports that this replica sent.
+    /// The serial number of the last reports that this replica sent.
     serial: u64,
-    /// Older reports are outdated, by a new term or by final reports.
+    /// Reports with a lower version are ignored, because a new term or the final reports have superseded them.
     oldest_version: (u64, u64),
     by_consumer: BTreeMap<String, WaitingPulls>,
 }

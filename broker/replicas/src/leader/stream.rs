@@ -40,7 +40,7 @@ impl LocalStream {
         self.leadership.lock().clone()
     }
 
-    /// Whether all that this server has received or proposed has been completed.
+    /// Whether everything that this replica has received or proposed is complete.
     pub fn is_drained(&self) -> bool {
         self.leadership()
             .is_none_or(|leadership| leadership.inbox.is_empty())
@@ -48,7 +48,7 @@ impl LocalStream {
             && Arc::strong_count(&self.buffered) == 1
     }
 
-    /// Tells waiting clients why they get nothing more from this server.
+    /// Ends the leadership, and notifies the waiting clients of the reason.
     pub fn end_leadership(&self, why: End) {
         let Some(leadership) = self.leadership.lock().take() else {
             return;

@@ -33,7 +33,8 @@ pub struct Subscriptions {
 /// The queue group of the servers that answer a stream's direct gets.
 pub const DIRECT_GROUP: &str = "_sys_";
 
-/// Both forms of the stream's ack subjects. They are exact, so that permission for one consumer reaches no other.
+/// Both forms of the stream's ack subjects. Their tokens are matched by position, so that a permission for one consumer
+/// cannot be used to ack for another.
 pub fn ack_subjects(replica: &Replica) -> [String; 2] {
     let (stream, scope) = (replica.key().1, scope(replica));
     [
@@ -97,7 +98,7 @@ impl Subscriptions {
         subscriptions
     }
 
-    /// Answers these direct gets, named by what follows `DIRECT.GET.`, and no others.
+    /// Subscribes to exactly these direct get subjects, given without the prefix up to `DIRECT.GET.`.
     pub fn answer_direct_gets(&mut self, desired: &[String]) {
         self.direct.retain(|(known, id)| {
             let stays = desired.contains(known);
@@ -178,7 +179,7 @@ impl Handler for Publishes {
             self.rate_limit.admits(message);
             return;
         }
-        // Readers would take a stored status for one of their consumer's.
+        // Strip the status from the headers, or clients would mistake the stored message for a status from their consumer.
         let without_status = wire::headers::without_status(message.headers);
         let message = &Incoming {
             headers: without_status.as_deref().unwrap_or(message.headers),

@@ -10,14 +10,14 @@ use tokio::time::Instant;
 
 use crate::meta::ReplyTo;
 
-/// Further updates take effect without a response.
+/// The maximum number of pending updates. Further ones take effect without a response.
 const PENDING_MAX: usize = 1024;
-/// Clients have given up by then.
+/// An update gets no response after this long, because its client has timed out.
 const PENDING_AGE_MAX: Duration = Duration::from_secs(10);
 
 pub struct Update {
     committed: Instant,
-    /// `None` if the cluster made the update by itself.
+    /// `None` if the cluster made the update without a client's request.
     pub reply: Option<ReplyTo>,
 }
 

@@ -12,10 +12,10 @@ use crate::meta::{Promised, Promises};
 /// An account's quotas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Allowance {
-    /// The same limits for all its streams together, every replica counted.
+    /// One set of limits for all of the account's streams. Every replica counts.
     Flat(AccountLimits),
-    /// Limits of their own for the streams of each number of replicas, counted once; streams of
-    /// other numbers are not allowed.
+    /// Separate limits for each replica count (tier), in which each byte counts once. Streams with any other replica
+    /// count are not allowed.
     Tiered(BTreeMap<u64, AccountLimits>),
 }
 
@@ -42,7 +42,7 @@ impl From<AccountLimits> for Allowance {
 }
 
 impl Allowance {
-    /// The limits for streams of this number of replicas; `None` if there may be none.
+    /// The limits for streams with this replica count; `None` if such streams are not allowed.
     pub fn of(&self, replicas: u64) -> Option<&AccountLimits> {
         match self {
             Allowance::Flat(limits) => Some(limits),
@@ -50,12 +50,12 @@ impl Allowance {
         }
     }
 
-    /// Whether streams of the two numbers of replicas share limits.
+    /// Whether streams with these two replica counts share their limits.
     pub fn counts_together(&self, one: u64, other: u64) -> bool {
         matches!(self, Allowance::Flat(_)) || one == other
     }
 
-    /// How often a byte of a stream counts: every replica does where the limit counts them.
+    /// How many times each byte of a stream counts: once for each replica under flat limits, and once in a tier.
     fn weight(&self, replicas: u64) -> u64 {
         match self {
             Allowance::Flat(_) => replicas,
@@ -63,10 +63,10 @@ impl Allowance {
         }
     }
 
-    /// Bytes that a stream's `max_bytes` takes of its limit.
+    /// The bytes that a stream's `max_bytes` reserves of its account's limit.
     pub fn reservation(&self, config: &StreamConfig) -> u64 {
         let bytes = max_bytes(config).saturating_mul(self.weight(replicas_of(config)));
-        // The highest quota admits any one stream.
+        // Cap the reservation at the largest possible quota, so that this quota admits any single stream.
         bytes.min(i64::MAX.unsigned_abs())
     }
 
@@ -161,14 +161,14 @@ pub fn total(usage: &TierUsage) -> Usage {
     sum
 }
 
-/// Adds what is used elsewhere.
+/// Adds `more` to `sum`, tier by tier.
 pub fn add(sum: &mut TierUsage, more: &TierUsage) {
     for (replicas, usage) in more {
         *sum.entry(*replicas).or_default() += *usage;
     }
 }
 
-/// Takes back what [`add`] added.
+/// Reverses [`add`].
 pub fn subtract(sum: &mut TierUsage, less: &TierUsage) {
     for (replicas, usage) in less {
         let tier = sum.entry(*replicas).or_default();
@@ -180,7 +180,7 @@ pub fn subtract(sum: &mut TierUsage, less: &TierUsage) {
     sum.retain(|_, tier| *tier != Usage::default());
 }
 
-/// The accounts on which two reports differ, some of them twice.
+/// The accounts whose usage differs between two reports. An account may be listed twice.
 pub fn differing(one: &UsageByAccount, other: &UsageByAccount) -> Vec<String> {
     let accounts = one.keys().chain(other.keys());
     accounts

@@ -1,4 +1,4 @@
-//! A stream's place in the cluster.
+//! The assignment of a stream to servers.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub fn staged_key((account, name): &StreamKey) -> StreamKey {
     (account.clone(), format!("{name}{STAGED_SUFFIX}"))
 }
 
-/// The reverse; `None` for the key of a live stream.
+/// The key of the live stream that a staged stream replaces; `None` if the given key is not that of a staged stream.
 pub fn replaced_key((account, name): &StreamKey) -> Option<StreamKey> {
     Some((
         account.clone(),
@@ -46,7 +46,7 @@ pub struct Assignment {
     /// The change of servers that is under way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
-    /// The stream begins as a backup that a client sends.
+    /// The stream was created by restoring a backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restored: bool,
     /// The configuration before its first change; see [`Assignment::first_config`].
@@ -69,7 +69,7 @@ fn is_zero(version: &u64) -> bool {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Move {
     pub begun_ns: i64,
-    /// Servers that held the stream before. They hold it until the others have it.
+    /// The servers that the stream is leaving. They keep their replicas until the new servers have caught up.
     pub leaving: Vec<NodeId>,
     /// The placement that cancelling restores; `None` if a server's state caused the move.
     pub origin: Option<Origin>,
@@ -118,7 +118,7 @@ impl Assignment {
         self.config.num_replicas > 1 || origin.is_some_and(|it| it.num_replicas > 1)
     }
 
-    /// The same stream on other servers; a proposal for [`MetaCommand::UpdateStream`].
+    /// This assignment with other replicas, to be proposed with [`MetaCommand::UpdateStream`].
     pub fn moved_to(self, replicas: Vec<NodeId>, now_ns: i64, origin: Option<Origin>) -> Self {
         let moving = Some(Move {
             begun_ns: now_ns,
@@ -149,7 +149,7 @@ impl Assignment {
         })
     }
 
-    /// The same stream with the configuration and the replicas of `new`.
+    /// This assignment with the configuration and the replicas of `new`.
     pub fn changed_to(&self, new: Assignment) -> Assignment {
         Assignment {
             moving: self.next_move(&new),
@@ -160,13 +160,13 @@ impl Assignment {
         }
     }
 
-    /// The configuration with which the stream's group began. The log has the later ones, each behind
-    /// what was done under the one before.
+    /// The configuration with which the stream's group was created. Later configurations are entries in the stream's
+    /// log, so each command is replayed under the configuration of its time.
     pub fn first_config(&self) -> &StreamConfig {
         self.changed_from.as_deref().unwrap_or(&self.config)
     }
 
-    /// Why this server cannot serve the stream, if a newer one created or changed it.
+    /// Why this server cannot serve the stream, if a newer release created or changed it.
     pub fn unsupported(&self) -> Option<String> {
         let unsupported = self.config.unsupported();
         unsupported.or_else(|| self.first_config().unsupported())
@@ -205,7 +205,8 @@ impl Assignment {
         }
     }
 
-    /// This stream in the place of `live`, if it was staged for that.
+    /// This staged stream as the replacement of `live`; `None` if it was not staged for `live`, or `live` cannot be
+    /// replaced now.
     pub fn in_place_of(&self, live: &Assignment) -> Option<Assignment> {
         let is_for_it = matches!(self.ownership, Some(Ownership::Staged { replaces, .. }) if replaces == live.group);
         (is_for_it && live.ownership.is_none()).then(|| Assignment {

@@ -1,4 +1,4 @@
-//! Changes of the meta group's state, and what they did.
+//! The commands that change the meta state, and the events that result from them.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::level::Level;
 pub struct ReplyTo {
     pub account: String,
     pub subject: String,
-    /// Older releases ignore it.
+    /// Identifies the request. Older releases ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<RequestId>,
     /// The requesting client, in the server's format for client info.
@@ -28,7 +28,7 @@ pub struct ReplyTo {
     pub audit: Option<Box<Audit>>,
 }
 
-/// A change of the meta state. Every change goes through the group's log as JSON: they are rare.
+/// A change of the meta state. Changes are rare, so they are encoded as JSON in the group's log.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 pub enum MetaCommand {
@@ -66,7 +66,7 @@ pub enum MetaCommand {
         group: u64,
         replicas: Vec<NodeId>,
     },
-    /// The server is to be emptied, or not any more.
+    /// Starts or cancels a server's evacuation.
     SetEvacuating {
         node: NodeId,
         evacuating: bool,
@@ -76,7 +76,7 @@ pub enum MetaCommand {
         node: NodeId,
         retiring: bool,
     },
-    /// These stores are lost for good, and may never take part again. Needs feature level 2.
+    /// Declares these stores permanently lost, so that they can never rejoin. Needs feature level 2.
     FenceStores {
         nodes: BTreeSet<NodeId>,
     },
@@ -112,7 +112,8 @@ impl MetaCommand {
         }
     }
 
-    /// Whether every server will be able to decode the command. It cannot be removed from the log later.
+    /// Whether every server will be able to decode the command. Check this before proposing, because a command cannot
+    /// be removed from the log.
     pub fn is_readable(&self) -> bool {
         MetaCommand::decode(&self.encode()).is_ok()
     }
@@ -128,7 +129,7 @@ impl MetaCommand {
         }
     }
 
-    /// The stream that is changed, if it is one.
+    /// The stream that the command changes, if any.
     pub fn stream(&self) -> Option<StreamKey> {
         match self {
             MetaCommand::AddStream { stream, .. } | MetaCommand::UpdateStream { stream, .. } => {
@@ -151,8 +152,8 @@ impl MetaCommand {
     }
 }
 
-/// A change made by an applied command, for the server that runs the assigned streams. The server handles it
-/// later, when another stream may have the name, so the group identifies the stream.
+/// The result of an applied command, for the server that runs the assigned streams. By the time the server handles it,
+/// another stream may have the same name, so the group ID identifies the stream.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MetaEvent {
     ServerChanged,
@@ -202,7 +203,7 @@ impl MetaEvent {
     }
 }
 
-/// A request that was not answered when it came.
+/// The request to report in the audit advisory, when its response is sent after the meta command is applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audit {
     pub subject: String,

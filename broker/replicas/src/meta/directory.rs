@@ -14,9 +14,9 @@ pub type Listing = BTreeMap<String, BTreeMap<String, Entry>>;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Directory {
-    /// By cluster name. This cluster is not among them.
+    /// The other clusters, by name.
     members: BTreeMap<String, Member>,
-    /// Of the last change, so that its proposer can wait for it.
+    /// The token of the last change, by which its proposer detects that it was applied.
     token: u64,
 }
 
@@ -27,7 +27,7 @@ pub struct Member {
     pub streams: Listing,
 }
 
-/// One stream, as far as other clusters need to know it.
+/// The facts about one stream that other clusters need.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Entry {
@@ -48,7 +48,8 @@ pub struct Entry {
     pub digest: u64,
 }
 
-/// Of several entries with one name, requests go to the lowest.
+/// The state of an entry. If several clusters have an entry with the same name, requests go to the one with the lowest
+/// state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EntryState {
@@ -56,7 +57,7 @@ pub enum EntryState {
     Leaving,
     Arriving,
     Suspended,
-    /// The name was asked for; the stream may not exist.
+    /// The name is claimed, but the stream may not exist.
     #[default]
     Claimed,
 }
@@ -68,7 +69,7 @@ pub struct CopiedOrigin {
     pub name: String,
     pub filter: String,
     pub is_external: bool,
-    /// The consumer that the origin keeps for it, if the origin removes what was read.
+    /// The consumer that the origin keeps for the copying stream, if the origin removes messages once they are read.
     pub consumer: String,
 }
 
@@ -145,7 +146,7 @@ impl Directory {
         })
     }
 
-    /// Adds what the other clusters have promised to an account. A stream that moves counts where it comes from.
+    /// Adds an account's reservations in the other clusters. A moving stream counts in its source cluster.
     pub fn add_promises(&self, account: &str, promises: &mut Promises) {
         for (_, _, entry) in self.of(account) {
             if !entry.exists() || entry.state == EntryState::Arriving {

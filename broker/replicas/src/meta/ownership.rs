@@ -1,4 +1,4 @@
-//! Why a stream is not simply served by the cluster that holds it.
+//! The states in which a cluster holds a stream but does not simply serve it: moves, conflicts and staged replacements.
 
 use jetstream::StreamConfig;
 use jetstream::config::stored;
@@ -17,8 +17,8 @@ pub enum Ownership {
     Conflict {
         reason: String,
     },
-    /// It is being restored beside the live stream of its name, and serves nothing until it
-    /// [takes that stream's place](super::MetaCommand::ReplaceStream). Needs feature level 4.
+    /// The stream is being restored beside the live stream of its name, and serves nothing until it [takes that
+    /// stream's place](super::MetaCommand::ReplaceStream). Needs feature level 4.
     Staged {
         /// The group of the live stream.
         replaces: u64,
@@ -33,7 +33,7 @@ pub enum Ownership {
 pub struct Departure {
     pub id: u64,
     pub to: String,
-    /// The configuration that the stream gets there.
+    /// The stream's configuration in the target cluster.
     #[serde(with = "stored")]
     pub config: StreamConfig,
     pub phase: Phase,

@@ -1,5 +1,5 @@
-//! The cluster's streams, with sums and an index that follow each change: adding a stream to thousands does not have to
-//! look at all of them.
+//! The cluster's streams, with totals and a subject index that are updated incrementally. So adding a stream does not
+//! scan the existing ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Sum;
@@ -13,7 +13,7 @@ use subject::PatternMap;
 use super::Assignment;
 use crate::meta::allowance::{max_bytes, replicas_of};
 
-/// Accounts, then stream names. Stored like this.
+/// Streams by account and name. This is also the stored form.
 type ByAccount = BTreeMap<String, BTreeMap<String, Assignment>>;
 
 /// All streams.
@@ -27,9 +27,9 @@ pub struct Streams {
 #[derive(Debug, Clone, Default, PartialEq)]
 struct AccountStreams {
     by_name: BTreeMap<String, Assignment>,
-    /// The names of the streams that take messages of these subjects.
+    /// The names of the streams, by the subjects that they capture.
     subjects: PatternMap<String>,
-    /// The name of each mirror's origin, and its own.
+    /// Pairs of an origin's name and the name of its mirror.
     mirrors: BTreeSet<(String, String)>,
     promises: Promises,
 }
@@ -65,7 +65,7 @@ impl Load {
         self.replicated += usize::from(stream.counts_as_replicated());
     }
 
-    /// Takes back what was added for the same configuration.
+    /// Reverses `add` for the same assignment.
     pub fn remove(&mut self, stream: &Assignment) {
         self.replicas.remove(&stream.config);
         self.replicated -= usize::from(stream.counts_as_replicated());
@@ -78,7 +78,7 @@ impl Promised {
         *self.bytes_of(config.storage) += u128::from(max_bytes(config));
     }
 
-    /// Takes back what was added for the same configuration.
+    /// Reverses `add` for the same configuration.
     pub fn remove(&mut self, config: &StreamConfig) {
         self.streams -= 1;
         *self.bytes_of(config.storage) -= u128::from(max_bytes(config));
@@ -132,7 +132,7 @@ impl Streams {
         accounts.flat_map(AccountStreams::iter)
     }
 
-    /// The names of an account's streams that take some of the messages which this pattern matches.
+    /// The names of an account's streams whose subjects overlap this pattern.
     pub fn overlapping(&self, account: &str, pattern: &str) -> Vec<&String> {
         let account = self.accounts.get(account);
         account.map_or_else(Vec::new, |account| {
@@ -162,7 +162,7 @@ impl Streams {
         self.loads.get(&node).copied().unwrap_or_default()
     }
 
-    /// Adds a stream, or puts it in the place of the one with its name.
+    /// Adds a stream, replacing any stream with the same name.
     pub fn insert(&mut self, stream: Assignment) {
         let (account, name) = stream.key();
         self.remove(&account, &name);

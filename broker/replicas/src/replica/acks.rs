@@ -6,9 +6,9 @@ use jetstream::{ApiError, PubAck};
 
 use crate::bus::Outgoing;
 
-/// Room for a usual publish acknowledgement, so that writing one allocates once.
+/// The capacity for a typical publish acknowledgement, so that writing one allocates only once.
 pub(super) const PUBLISH_ACK_BYTES: usize = 96;
-/// Lets a publisher slow down without parsing the reply.
+/// A status header that lets a publisher slow down without parsing the reply's body.
 const TOO_MANY_REQUESTS: Bytes = Bytes::from_static(b"NATS/1.0 429 Too Many Requests\r\n\r\n");
 
 pub(crate) fn publish_reply(

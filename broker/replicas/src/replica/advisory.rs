@@ -205,7 +205,7 @@ pub fn restore_complete(replica: &Replica, transfer: &Transfer) {
     );
 }
 
-/// The event about one delivery of a consumer.
+/// The advisory about one delivery of a consumer.
 pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advisory) -> Outgoing {
     let (_, stream) = replica.key();
     let base = Delivery {

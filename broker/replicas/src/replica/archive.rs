@@ -1,9 +1,9 @@
 //! Moves one replica's segments to the archive and back.
 //!
-//! The leader uploads each range of messages once and records it in the stream's [`ObjectTable`]. Every replica then reads the
-//! object, and deletes its own file if all of its messages are there ([`share`]). An object is deleted after every member has
-//! said that it can do without ([`collect`]). Below feature level 4, and while its disk is full, each replica
-//! uploads its own files instead ([`own`]).
+//! The leader uploads each range of messages once and records it in the stream's [`ObjectTable`]. Every replica then
+//! reads the object, and deletes its own file if all of its messages are there ([`share`]). An object is deleted after
+//! every member has confirmed that it no longer needs it ([`collect`]). Below feature level 4, and while its disk is
+//! full, each replica uploads its own files instead ([`own`]).
 
 mod collect;
 mod fetch;
@@ -34,7 +34,7 @@ use crate::peer::rpc;
 
 /// Segments that each stage of a pass moves at most, so that one stream neither holds up the others nor fills the disk.
 const SEGMENTS_PER_STAGE: usize = 16;
-/// During long work, the time between checkpoints that free no file.
+/// While a long backlog is archived, the minimum time between checkpoints that would free no file.
 const BUSY_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a pass waits for the log or for another server.
 const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -66,13 +66,14 @@ struct PassMemory {
     /// Live objects that the last listing lacked.
     unlisted: Vec<Object>,
     settling: Option<collect::Settling>,
-    /// When it last wrote the checkpoints for that.
+    /// When the checkpoints for `settling` were last written.
     settled_at: Option<Instant>,
-    /// Set during long work that frees no file, since each checkpoint lists all segments.
+    /// No checkpoint is written before this time. Set during long work that frees no file, because each checkpoint has
+    /// to list all segments.
     no_checkpoint_until: Option<Instant>,
 }
 
-/// One round of all that a replica has to do in the archive.
+/// One pass over all of a replica's archive work.
 struct Pass<'a> {
     replica: &'a Replica,
     archive: &'a Archive,
@@ -175,7 +176,7 @@ fn compression(machine: &StreamMachine) -> Compression {
     }
 }
 
-/// Works on the files of the store, which are not deleted meanwhile.
+/// Runs `work` on the store's files, and keeps them from being deleted meanwhile.
 async fn with_files<T: Send + 'static>(
     replica: &Replica,
     work: impl FnOnce() -> Result<T, messages::Error> + Send + 'static,
@@ -204,7 +205,7 @@ impl Pass<'_> {
             ) {
                 // The segment's index stays in memory until a checkpoint.
                 (Some(true), _) => self.memory.no_checkpoint_until = None,
-                // Another replica may still have it.
+                // The message could not be read, but another replica may still have it.
                 (None, Some(seq)) => {
                     return self
                         .unless_unreadable(replica.bring_back(seq).await)
@@ -225,14 +226,16 @@ impl Pass<'_> {
         let before_ns = self.replica.env.now_ns().saturating_sub(after_ns);
         let may_share =
             self.replica.env.level.get() >= Level::V4 || self.table(ObjectTable::is_open);
-        // A full disk takes no log entry, and own objects need none. They are shared once there is room again.
+        // A full disk accepts no log entry, and a replica's own objects need none. They are converted to shared objects
+        // once there is space again.
         match may_share && !self.replica.is_full() {
             true => self.share_segments(before_ns).await,
             false => self.upload_own_segments(before_ns).await,
         }
     }
 
-    /// The first checkpoint records what is archived, and the second deletes what neither of them needs.
+    /// Frees the files of archived segments with two checkpoints. The first records what is archived, and the second
+    /// deletes the files that neither checkpoint needs.
     async fn free_files(&mut self) -> Result<(), ArchiveError> {
         let (replica, now) = (self.replica, Instant::now());
         if self
@@ -278,8 +281,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Waits until the table here is no older than the pass. A replica that replays an old log, or one that the others have
-    /// gone on without, would rely on deleted objects and delete live ones.
+    /// Waits until the local object table has everything that was committed when the pass began. Otherwise a replica
+    /// that is replaying an old log, or is cut off from its group, would rely on deleted objects and delete live ones.
     async fn catch_up(&mut self) -> Result<(), ArchiveError> {
         let (replica, env) = (self.replica, &self.replica.env);
         let caught_up = async {

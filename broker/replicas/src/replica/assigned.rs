@@ -34,7 +34,7 @@ impl Assigned {
         std::mem::replace(&mut *self.current.write(), assignment)
     }
 
-    /// Records the ownership with which the stream was removed. It decides how the leader ends.
+    /// Records the stream's ownership at the time of its removal, which decides the status that waiting clients get.
     pub fn set_final_ownership(&self, ownership: Option<Ownership>) {
         self.current.write().ownership = ownership;
     }
@@ -49,7 +49,7 @@ impl Assigned {
         self.changes.send_replace(());
     }
 
-    /// Changes whenever the assignment may have.
+    /// A receiver that is notified whenever the assignment may have changed.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }

@@ -1,4 +1,4 @@
-//! Publishes on their way into the log.
+//! Batches of publishes that wait to be proposed or applied.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ use crate::bus::Follower;
 pub struct PublishBatch {
     pub publishes: Vec<Publish>,
     pub replies: Vec<Option<Bytes>>,
-    /// Kept until it is known what became of them.
+    /// Held until the outcome of these publishes is known.
     pub unanswered: Unanswered,
     pub traces: Traces,
 }
@@ -79,8 +79,8 @@ pub fn place(publish: &Publish, reply: Option<&Bytes>) -> Option<Bytes> {
     subject_of_place(reply?, &publish.headers)
 }
 
-/// Publishes whose publisher gets no ack. A client that reads after them cannot know that it has to
-/// wait, so its request waits here. Dropping the last copy of this value settles them.
+/// A guard for publishes that get no ack. Their publisher cannot know when they are stored, so its later reads wait for
+/// this guard. Dropping the last clone marks the publishes as settled.
 #[derive(Debug, Clone, Default)]
 pub struct Unanswered {
     pub(crate) _unsettled: Option<Arc<Unsettled>>,
@@ -106,7 +106,7 @@ pub(crate) struct Unsettled {
 /// How many publishes without a reply subject were stored, or lost.
 #[derive(Debug)]
 pub(crate) struct Settled {
-    /// The publishes from their arrival until they are applied or refused.
+    /// Accounts for the memory of publishes from their arrival until they are applied or refused.
     pub queue: Arc<Queue>,
     pub count: AtomicU64,
     pub grown: Notify,

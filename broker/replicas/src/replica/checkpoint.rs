@@ -31,7 +31,7 @@ impl Replica {
         })
     }
 
-    /// Makes durable what was repaired in a replica that has applied nothing since it was opened.
+    /// Writes a checkpoint to make repairs durable, in a replica that has applied nothing since it was opened.
     pub(crate) async fn store_as_opened(self: &Arc<Self>) -> Result<(), MachineError> {
         let Some(seal) = self.files.directory.seal_at_open() else {
             return Ok(());
@@ -64,7 +64,8 @@ impl Replica {
         done.is_ok()
     }
 
-    /// Frees the spare segment of the WAL, which could only grow without checkpoints. False if there is none.
+    /// Returns the WAL's preallocated space to the volume, for a checkpoint or an index that needs it. Returns false if
+    /// there is none.
     pub(super) async fn release_log_spare(&self) -> bool {
         let wal = self.env.wal.clone();
         let give_up = move || wal.give_up_spare().map_err(MachineError::new);
@@ -76,7 +77,7 @@ impl Replica {
     pub(super) fn checkpoint_memory_bytes(&self) -> u64 {
         self.read(|machine| {
             let indexes = machine.store().pending_indexes();
-            // The encoded state is copied once. Consumers take about a quarter of their memory there.
+            // The encoded state is copied once. Encoded consumers take about a quarter of their size in memory.
             let encoded_bytes = self
                 .files
                 .checkpoint_bytes()
@@ -134,7 +135,8 @@ impl Replica {
         };
         let ended = self.owner.end_checkpoint(done);
         if let Err(error @ messages::Error::SyncFailed) = &ended {
-            // No later checkpoint can succeed. It is reopened from the last one, and the log writes the rest again.
+            // After a failed sync, no later checkpoint can succeed. The replica is reopened from the last checkpoint
+            // and replays the log.
             self.take_out_of_service(error.to_string());
         }
         ended.map_err(store_error)?;

@@ -8,14 +8,14 @@ use crate::activity::Duty;
 use crate::level::Level;
 
 impl Replica {
-    /// Stream time if this replica leads. Whatever waits in the stream and its consumers waits by it.
+    /// The stream time, valid while this replica leads. All timers of the stream and its consumers use it.
     pub fn now_ns(&self) -> i64 {
         let clock = self.role.clock.lock();
         clock.at(self.env.clock.read())
     }
 
-    /// Corrects the stream's clock if it is led here. Returns how far its timestamps are still behind the broker's
-    /// time, negative if ahead; below feature level 3 that can last.
+    /// Corrects the stream's clock if this replica leads. Returns how far the stream's timestamps still lag behind the
+    /// broker's time, negative if they are ahead. Below feature level 3 the lag can persist.
     pub fn follow_clock(&self) -> i64 {
         if !self.is_leader() {
             return 0;

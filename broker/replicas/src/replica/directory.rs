@@ -1,10 +1,10 @@
 //! Where a replica's files are, and what a checkpoint's seal contains.
 //!
-//! `<store>/streams/<group>/<generation>/` holds a message store. `current` names the generation in
-//! force; a snapshot is received into another one, which is merged into it or takes over by replacing `current`.
+//! `<store>/streams/<group>/<generation>/` holds a message store. The file `current` names the active generation. A
+//! snapshot is received into a new generation, which is then merged into the active one or replaces it.
 //!
-//! The directories of a new replica become durable with its first checkpoint. Until then the log has all
-//! that is in them, so creating a stream waits for the log alone.
+//! The directories of a new replica become durable with its first checkpoint. Until then their content can be rebuilt
+//! from the log, so creating a stream waits only for the log.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -45,7 +45,7 @@ struct Generations {
     in_force: u64,
     /// The generations of the snapshots that are being received or installed.
     coming: BTreeSet<u64>,
-    /// Whether a crash may take directories away.
+    /// Whether directories were created but not synced, so that a crash could lose them.
     are_at_risk: bool,
 }
 
@@ -98,7 +98,7 @@ impl Directory {
         self.seal_at_open.lock().clone()
     }
 
-    /// Opens the generation in force, or begins the first one.
+    /// Opens the current generation, or creates the first one.
     pub(super) fn load(
         &self,
         fs: &dyn FileSystem,
@@ -111,7 +111,7 @@ impl Directory {
         let Some(seal) = seal else {
             orphans.remove(fs)?;
             let config = match is_volatile(env, assignment) {
-                // There is no log from which the changes could be replayed.
+                // A volatile stream has no log from which configuration changes could be replayed.
                 true => &assignment.config,
                 false => assignment.first_config(),
             };
@@ -137,8 +137,8 @@ impl Directory {
         Ok(machine)
     }
 
-    /// An empty store in the directory of a generation of its own. It is to be [put in
-    /// force](Directory::switch_to) or [given up](Directory::give_up).
+    /// Creates an empty store in a new generation. The caller must [activate](Directory::switch_to) or
+    /// [delete](Directory::give_up) that generation.
     pub(super) fn next_store(
         &self,
         env: &Env,
@@ -180,7 +180,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Makes the directories durable, which has to come before the first checkpoint in them counts.
+    /// Syncs the directories. This must happen before the first checkpoint in them can be relied on.
     pub(super) fn make_durable(&self, fs: &dyn FileSystem) -> io::Result<()> {
         if !std::mem::take(&mut self.generations.lock().are_at_risk) {
             return Ok(());
@@ -191,7 +191,7 @@ impl Directory {
         synced.inspect_err(|_| self.generations.lock().are_at_risk = true)
     }
 
-    /// Makes a generation the one in force, calls `adopt` to begin using it, and deletes the one before.
+    /// Makes a generation the current one, calls `adopt` to start using it, and deletes the previous one.
     pub(super) fn switch_to(
         &self,
         fs: &dyn FileSystem,
@@ -211,7 +211,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Leaves a generation to be deleted with the next change, unless it is in force.
+    /// Marks a generation for deletion with the next change of generations, unless it is the current one.
     pub(super) fn release(&self, generation: u64) {
         self.generations.lock().coming.remove(&generation);
     }
@@ -310,9 +310,8 @@ pub fn groups_with_files(env: &Env) -> Vec<u64> {
         .collect()
 }
 
-/// Whether a stream lives in memory only: a memory stream on a server that stands alone. A
-/// replicated memory stream keeps its log and its checkpoints on disk like any other, since a
-/// replica that forgets what it voted for would endanger the others.
+/// Whether a stream exists only in memory, which is true of a memory stream on a standalone server. A replicated memory
+/// stream keeps its log and checkpoints on disk, because Raft is unsafe if a replica forgets its votes.
 pub fn is_volatile(env: &Env, assignment: &Assignment) -> bool {
     assignment.config.storage == jetstream::config::Storage::Memory && !env.is_clustered()
 }

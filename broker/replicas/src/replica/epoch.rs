@@ -12,7 +12,7 @@ use crate::level::Level;
 use crate::random::Random;
 
 pub(super) struct Epochs {
-    /// The ID of an epoch is this plus the number of its role.
+    /// An epoch's ID is this seed plus the role count of its leadership.
     seed: u64,
     /// The last ID that was proposed.
     proposed: AtomicU64,
@@ -32,7 +32,8 @@ impl Replica {
         self.role.epochs.seed.wrapping_add(self.role.count())
     }
 
-    /// Proposes this leadership's epoch, unless that was done. So an idle stream writes nothing.
+    /// Proposes this leadership's epoch, unless that is already done. It is called only before a command, so an idle
+    /// stream writes nothing.
     pub(super) fn begin_epoch(&self, time_ns: i64) -> Result<(), ProposeError> {
         let id = self.epoch_id();
         if self.role.epochs.proposed.load(Ordering::Acquire) != id
@@ -55,7 +56,8 @@ impl Replica {
             let begun = self.decide(None, Action::BeginEpoch(id)).await?;
             begun.map_err(|_| Undecided::Unknown)?;
         } else if !self.confirm_leader().await {
-            // A deposed leader lacks its successor's epoch, which a copy would take for a rewind.
+            // A deposed leader lacks its successor's epoch, and a mirror or source would mistake that for a rewind of
+            // the stream.
             return Err(Undecided::Refused);
         }
         // After another election, the caller's consumer would deliver an epoch that this lineage lacks.

@@ -14,7 +14,7 @@ pub enum OpenError {
         "stored state is corrupt ({0}); move the directory away to rebuild it from another replica"
     )]
     Damaged(String),
-    /// A newer server wrote what this one does not know. Nothing is wrong with it.
+    /// A newer release wrote data that this one cannot read. The files are not corrupt.
     #[error("{0}")]
     Unsupported(String),
 }
@@ -60,7 +60,7 @@ impl From<Damaged> for OpenError {
     }
 }
 
-/// A full volume may have space again later.
+/// Converts a store error. A full volume is a temporary error, because space may be freed.
 pub(super) fn store_error(error: impl Into<messages::Error>) -> consensus::MachineError {
     match error.into() {
         error @ messages::Error::Full => consensus::MachineError::passing(error),

@@ -7,11 +7,11 @@ use jetstream::{ApiError, Effect};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// All that a replica knows of the leadership above it: where to leave what the log changed.
+/// The queue through which a replica passes changes from the log to its leader's task.
 #[derive(Default)]
 pub struct Mailbox {
     pub events: Mutex<Vec<ChangeEvent>>,
-    /// Consumers with the sequence at which a purge has the stream begin for them. Filled under the lock of the state.
+    /// Purged consumers, each with the sequence at which the stream now begins for it. Filled under the state's lock.
     pub purges: Mutex<Vec<(String, u64)>>,
     pub wake: Arc<Notify>,
     /// Consumers whose dead letters are to be copied, and the signal for it.
@@ -26,7 +26,7 @@ impl Mailbox {
     }
 }
 
-/// A change that live deliveries have to follow.
+/// A change that the running deliveries must react to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeEvent {
     /// Messages changed. The store's journal lists which.
@@ -39,8 +39,7 @@ pub enum ChangeEvent {
     BarrierCommitted(String, u64),
     ConfigUpdated,
     ClockSet,
-    /// A stretch of this source came through the log; `stalled` tells why the stream could not
-    /// take all of it.
+    /// A batch from this source was applied. `stalled` is the error if the stream could not store all of it.
     Copied {
         source: String,
         stalled: Option<ApiError>,
@@ -50,7 +49,7 @@ pub enum ChangeEvent {
 }
 
 impl ChangeEvent {
-    /// The live side of an effect; `None` for effects that answer clients.
+    /// The event for an effect; `None` for effects that only produce responses to clients.
     pub fn from_effect(effect: Effect) -> Option<ChangeEvent> {
         Some(match effect {
             Effect::NewMessages { .. } | Effect::Removed(_) | Effect::ConsumersPurged(_) => {

@@ -22,13 +22,13 @@ pub struct Files {
     pub(super) archiving: Archiving,
     /// The size of the machine's state in the last checkpoint.
     pub(super) checkpoint_bytes: AtomicU64,
-    /// The turn to rewrite a segment. No other task deletes or opens the files meanwhile.
+    /// Held while a segment is rewritten. No other task deletes or opens the files meanwhile.
     repacking: Arc<tokio::sync::Mutex<()>>,
-    /// The turn to write applied messages.
+    /// Held while applied messages are written.
     pub(super) writing: Mutex<()>,
     /// Whether a background write is running, or waits for its thread.
     pub(super) is_write_requested: AtomicBool,
-    /// The turn to fetch corrupt messages from other replicas.
+    /// Held while corrupt messages are fetched from other replicas.
     pub(super) repairing: tokio::sync::Mutex<()>,
 }
 
@@ -58,8 +58,9 @@ impl Files {
 }
 
 impl Replica {
-    /// Runs work on the store's files as a [disk request](crate::disk::Disk::request). The turn travels with the work, so
-    /// the files are neither deleted nor reopened before it ends, even after a timeout. `None` if the replica has ended.
+    /// Runs work on the store's files as a [disk request](crate::disk::Disk::request). The work owns the `repacking`
+    /// lock, so the files are neither deleted nor reopened before it ends, even after a timeout. `None` if the replica
+    /// has ended.
     pub(super) async fn with_files<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Replica) -> Result<T, messages::Error> + Send + 'static,
@@ -90,7 +91,7 @@ impl Replica {
         }
     }
 
-    /// Stops at once and for good, and keeps its files.
+    /// Stops the replica at once and permanently, and keeps its files.
     pub async fn close(&self) {
         self.release_files().await;
         if let Some(group) = self.group() {
@@ -134,7 +135,7 @@ impl Replica {
     /// Discards the files of a stream that may no longer exist.
     pub async fn discard_group(env: &Arc<Env>, group: GroupId) -> Result<(), MachineError> {
         let files = env.clone();
-        // A large stream has thousands of them.
+        // Delete on a blocking thread, because a large stream has thousands of files.
         let delete = move || {
             let directory = Directory::new(&files.options.store_dir, group);
             directory.delete(&*files.fs).map_err(MachineError::new)

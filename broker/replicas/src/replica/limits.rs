@@ -66,7 +66,7 @@ impl Replica {
         self.env.memory.watch(self.memory_share());
     }
 
-    /// The pressure on its account at the fullest of its replicas, and the limit that causes it.
+    /// The account's highest memory pressure on any server with a replica of this stream, and the limit that causes it.
     pub fn memory_pressure(&self) -> (Pressure, Reason) {
         let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
         self.env.memory.pressure(self.memory_share(), hosts_replica)

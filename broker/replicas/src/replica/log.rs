@@ -22,7 +22,7 @@ pub struct Log {
     pub(super) recorder: OnceLock<Recorder>,
     pub(super) proposals: Mutex<Proposals>,
     pub(super) gate: Mutex<LogGate>,
-    /// Publishes that a leadership which ended here could not propose.
+    /// Publishes that this replica could not propose before its leadership ended.
     pub unproposed: Unproposed,
     /// Notified when commands have been applied, so that more can be proposed.
     pub applied: Notify,
@@ -37,7 +37,7 @@ pub(super) enum Sink {
 }
 
 impl Log {
-    /// `origin` is that of [`Proposals::new`].
+    /// `origin` is passed to [`Proposals::new`].
     pub(super) fn new(origin: u64) -> Log {
         Log {
             sink: OnceLock::new(),

@@ -12,7 +12,7 @@ const QUOTA_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
 pub(super) struct LogGate {
-    /// Appended since the log got ahead.
+    /// The bytes appended since the log got ahead of the checkpoints.
     spent_bytes: usize,
     /// When a command was last held back, unless one has passed since.
     held_at: Option<Instant>,
@@ -32,7 +32,8 @@ impl LogGate {
         )
     }
 
-    /// If a command has to wait: the time that has passed since the previous attempt.
+    /// Returns `None` if a command may pass. Otherwise returns the time since the previous attempt, which the command
+    /// spent waiting.
     pub(super) fn hold(&mut self, is_log_ahead: bool) -> Option<Duration> {
         if !is_log_ahead {
             *self = LogGate::default();

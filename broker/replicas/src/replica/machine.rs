@@ -28,7 +28,7 @@ use crate::level::Level;
 impl Machine for Replica {
     fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<PendingApply> {
         let decoded = commands.drain(..).map(|(index, bytes)| {
-            // The level decides only how this replica stores a message.
+            // Reading the feature level while applying is safe here: it affects only how this replica stores a message.
             let may_borrow = bytes.len() >= self.env.options.files.borrow_bytes_min
                 && self.env.level.get() >= Level::V3;
             let logged = may_borrow.then(|| bytes.clone());
@@ -91,7 +91,7 @@ impl Machine for Replica {
         Command::decode(command.clone()).is_ok_and(|it| LogGate::applies_to(&it.action))
     }
 
-    /// Clients are served by the leader.
+    /// Followers may apply late, because the leader serves the clients.
     fn may_lag_on_followers(&self) -> bool {
         true
     }
@@ -155,8 +155,8 @@ impl Replica {
         blocked
     }
 
-    /// Alternates between the disk and the remaining commands. These requests have no timeout, since a committed command
-    /// cannot be skipped; the group drops this future when it stops.
+    /// Alternates between disk work and applying the remaining commands. The disk requests have no timeout, because a
+    /// committed command cannot be skipped. The group drops this future when it stops.
     async fn apply_after(self: Arc<Self>, first: Blocked, commands: Vec<Committed>) {
         let (mut commands, mut next) = (commands.into_iter().peekable(), Some(first));
         let mut preload = Preload::default();

@@ -1,4 +1,4 @@
-//! What a run of applied commands means for the clients, the leader's task and the budgets.
+//! Turns the effects of applied commands into responses for clients, events for the leader's task, and budget updates.
 
 use jetstream::stream::{Answer, ApplyError, BatchReply};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
@@ -13,7 +13,7 @@ use super::proposals::{Decision, Waiter};
 use crate::bus::Outgoing;
 use crate::executions::RequestId;
 
-/// Growth after which a stream reports its memory without waiting to be asked.
+/// A stream reports its memory use each time it has grown by this much.
 const MEMORY_REPORT_MESSAGES: u64 = 4096;
 const MEMORY_REPORT_BYTES: u64 = 1 << 20;
 
@@ -21,7 +21,7 @@ const MEMORY_REPORT_BYTES: u64 = 1 << 20;
 #[derive(Clone, Copy, Default)]
 struct Sizes {
     bytes: u64,
-    /// Any change of these is worth a report.
+    /// Coarse measures of the state. A change in any of them triggers a memory report.
     steps: [u64; 4],
 }
 
@@ -81,7 +81,7 @@ impl Observer for Outcome<'_> {
             .and_then(|id| log.proposals.lock().take(id));
         if let Some(Waiter::Publishers(replies, _, traces)) = &mut waiter {
             if machine.config().no_ack {
-                // Publishers to such a stream may have used a reply subject of their own.
+                // With `no_ack`, a reply subject may belong to the publisher's own protocol, so nothing is sent to it.
                 replies.fill(None);
             }
             if !traces.is_empty() {
@@ -91,7 +91,7 @@ impl Observer for Outcome<'_> {
         self.collect(waiter, effects);
     }
 
-    /// Also records what the next opening has to repair.
+    /// Describes the failure, and records what must be repaired when the replica is reopened.
     fn failed(&mut self, index: u64, failure: Failure) -> String {
         let replica = self.replica;
         let reason = match failure {
@@ -119,7 +119,7 @@ impl Observer for Outcome<'_> {
         reason
     }
 
-    /// Updates what has to change together with the state.
+    /// Updates the values that must change under the same lock as the state.
     fn end(&mut self, machine: &StreamMachine) {
         let (replica, before, after) = (self.replica, self.before, Sizes::of(machine));
         self.has_backlog = machine.store().backlog().is_some();
@@ -168,12 +168,12 @@ impl Outcome<'_> {
 
     pub(super) fn deliver(mut self) {
         let replica = self.replica;
-        // First: a client that gets its response may look at the consumers at once.
+        // Queue the events before the responses are sent, because a client may query the consumers right after its response.
         let mailbox = replica.role.mailbox().filter(|_| !self.events.is_empty());
         if let Some(mailbox) = &mailbox {
             mailbox.events.lock().append(&mut self.events);
         }
-        // Likewise, it may look for the republished copy.
+        // Send republished messages before the responses, because a client may expect them right after its response.
         self.republished.append(&mut self.messages);
         if !self.republished.is_empty() {
             replica
@@ -218,7 +218,7 @@ impl Outcome<'_> {
             Some(Waiter::Request(_, sender)) => request = Some(sender),
             None => {}
         }
-        // Scheduled and copied messages have no waiter.
+        // The leader republishes even without a waiter, because scheduled and copied messages have none.
         let republishes = self.is_leader || !publishers.is_empty() || request.is_some();
         for effect in effects.drain(..) {
             match effect {
@@ -228,7 +228,7 @@ impl Outcome<'_> {
                         self.answers.push((requester, answer));
                         continue;
                     }
-                    // An atomic batch has one publisher, whichever message decided.
+                    // An atomic batch has a single reply subject, regardless of which message determined the outcome.
                     let reply = match &publishers[..] {
                         [only] => Some(only),
                         each => each.get(position),

@@ -3,7 +3,7 @@
 //! | Change | Made by | Module |
 //! |---|---|---|
 //! | A committed command | The group's applying task | [`apply`] |
-//! | A received snapshot | The same, while it applies nothing | [`install`] |
+//! | A received snapshot | The applying task, between commands | [`install`] |
 //! | Where messages are stored, which the log does not determine | The disk request that moved them | [`placement`] |
 //!
 //! A change returns the disk work that it needs, and the caller runs that as a request. `docs/internals/engine.md` lists
@@ -23,7 +23,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use crate::activity::{Activity, Tracked};
 use crate::blocking;
 
-/// Messages from which a stream counts as large; a consumer counts as sixteen.
+/// A stream counts as large from this many messages. Each consumer counts as sixteen messages.
 const LARGE_MESSAGES: u64 = 20_000;
 
 /// Whether work that visits much of the stream would hold up other tasks.
@@ -58,7 +58,8 @@ impl State {
         }
     }
 
-    /// Why the machine has stopped. A query that could not read the store's index stops it as a command would.
+    /// Why the machine has stopped. A failure to read the store's index stops it, whether a query or a command hit the
+    /// failure.
     pub(super) fn failure(&self) -> Option<String> {
         let of_index = || Some(self.machine.store().check_index().err()?.to_string());
         self.failed.clone().or_else(of_index)
@@ -86,7 +87,7 @@ impl Owner {
         self.state.try_read()
     }
 
-    /// Reads on behalf of a task that is reading already, and so does not queue behind a waiting change.
+    /// Takes the read lock on behalf of a task that already holds it, without queueing behind a waiting writer.
     pub(super) fn read_again(&self) -> Reading<'_> {
         self.state.read_recursive()
     }
@@ -107,7 +108,7 @@ impl Owner {
         self.state.is_locked()
     }
 
-    /// Empties the store behind the machine's back.
+    /// Empties the store without the state machine's knowledge, to provoke an invariant failure.
     pub(super) fn break_invariant(&self) {
         self.write().machine.store_mut().reset();
     }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 
 const PAGE_BYTES_MAX: u64 = 4 << 20;
-/// The usual size of a file, which has its page twice.
+/// The usual size of a page file, which holds two copies of its page.
 pub(super) const FILE_BYTES: u64 = 2 << 20;
 const SUFFIX: &str = ".page";
 
@@ -24,11 +24,12 @@ struct Keys {
     on_disk: BTreeSet<u64>,
     /// Pages that have a key, but no file yet.
     unwritten: BTreeMap<u64, Arc<Vec<u8>>>,
-    /// Of the last checkpoint, to which opening falls back if the next is corrupt.
+    /// The pages of the last checkpoint. They are kept because opening falls back to that checkpoint if the next one is
+    /// corrupt.
     last: BTreeSet<u64>,
 }
 
-/// The pages while a checkpoint is captured or opened.
+/// Access to the pages while a checkpoint is captured or opened.
 pub(super) struct OpenPages<'a> {
     pages: &'a Pages,
     fs: &'a dyn FileSystem,
@@ -44,7 +45,7 @@ impl Pages {
         }
     }
 
-    /// Finds the files that there are.
+    /// Lists the page files on disk.
     pub(super) fn list(&self, fs: &dyn FileSystem) -> io::Result<()> {
         let entries = fs.read_dir(&self.dir)?.into_iter();
         self.keys.lock().on_disk = entries
@@ -61,7 +62,7 @@ impl Pages {
         }
     }
 
-    /// How many files there are.
+    /// The number of page files on disk.
     pub(super) fn count(&self) -> usize {
         self.keys.lock().on_disk.len()
     }
@@ -91,7 +92,7 @@ impl Pages {
             on_disk.extract_if(.., is_unused).collect()
         };
         for key in unused {
-            // The next start finds what cannot be deleted now.
+            // A file that cannot be deleted now is found again at the next start.
             fs.remove_file(&self.path(key)).ok();
         }
     }

@@ -31,8 +31,8 @@ pub fn tracks_ids(replica: &Replica) -> bool {
         })
 }
 
-/// Fills the duplicate window if `desired` promotes a mirror. `None` if the log did
-/// not take a step; the configuration must then wait for the next attempt.
+/// Fills the duplicate window if `desired` promotes a mirror. Returns `None` if a proposal failed; the new
+/// configuration must then wait for the next attempt.
 pub async fn prepare(replica: &Replica, desired: &StreamConfig) -> Option<()> {
     let current = replica.config();
     let is_detached =
@@ -83,7 +83,8 @@ struct Scan<'a> {
     replica: &'a Replica,
     next_seq: u64,
     last_seq: u64,
-    /// Later messages need not be read, except the last.
+    /// The mirror has already recorded the IDs of the messages after this sequence. The scan skips those messages,
+    /// except for the stream's last one.
     recorded_after: u64,
     unreadable: u64,
 }
@@ -137,7 +138,8 @@ impl<'a> Scan<'a> {
         (!ids.is_empty()).then_some(ids)
     }
 
-    /// Promotion is a failover, so after one failed recovery it waits for no further ones.
+    /// Reads a message, and tries to recover it if it is archived or corrupt. A promotion is a failover and must be
+    /// quick, so after one failed recovery it attempts no more.
     async fn read(&mut self, seq: u64) -> Option<StoredMessage> {
         let replica = self.replica;
         let is_recovered = match replica.message_in_background(seq).await {

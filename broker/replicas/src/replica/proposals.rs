@@ -45,8 +45,8 @@ pub struct Proposals {
 }
 
 impl Proposals {
-    /// `origin` must differ between servers and between two starts of one server, so that a
-    /// command from before a restart is never taken for one of now.
+    /// `origin` must differ between servers and between two starts of one server, so that a command from before a
+    /// restart is never mistaken for a current one.
     pub fn new(origin: u64) -> Self {
         Proposals {
             origin,
@@ -79,8 +79,8 @@ impl Proposals {
         self.waiting.remove(&id.number)
     }
 
-    /// Forgets all waiters, because none of them proposed a command that remains to be applied. Until then they are
-    /// notified of applied commands, even under another leader.
+    /// Drops all waiters. Call it only once none of their commands can still be applied. Until then, waiters are
+    /// notified of applied commands even under another leader.
     pub fn forget_all(&mut self) {
         self.waiting.clear();
     }

@@ -20,13 +20,13 @@ use crate::blocking;
 use crate::executions::RequestId;
 use crate::level::Level;
 
-/// How long a request waits for its outcome when the leadership that took it has ended.
+/// How long a request still waits for its outcome after the leadership that proposed it has ended.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two checks of the [`LogGate`] for a request that waits there.
 const GATE_RECHECK: Duration = Duration::from_millis(10);
 
 impl Replica {
-    /// Proposes an action and waits until it is applied; `None` if that will not be known.
+    /// Proposes an action and waits until it is applied; `None` if it was refused or its outcome is unknown.
     pub async fn request(&self, action: Action) -> Option<Result<Answer, ApiError>> {
         self.decide(None, action).await.ok()
     }
@@ -66,7 +66,7 @@ impl Replica {
         let is_over = async {
             let leads = |role: &Role| matches!(role, Role::Leader { .. });
             roles.wait_for(|role| !leads(role)).await.ok();
-            // The next leader may have it in its log.
+            // The next leader may still commit the command.
             tokio::time::sleep(OUTCOME_TIMEOUT).await;
         };
         tokio::select! {
@@ -81,7 +81,7 @@ impl Replica {
         self.propose_by(Group::propose, action, waiter)
     }
 
-    /// The same, the given way.
+    /// Like [`Replica::propose`], but with the given `propose` function.
     fn propose_by(
         &self,
         propose: Propose,
@@ -151,8 +151,8 @@ impl Replica {
         outcome
     }
 
-    /// Proposes what was made of the state as of a leadership, unless that has ended: under another
-    /// one it would not follow what it was made of.
+    /// Proposes an action only if the leadership with this `role_count` still lasts. The action was derived from the
+    /// state under that leadership, and may not be valid under a later one.
     pub fn propose_as(
         &self,
         role_count: u64,

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use jetstream::ApiError;
 
-/// The bytes that streams with shared limits may still store in memory or in files, counting every replica.
-/// It is periodically set from all servers' reports. In between, it tracks what the streams led here store
-/// and remove.
+/// The bytes that streams with shared limits may still store in memory or in files, counting every replica. It is
+/// periodically set from all servers' reports. In between, it is adjusted as the streams led by this server store and
+/// remove messages.
 #[derive(Debug)]
 pub struct Quota {
     /// [`Quota::UNLIMITED`], or bytes; negative when more is stored than allowed.
@@ -25,7 +25,7 @@ impl Default for Quota {
 impl Quota {
     const UNLIMITED: i64 = i64::MAX;
 
-    /// The remaining quota if nothing may be stored, however much is removed.
+    /// The value of `left` that forbids all storing, however much is removed.
     pub const NOTHING: i64 = i64::MIN / 2;
 
     /// Sets the remaining quota; `None` means no limit.
@@ -50,20 +50,20 @@ impl Quota {
     }
 }
 
-/// A stream's share in the room of its account and of this server.
+/// A stream's link to the storage quotas of its account and of this server.
 #[derive(Debug, Clone, Default)]
 pub struct Share {
     pub room: Arc<Quota>,
     /// This server's quota for all streams of this storage type. Every local replica counts.
     pub server: Arc<Quota>,
-    /// How often each byte counts.
+    /// How many times each byte counts towards the account's quota.
     pub replicas: u64,
-    /// Why the account may store nothing: it no longer has JetStream, or limits for this number of replicas.
+    /// Why the account may store nothing: it no longer has JetStream, or has no tier for this replica count.
     pub prohibition: Option<ApiError>,
 }
 
 impl Share {
-    /// Counts the change of the stream's size from one number of bytes to another.
+    /// Counts a change of the stream's size towards the account's quota.
     pub fn count(&self, before: u64, after: u64) {
         let grown = after as i64 - before as i64;
         if grown != 0 {
@@ -72,7 +72,7 @@ impl Share {
         }
     }
 
-    /// Counts the same change of the replica on this server.
+    /// Counts a change of the local replica's size towards this server's quota.
     pub fn count_here(&self, before: u64, after: u64) {
         self.server.take(after as i64 - before as i64);
     }

@@ -1,4 +1,4 @@
-//! Reads messages without waiting for the disk under the state's lock, which applying needs.
+//! Reads messages without holding the state's lock during disk I/O, because applying commands needs that lock.
 
 #[cfg(test)]
 mod tests;
@@ -17,15 +17,15 @@ use crate::blocking;
 use crate::disk::RequestTimeout;
 use crate::memory::Memory;
 
-/// Disk reads for one call, enough for a binary search. After that it waits under the lock, so that it ends even if
-/// what it looks for keeps moving.
+/// The disk reads that one call may do without the lock, enough for a binary search. Further reads happen under the
+/// lock, so that the call ends even if its target keeps changing.
 const COLD_READS_MAX: usize = 64;
-/// The same for the rounds of a [`Preload`], enough for all the messages that a command prefetches.
+/// The corresponding limit on the rounds of a [`Preload`], enough for all the messages that a command prefetches.
 const ROUNDS_MAX: usize = 1024;
 /// A read that takes longer did not come from the page cache.
 const SLOW_READ: Duration = Duration::from_micros(500);
 
-/// The cold reads of work that cannot await them. It keeps the latest [`COLD_READS_MAX`] in memory.
+/// Loads uncached (cold) data for work that cannot await the disk. It keeps the latest [`COLD_READS_MAX`] reads in memory.
 #[derive(Default)]
 pub struct Preload {
     loaded: VecDeque<Loaded>,
@@ -54,7 +54,7 @@ impl Preload {
         blocking::hand_off(&mut || {
             thread::scope(|scope| {
                 for _ in &slots {
-                    // The others do the work of a thread that cannot start.
+                    // If a thread cannot be started, the other threads do its share.
                     thread::Builder::new().spawn_scoped(scope, drain).ok();
                 }
                 drain();
@@ -77,12 +77,12 @@ impl Replica {
         self.owner.read().servable().map(read)
     }
 
-    /// The same, but also `None` while the state is being changed.
+    /// As [`Replica::serve`], but also returns `None` while the state is being changed.
     pub(crate) fn try_serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
         self.owner.try_read()?.servable().map(read)
     }
 
-    /// Reads on behalf of a task that is inside [`Replica::read`], and so does not queue behind a waiting writer.
+    /// Reads on behalf of a task that is already inside [`Replica::read`], without queueing behind a waiting writer.
     pub(crate) fn read_while_locked<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> T {
         read(&self.owner.read_again().machine)
     }
@@ -95,7 +95,8 @@ impl Replica {
         self.retry_cold(|| self.read(&mut read)).await
     }
 
-    /// The same without a timeout, for background work that must not mistake a hung disk for an unreadable message.
+    /// As [`Replica::read_messages`], but without a timeout. For background work that must not mistake a hung disk for
+    /// an unreadable message.
     pub async fn read_in_background<T>(
         &self,
         mut read: impl FnMut(&StreamMachine) -> Result<T, Error>,
@@ -118,7 +119,7 @@ impl Replica {
         self.preload(read).0
     }
 
-    /// The same, and keeps what was cold in memory.
+    /// As [`Replica::query`], and also returns the data loaded from disk, which stays in memory until it is dropped.
     pub fn preload<T>(&self, read: impl Fn(&StreamMachine) -> T) -> (T, Preload) {
         let mut preload = Preload::default();
         for _ in 0..COLD_READS_MAX {
@@ -142,7 +143,7 @@ impl Replica {
 
     /// Runs a read as a [disk request](crate::disk::Disk::request).
     pub async fn load(&self, read: ColdRead) -> Result<Loaded, RequestTimeout> {
-        // Most reads are not cold, so this need not enlarge the futures of all callers.
+        // Boxed, so that the rare disk read does not enlarge the futures of all callers.
         Box::pin(self.env.disk.request(self.load_in_turn(read))).await
     }
 
@@ -156,7 +157,7 @@ impl Replica {
     }
 }
 
-/// Repeats `attempt` after `load` has brought what it found cold.
+/// Runs `attempt`, and repeats it each time `load` has read the data that it missed in memory.
 async fn retry_cold<T, F: Future<Output = Result<Loaded, RequestTimeout>>>(
     mut attempt: impl FnMut() -> Result<T, Error>,
     load: impl Fn(ColdRead) -> F,

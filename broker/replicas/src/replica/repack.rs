@@ -6,7 +6,7 @@ use messages::{Compression, Repack};
 
 use super::Replica;
 
-/// A checkpoint is written when the indexes that wait for one reach this size.
+/// Repacking writes a checkpoint when the unwritten segment indexes reach this size.
 const REPACKED_INDEX_BYTES_MAX: u64 = 8 << 20;
 
 impl Replica {
@@ -29,7 +29,7 @@ impl Replica {
             if self.next_repack().is_none() {
                 return Ok(is_changed);
             }
-            // The next repack is chosen again, because the wait for the files can be long.
+            // Choose the segment again, because the wait for the files can be long.
             let repacked = self.with_files(|replica| match replica.next_repack() {
                 Some(work) => replica.owner.repacked(work.run()?),
                 None => Ok(false),

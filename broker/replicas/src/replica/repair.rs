@@ -14,7 +14,7 @@ use crate::replica::Replica;
 
 /// How long one replica is waited for.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Messages of one stream that are asked for at a time.
+/// The maximum number of one stream's messages that are requested at a time.
 const REPAIRS_AT_A_TIME: usize = 64;
 
 /// Starts the repair of one message; each read of the message starts it again.
@@ -104,7 +104,7 @@ pub async fn repair(replica: &Replica, seq: u64) -> bool {
         .is_some_and(|message| replica.repair(message).is_ok())
 }
 
-/// The copy of the first other replica that has one.
+/// Fetches a message from the first other replica that has it.
 pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> {
     let (group, replicas) = {
         let assignment = replica.assignment.read();
@@ -123,8 +123,8 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
     None
 }
 
-/// Has a replica that does not take part yet get a message back for good, if it is corrupt. False if none of the
-/// others has it any more.
+/// Durably repairs a corrupt message, in a replica that has not joined its group yet. Returns false if no other replica
+/// has the message any more.
 ///
 /// # Errors
 /// The disk has no room for it, or does not work.

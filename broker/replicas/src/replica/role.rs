@@ -26,9 +26,9 @@ pub struct RoleState {
 
 #[derive(Default)]
 struct Leadership {
-    /// When the latest one began.
+    /// When the latest leadership began.
     began: Option<Instant>,
-    /// When one ended last.
+    /// When a leadership last ended.
     ended: Option<Instant>,
     /// The requests that created the stream. Its first leader responds to them.
     creations: Vec<ReplyTo>,

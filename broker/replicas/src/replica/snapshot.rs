@@ -1,18 +1,18 @@
-//! Brings a far-behind replica up to date without stopping the stream.
+//! Brings a replica that is far behind up to date, without stopping the stream.
 //!
-//! The reader copies messages while commands go on being applied, and takes the exact state at the
-//! end: which messages are alive, the machine's state, and the index it stands at. What was removed
-//! in between is removed at the receiver then, and commands up to that index, which the log sends
-//! again, are skipped by it. So the picture may be later than the position consensus gave it, never
-//! in between two commands.
+//! The reader copies messages while commands are still being applied. At the end it captures the exact state: the set
+//! of live messages, the machine's state, and the applied index. The receiver then removes the messages that were
+//! removed during the transfer, and skips the commands up to that index when the log sends them again. So a snapshot
+//! may be newer than the position that consensus assigned to it, but it never reflects half of a command.
 //!
-//! A message that is corrupt here goes as what is known of it. The receiver keeps its own copy, if it has one; else the
-//! message is corrupt there, too, until another replica helps.
+//! For a message that is corrupt on the sender, only its metadata is sent. The receiver keeps its own copy if it has
+//! one. Otherwise the message is corrupt there too, until it is repaired from another replica.
 //!
-//! Messages in the stream's archive go as references: their index, without their content.
+//! Archived messages are sent as references: their index, without their content.
 //!
-//! Messages that the receiver has are left out. It collects the others in a staging store, which outlives a broken
-//! transfer, and changes its own only when all is there: until then another leader may still send it the log instead.
+//! Messages that the receiver already has are left out. It collects the others in a staging store, which survives a
+//! broken transfer. It changes its own store only when the transfer is complete, because until then another leader may
+//! still send it the log instead.
 
 mod reader;
 mod record;

@@ -14,7 +14,7 @@ use crate::replica::acks::publish_reply;
 /// The reason that is given for a message which the stream already has.
 pub const DUPLICATE: &str = "msgid is duplicate";
 
-/// The followers of a batch of publishes, by the position of theirs. Nearly always there are none.
+/// The trace followers of a batch, each with the position of its publish. The list is nearly always empty.
 #[derive(Debug, Clone, Default)]
 pub struct Traces(Vec<(usize, Arc<dyn Follower>)>);
 
@@ -28,7 +28,7 @@ impl Traces {
         self.0.push((position, follower));
     }
 
-    /// Takes the traces of the first `count` publishes; the others move up.
+    /// Takes the traces of the first `count` publishes, and renumbers the remaining positions from 0.
     pub fn split_to(&mut self, count: usize) -> Traces {
         if self.is_empty() {
             return Traces::default();
@@ -50,14 +50,14 @@ impl Traces {
         Some(self.0.remove(index).1)
     }
 
-    /// None of the publishes is taken.
+    /// Reports to all followers that their publishes were refused.
     pub fn refuse(&self, reason: &str) {
         for (_, follower) in &self.0 {
             follower.decided(Err(reason.to_owned()));
         }
     }
 
-    /// The command with the publishes was applied.
+    /// Reports the outcome of each publish to its follower, after the command was applied.
     pub fn tell(&self, machine: &StreamMachine, action: &Action, effects: &[Effect]) {
         for effect in effects {
             let (position, outcome) = match effect {
@@ -81,7 +81,8 @@ impl Traces {
         }
     }
 
-    /// Of an atomic batch that is refused, one message is to blame.
+    /// Reports the outcome of an atomic batch. If the batch was refused, `decisive` is the position of the message that
+    /// caused it.
     fn report_together(
         &self,
         machine: &StreamMachine,
@@ -99,7 +100,7 @@ impl Traces {
                     let number = decisive + 1;
                     follower.decided(Err(format!("batch rejected at message {number}: {error}")));
                 }
-                // The message only committed the batch.
+                // The message only committed the batch, and is not stored.
                 (None, Ok(_)) => {}
             }
         }
@@ -125,7 +126,7 @@ fn tell(
     }
 }
 
-/// Why a message is not taken, in nats-server's words: where sequences differ from what was expected, both are named.
+/// Why a message was refused, in nats-server's words. For a sequence mismatch, the text names both sequences.
 fn reason(message: &Publish, error: &ApiError) -> String {
     let without_code = [
         ApiError::STREAM_NOT_MATCH.err_code,
@@ -148,7 +149,7 @@ fn reason(message: &Publish, error: &ApiError) -> String {
     format!("{what}: {expected} vs {last}")
 }
 
-/// A publish that is only followed: it is never stored.
+/// A publish that is only traced, and never stored.
 #[derive(Debug)]
 pub struct DryRun {
     pub message: Publish,

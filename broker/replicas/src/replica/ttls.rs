@@ -10,7 +10,7 @@ use messages::Filters;
 use super::Replica;
 use crate::level::Level;
 
-/// Whether the update needs a scan. Streams without origins have refused the header.
+/// Whether the update needs a scan. Other streams than mirrors and sources need none, because they refused the header.
 pub fn needs_scan(replica: &Replica, desired: &StreamConfig) -> bool {
     let current = replica.config();
     desired.allow_msg_ttl
@@ -19,8 +19,8 @@ pub fn needs_scan(replica: &Replica, desired: &StreamConfig) -> bool {
         && replica.env.level.get() >= Level::V3
 }
 
-/// Commits the TTLs of the messages after `after_seq`, except archived and corrupt ones. Returns the sequence that it has
-/// reached, or `None` if the log did not take them.
+/// Commits the TTLs of the messages after `after_seq`, except archived and corrupt ones. Returns the sequence that it
+/// has reached, or `None` if a proposal failed.
 pub async fn scan(replica: &Replica, mut after_seq: u64) -> Option<u64> {
     let everything = Filters::everything();
     let last_seq = replica.read(|machine| machine.store().last_seq());

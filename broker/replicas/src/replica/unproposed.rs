@@ -13,9 +13,9 @@ use super::batch::PublishBatch;
 use crate::bus::Outgoing;
 use crate::peer::{BatchId, Forwarded};
 
-/// Batches that wait; more are refused.
+/// The maximum number of waiting batches. Further ones are refused.
 const WAITING_MAX: usize = 256;
-/// Forwarded batches that a leader recognises when they come again.
+/// How many forwarded batches a leader remembers, to detect duplicates.
 const ACCEPTED_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl Unproposed {
         waiting.0 += u64::from(waiting.1.pop_front().is_some());
     }
 
-    /// Whether a forwarded batch has not come before.
+    /// Records a forwarded batch. Returns false if it is a duplicate.
     pub fn accept(&self, id: BatchId) -> bool {
         let mut accepted = self.accepted.lock();
         if accepted.contains(&id) {

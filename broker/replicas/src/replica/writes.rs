@@ -9,8 +9,8 @@ use crate::activity::Duty;
 use crate::blocking;
 
 impl Replica {
-    /// Starts a write, unless one is running. Each takes a thread, so while many wait for the disk, the backlog is left
-    /// to the next command or checkpoint.
+    /// Starts a background write, unless one is running. Each write takes a thread, so if many already wait for the
+    /// disk, the backlog is left to the next command or checkpoint.
     pub(super) fn write_backlog_in_background(&self) {
         if let Some(slot) = self.env.memory.try_admit_disk_write()
             && let Some(replica) = self.this()
@@ -36,7 +36,8 @@ impl Replica {
         !self.has_ended() && self.write_queued()
     }
 
-    /// The same for the installation of a snapshot, which goes on when the replica ends. Its files outlast that.
+    /// Writes the backlog during the installation of a snapshot. It writes even if the replica has ended, because the
+    /// installation continues and the files still exist.
     pub(super) fn write_backlog_of_snapshot(&self) {
         let _writing = self.files.writing.lock();
         self.write_queued();

@@ -97,7 +97,8 @@ pub fn perform(
     }
 }
 
-/// The middle action stands for the run. Redeliveries and replays of older messages are not what a live reader feels.
+/// Records the delivery latency of a run, using its middle action as the sample. Redeliveries and replays of older
+/// messages are left out, because they do not show the latency of live traffic.
 fn record_latency(replica: &Replica, delivery: &Delivery, actions: &[Action]) {
     let stored_ns = |action: &Action| match action {
         Action::Deliver { ack, .. } if ack.deliveries == 1 => Some(ack.time_ns),

@@ -15,7 +15,8 @@ use crate::level::Level;
 use crate::peer::{PullReport, Reader, WaitingPulls};
 use crate::replica::Replica;
 
-/// Pulls of one consumer that are reported in case of a crash. The servers that forwarded the others report them as lost.
+/// The maximum number of one consumer's pull requests that are reported to the other replicas in case of a crash. Any
+/// further ones are reported as lost by the servers that forwarded them.
 const REPORTED_PULLS_MAX: usize = 1000;
 /// Pulls of one consumer that a transfer carries over. A longer queue is ended with a status.
 const TRANSFERRED_PULLS_MAX: usize = 10_000;
@@ -25,7 +26,7 @@ pub(super) enum Phase {
     #[default]
     Serving,
     Suspended,
-    /// Suspended, and the successor has the waiting pulls.
+    /// Deliveries are suspended, and the waiting pull requests have been sent to the successor.
     HandedOver,
 }
 
@@ -101,8 +102,8 @@ impl Consumers {
         self.report_changed(local, REPORTED_PULLS_MAX)
     }
 
-    /// Reports for all consumers, while they are suspended. The pulls of a replicated consumer that was asked to step
-    /// down are ended instead, as its clients expect.
+    /// Builds the reports for all consumers, while deliveries are suspended. If a replicated consumer was asked to step
+    /// down, its pull requests are ended instead, as its clients expect.
     pub(crate) fn final_reports(
         &mut self,
         local: &LocalStream,

@@ -17,7 +17,7 @@ const DELETE_RETRY_NS: i64 = 1_000_000_000;
 const WAITING_TICK_NS: i64 = 1_000_000_000;
 
 impl Consumer {
-    /// When the consumer expires if it was last used now, unless its timer fires before that.
+    /// The time at which the consumer would expire if it were last used now; `None` if its timer already fires by then.
     pub(super) fn earlier_inactivity_check(&self, now_ns: i64) -> Option<i64> {
         let due_ns = now_ns.saturating_add(self.delivery.inactivity_timeout_ns()?);
         let is_earlier = self

@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::{Consumers, Queue};
 use crate::replica::Replica;
 
-/// Consumers of one stream that wait for the disk, or hold what it has returned, at once.
+/// The maximum number of one stream's consumers that wait for a disk read or hold its result at the same time.
 const LOADS_MAX: usize = 64;
 
 pub(super) struct Loads {
@@ -23,7 +23,7 @@ pub(super) struct Loads {
 
 /// The result of a disk read for a consumer.
 pub(super) struct Load {
-    /// After a timeout, the consumer requests it again.
+    /// The loaded data; `None` after a timeout, in which case the consumer requests the read again.
     _loaded: Option<Loaded>,
     _slot: OwnedSemaphorePermit,
 }
@@ -51,7 +51,7 @@ impl Loads {
 }
 
 impl Consumers {
-    /// Runs a consumer again once the disk has returned its message.
+    /// Starts a disk read for a consumer, which runs again when the read has finished.
     pub(super) fn begin_load(
         &mut self,
         replica: &Arc<Replica>,

@@ -59,7 +59,7 @@ impl Consumers {
         self.perform(replica, id, actions, out);
     }
 
-    /// Also takes the acknowledgements for the same consumer that directly follow.
+    /// Handles an ack, together with the acks for the same consumer that directly follow it.
     fn ack(
         &mut self,
         replica: &Replica,
@@ -79,7 +79,8 @@ impl Consumers {
                 .is_some_and(|(_, one)| one.delivery.config().ack_policy != AckPolicy::None)
         };
         let Some(id) = id.filter(takes_acks) else {
-            // A stream of the same name in another domain may have the consumer, as during a migration.
+            // Send no "no responders" if a leafnode has interest: during a migration, the consumer may belong to a
+            // stream of the same name in another domain.
             let is_unknown = |_: &Bytes| {
                 !replica
                     .env
@@ -136,7 +137,7 @@ impl Consumers {
         self.with_source(replica, id, |delivery, _| {
             delivery.undelivered(now_ns, &message.subject, ack.token.stream_seq)
         });
-        // A push consumer now counts as unbound. If its subscription still exists, no watch fires.
+        // A push consumer now counts as unbound. Poll its interest, because no watch fires if the subscription still exists.
         self.polled.insert(id);
     }
 

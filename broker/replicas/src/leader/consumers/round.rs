@@ -1,7 +1,8 @@
-//! Runs the consumers that have something to do, on several workers if that pays.
+//! Runs the consumers that have something to do, on several workers if there is enough work.
 //!
-//! A round divides them into jobs. The jobs first choose and read their messages, under the stream's lock, and then encode
-//! and send them without it. All end within the round, so nothing overtakes a consumer's messages.
+//! A round divides the ready consumers into jobs. The jobs first select and read their messages under the stream's
+//! lock, and then encode and send them without the lock. All jobs finish within the round, so each consumer's messages
+//! stay in order.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -25,10 +26,11 @@ const JOBS_MAX: usize = 16;
 const FEW_CONSUMERS: usize = 4;
 /// The work that is worth waking another worker for, in small messages.
 const JOB_COST: usize = 512;
-/// The cost of a run besides its messages, and the bytes that cost as much as a message.
+/// The fixed cost of one consumer's run, and the number of bytes that cost as much as one small message.
 const RUN_COST: usize = 4;
 const BYTES_PER_COST: usize = 512;
-/// No run begins after its job, or all jobs together, have read this much. Congestion shows only once it is sent.
+/// No further consumer runs once its job, or the whole round, has read this many bytes. The limits are needed because
+/// congestion shows only after the messages are sent.
 const JOB_BYTES_MAX: usize = 256 << 10;
 const ROUND_BYTES_MAX: usize = 2 << 20;
 
@@ -49,13 +51,13 @@ struct Job {
     confirmations: Vec<Outgoing>,
 }
 
-/// A consumer, which is out of the registry for the round.
+/// One consumer's run. The consumer is removed from the registry for the duration of the round.
 struct Run {
     id: u32,
     entry: Box<(String, Consumer)>,
     gaps: Gaps,
     actions: Vec<Action>,
-    /// `None` if the round had no room for it.
+    /// `None` if the consumer did not get to run in this round.
     outcome: Option<Result<Step, Error>>,
 }
 
@@ -73,7 +75,8 @@ impl Consumers {
         }
         let mut caused = Vec::new();
         let read = replica.read(|machine| {
-            // Under the lock: a transfer ends the lease early, and a mirror must not get the successor's messages from here.
+            // Check the lease under the stream's lock. A leadership transfer ends the lease early, and this server must
+            // not deliver the successor's messages to a mirror.
             let lease = Some(replica.lease()).filter(Lease::holds)?;
             let round = Arc::new(Round {
                 replica: replica.clone(),
@@ -97,7 +100,7 @@ impl Consumers {
             replica.env.bus.publish(&self.account, &std::mem::take(out));
             jobs = parallel::map(jobs, move |job| round.send(job));
         }
-        // Those without room keep their order at the front, or some might never run.
+        // Consumers that did not get to run return to the front of the queue in order, so that none starves.
         let runs = jobs.iter().flat_map(|job| &job.runs);
         for run in runs.rev().filter(|run| run.outcome.is_none()) {
             self.ready.push_front(run.id);
@@ -110,7 +113,7 @@ impl Consumers {
                 self.finish(replica, run, now_ns, out);
             }
         }
-        // These need all consumers back in the registry.
+        // These steps need all consumers to be back in the registry.
         for (id, actions) in caused {
             self.perform(replica, id, actions, out);
         }
@@ -161,14 +164,14 @@ impl Consumers {
         if self.ready.order.len() <= FEW_CONSUMERS {
             return 1;
         }
-        // Each job may exceed the round's bytes by a message.
+        // Each job may exceed the round's byte limit by one message, so use fewer jobs if messages are large.
         let state = machine.store().state();
         let by_size = ROUND_BYTES_MAX as u64 * state.messages / state.bytes.max(1);
-        // Two even on one worker, so that the simulation covers this.
+        // Allow two jobs even with one worker, so that the simulation covers parallel rounds.
         (by_size as usize).clamp(1, parallel::workers().clamp(2, JOBS_MAX))
     }
 
-    /// Takes a consumer back, and schedules its next run.
+    /// Returns a consumer to the registry, and schedules its next run.
     fn finish(
         &mut self,
         replica: &Arc<Replica>,
@@ -220,7 +223,7 @@ impl Consumers {
 }
 
 impl Round {
-    /// The leader's task holds the stream's lock meanwhile.
+    /// Reads the messages of a job's consumers. The leader's task holds the stream's lock meanwhile.
     fn read(&self, mut job: Job) -> Job {
         let mut job_bytes = 0;
         for run in &mut job.runs {

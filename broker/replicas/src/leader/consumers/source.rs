@@ -1,4 +1,4 @@
-//! Shows deliveries the stream, always together with the changes that led to it.
+//! Gives deliveries access to the stream, always together with the changes since their last access.
 //!
 //! The store's journal is drained under the same lock under which the store is then read. So pending counts are kept
 //! incrementally and are exact.
@@ -19,7 +19,7 @@ use crate::level::Level;
 use crate::replica::Replica;
 
 impl Consumers {
-    /// Reads the stream, after its changes have reached the feed.
+    /// Runs `work` on the stream's state, after draining the store's journal into the feed.
     pub(super) fn with_machine<T>(
         &mut self,
         replica: &Replica,
@@ -40,7 +40,7 @@ impl Consumers {
         result
     }
 
-    /// Works with a delivery that is up to date with its source.
+    /// Runs `work` on a delivery, after bringing the delivery up to date with the stream.
     pub(super) fn with_source<T>(
         &mut self,
         replica: &Replica,
@@ -143,7 +143,7 @@ impl Consumers {
             .id(name)
             .and_then(|id| self.all.remove(id))
             .map(|(_, former)| former);
-        // That of the former one, if there was one: its timers stay valid.
+        // An updated consumer gets the ID that it just freed, so its timers stay valid.
         let id = self.all.next_id();
         let source = unattended(machine, &filters);
         let is_scheduled = replicated.scheduling.is_some();
@@ -201,7 +201,7 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// Brings the delivery up to date with the stream. Returns where it need not search.
+    /// Brings the delivery up to date with the stream. Returns the sequence ranges that it can skip when searching.
     pub(super) fn catch_up(
         &mut self,
         feed: &mut Feed,
@@ -214,7 +214,8 @@ impl Consumer {
                 gaps,
                 ..unattended(machine, &self.filters)
             };
-            // It causes no actions: removals that concern unacknowledged messages were read when they were drained.
+            // This produces no actions, because removals of unacknowledged messages were handled when the journal was
+            // drained.
             delivery.catch_up(&news, &source, &mut Vec::new());
         }
         delivery.set_clock_offset(machine.timeline().offset_ns());
@@ -231,7 +232,7 @@ impl Consumer {
         gaps
     }
 
-    /// The delivery must be up to date with the stream.
+    /// Enables scheduling once the feature level allows it. The delivery must be up to date with the stream.
     fn allow_scheduling(&mut self, replica: &Replica, machine: &StreamMachine, now_ns: i64) {
         if self.delivery.awaits_feature_level() && replica.env.level.get() >= Level::V3 {
             let source = unattended(machine, &self.filters);
@@ -248,7 +249,7 @@ impl Consumer {
         gaps: Gaps,
         work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T,
     ) -> T {
-        // Most runs send everything to one subject.
+        // Cache the last lookup, because most runs send all messages to one subject.
         let latest = RefCell::new((Vec::new(), Reach::Nobody));
         let reach = |subject: &[u8]| {
             let mut latest = latest.borrow_mut();
@@ -266,7 +267,8 @@ impl Consumer {
         work(&mut self.delivery, &source)
     }
 
-    /// Reports the delivery's memory, and the changes that are to wake it. Due before the next drain.
+    /// Reports the delivery's memory use, and registers which stream changes should wake it. Call it before the journal
+    /// is next drained.
     pub(super) fn report(&mut self, feed: &mut Feed) {
         let delivery = &self.delivery;
         self.memory.set(delivery.memory_bytes());
@@ -278,7 +280,7 @@ impl Consumer {
     }
 }
 
-/// A source for work that sends nothing.
+/// A message source for operations that deliver nothing.
 fn unattended<'a>(machine: &'a StreamMachine, filters: &'a Filters) -> StoreSource<'a> {
     StoreSource {
         store: machine.store(),

@@ -64,8 +64,9 @@ impl Consumers {
     }
 }
 
-/// Whether a push consumer's deliveries have a subscriber, in its queue group if it has one. A client that watches with a
-/// wildcard, or from outside the group, would take the messages of readers that are away.
+/// Whether a push consumer's deliver subject has a subscriber, in the consumer's queue group if it has one. Wildcard
+/// subscribers and those outside the group do not count, because they would use up the messages while the real clients
+/// are away.
 fn has_reader(replica: &Replica, config: &ConsumerConfig) -> bool {
     let group = (!config.deliver_group.is_empty()).then_some(config.deliver_group.as_str());
     let (account, bus) = (replica.account(), &replica.env.bus);

@@ -11,9 +11,9 @@ use super::without_domain;
 use crate::bus::{Bus, Outgoing, WatchId};
 use crate::replica::Replica;
 
-/// Most consumers that wait for a link to be deleted. The oldest are given up.
+/// The maximum number of consumers whose deletion waits for the link to their origin. The oldest are dropped beyond it.
 const MAX_RETIRED: usize = 1024;
-/// Time between two attempts to delete them, nanoseconds.
+/// Time between two attempts to delete those consumers, in nanoseconds.
 const RELEASE_AGAIN_NS: i64 = 1_000_000_000;
 
 /// Watches whether an origin's API has a responder. The watch ends when this is dropped.
@@ -46,7 +46,7 @@ impl Reachability {
         }
     }
 
-    /// `Some(false)` when the last way to the origin was lost, `Some(true)` when there may be a new one.
+    /// Returns `Some(false)` when the last path to the origin was lost, and `Some(true)` when there may be a new path.
     pub(super) fn take_change(&mut self) -> Option<bool> {
         if !self.has_changed.swap(false, Ordering::AcqRel) {
             return None;
@@ -65,8 +65,9 @@ impl Drop for Reachability {
     }
 }
 
-/// External origins that are not copied any more. One with `workqueue` or `interest` retention holds messages for its
-/// consumer and cannot see that the copy is gone.
+/// External origins that this stream no longer copies. Their consumers must be deleted from here: an origin with
+/// `workqueue` or `interest` retention keeps messages for the consumer, and cannot see that the mirror or source is
+/// gone.
 #[derive(Default)]
 pub(super) struct Retired {
     setups: Vec<Setup>,
@@ -112,7 +113,8 @@ impl Retired {
             {
                 return false;
             }
-            // The old consumer retains the messages until its successors do.
+            // Keep the old consumer until the consumers that replace it exist, so that the origin keeps retaining the
+            // messages.
             if successors.any(|copier| copier.deliver_subject().is_none()) {
                 return true;
             }

@@ -20,15 +20,15 @@ use crate::level::Level;
 use crate::replica::Replica;
 use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
 
-/// Batches of one source that the log has not applied.
+/// The maximum number of one source's batches that are proposed but not applied.
 const MAX_IN_FLIGHT: usize = 16;
-/// The maximum of unhandled bytes from one source. The excess is dropped and requested again.
+/// The maximum number of unhandled bytes from one source. The excess is dropped and requested again.
 const MAX_ARRIVED_BYTES: usize = 64 * 1024 * 1024;
 /// The origin's consumer is asked to wait while a source has more than this that the log has not applied.
 const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 /// Memory that a message takes besides its text.
 const MESSAGE_OVERHEAD_BYTES: usize = 192;
-/// Pause before a batch is proposed again that the log did not take, nanoseconds.
+/// Pause before proposing a batch again that the log did not accept, in nanoseconds.
 const BUSY_NS: i64 = 10_000_000;
 
 pub(super) struct Source {
@@ -38,11 +38,11 @@ pub(super) struct Source {
     deliveries: Option<Subscription>,
     /// The reply subjects of the last probe and the last ping, with their subscriptions.
     probes: Vec<(Expected, String, Subscription)>,
-    /// A batch that the log did not take.
+    /// A batch that the log did not accept, to be proposed again.
     held: Option<Copied>,
-    /// The sizes of the batches that the log has taken and not applied.
+    /// The sizes of the batches that are proposed but not applied.
     in_flight: VecDeque<usize>,
-    /// The messages from their arrival until they are applied.
+    /// Accounts for the memory of messages from their arrival until they are applied.
     queue: Arc<Queue>,
     turns: Turns,
     /// The limit that stops the copying, if one does.
@@ -70,7 +70,7 @@ enum Input {
     Message(Delivered),
 }
 
-/// What a subscription is for.
+/// The kind of message that a subscription receives.
 #[derive(Clone, Copy, PartialEq)]
 enum Expected {
     Answer,
@@ -104,7 +104,7 @@ impl Source {
         }
     }
 
-    /// Does what can be done now. Returns when there is work even if nothing arrives.
+    /// Does all work that is possible now. Returns the time at which the source must run again.
     pub fn run(&mut self, replica: &Replica, waker: &Waker) -> i64 {
         subject::work::add(1);
         self.receive(replica.now_ns());
@@ -127,7 +127,8 @@ impl Source {
         self.queue.set((arrived.bytes + taken) as u64);
     }
 
-    /// The log has applied a batch, up to the message that the stream refused with `stalled`.
+    /// Handles an applied batch. `stalled` is the error if the stream refused one of its messages; copying then
+    /// restarts from the stored position.
     pub fn applied(&mut self, replica: &Replica, stalled: Option<ApiError>) {
         self.in_flight.pop_front();
         if stalled.is_some() {
@@ -148,7 +149,8 @@ impl Source {
         }
     }
 
-    /// Logs each new reason of a stall, and its end. Origins in the same account are often created after their copies.
+    /// Logs each new reason for a stall, and the end of the stall. A missing origin in the same account is common,
+    /// because origins are often created after their mirrors and sources.
     fn log(&mut self, replica: &Replica) {
         let has_restarted = self.copier.take_restarted();
         let error = self.copier.error();
@@ -265,7 +267,7 @@ impl Source {
         }
     }
 
-    /// Sends a probe or a ping. Returns whether it reached anybody.
+    /// Sends a probe or a ping. Returns whether it reached a subscriber.
     fn probe(
         &mut self,
         replica: &Replica,
@@ -312,7 +314,8 @@ impl Source {
         Subscription { bus, id }
     }
 
-    /// Below feature level 3, a gap is only logged, and a mark lasts as long as this leadership.
+    /// Takes the next batch to propose. Below feature level 3, a gap is not replicated but only logged, and a mark is
+    /// kept only for this leadership.
     fn take_stretch(&mut self, replica: &Replica, max_bytes: usize) -> Option<Copied> {
         let stretch = self.copier.take_stretch(max_bytes);
         let mut copied = stretch.or_else(|| self.copier.take_noted())?;
@@ -337,7 +340,7 @@ impl Source {
         Some(copied)
     }
 
-    /// False if it has to wait for its next turn.
+    /// Proposes the waiting batches. Returns false if the source must wait for its next turn.
     fn propose(&mut self, replica: &Replica) -> bool {
         // The log's overhead for the messages must fit into the command too.
         let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
@@ -377,7 +380,7 @@ impl Source {
 }
 
 impl Drop for Source {
-    /// Releases whoever waits for it.
+    /// Empties the queue, which releases the senders that wait for space in it.
     fn drop(&mut self) {
         (self.deliveries, self.answers, self.probes) = (None, None, Vec::new());
         let _arrived = self.arrived.0.lock();
@@ -390,7 +393,7 @@ fn size_of_batch(copied: &Copied) -> usize {
     sizes.map(|size| size + MESSAGE_OVERHEAD_BYTES).sum()
 }
 
-/// Ends when dropped.
+/// A subscription that ends when it is dropped.
 struct Subscription {
     bus: Arc<dyn Bus>,
     id: SubscriptionId,
@@ -427,7 +430,7 @@ impl Handler for Receive {
             + message.payload.len();
         let mut arrived = self.arrived.0.lock();
         if self.expected != Expected::Message && arrived.inputs.is_empty() {
-            // The messages that wait may wait for this answer.
+            // Accept a response even if memory is short, because the queued messages may be waiting for it.
             self.queue.push(size as u64);
         } else if arrived.bytes + size > MAX_ARRIVED_BYTES || !self.queue.try_push(size as u64) {
             return self.queue.share().refuse(Reason::QueueMemory, 1);

@@ -15,21 +15,21 @@ use crate::leader::pacing::Pacer;
 use crate::replica::Replica;
 use crate::replica::repair::repair_if_corrupt;
 
-/// Most bytes sent for one request.
+/// The maximum bytes sent in response to one request.
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Bytes read under one lock. The client can begin with them while the next ones are read.
 const PIECE_BYTES: usize = 64 * 1024;
 
 const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
 
-/// The continuation after one piece of a response.
+/// What remains to do after one piece of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rest {
     Nothing,
     Readable,
     /// The next piece begins with this archived message.
     Archived(u64),
-    /// The store has failed to read it, or found this message corrupt.
+    /// The store failed to read the next piece. Holds the sequence if a message is corrupt.
     Unreadable(Option<u64>),
     /// The replica has failed or closed, or is installing a snapshot.
     Offline,
@@ -45,7 +45,7 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// The error is the status for the client.
+    /// Parses a direct get. The error is the status to send to the client.
     pub(super) fn parse(message: &Incoming<'_>) -> Result<Answer, &'static str> {
         const MALFORMED: &str = "408 Malformed Request";
         // The key is the part of the subject after `$JS.API.DIRECT.GET.<stream>`.
@@ -76,8 +76,8 @@ impl Answer {
         subjects.any(|subject| subject.contains(['*', '>']))
     }
 
-    /// The reply to a cheap get of one message, unless it has to wait for the stream's lock or the disk. The caller
-    /// cannot yield between the gets that a connection has sent at once.
+    /// The reply to a cheap get of one message; `None` if it would wait for the stream's lock or the disk. It must be
+    /// cheap, because the caller cannot yield between the gets that a connection sent together.
     pub(super) fn try_single(mut self, replica: &Replica) -> Option<Outgoing> {
         if self.is_batch() || self.has_wildcards() {
             return None;
@@ -122,7 +122,7 @@ impl Answer {
         }
     }
 
-    /// The next call continues where this one ends, also after an error.
+    /// Reads the next piece. The next call continues where this one ended, even after an error.
     fn read(&mut self, machine: &StreamMachine) -> Result<Rest, Error> {
         let (store, stream) = (machine.store(), &machine.config().name);
         let outgoing = |message: DirectReply| Outgoing {

@@ -1,4 +1,4 @@
-//! Holds gets back until this replica has everything that was visible anywhere when they arrived.
+//! Delays direct gets until this replica has applied every write that was visible on any replica when they arrived.
 //!
 //! One round at a time obtains a read index and waits until it is applied. A round serves all gets that arrived before
 //! it began.
@@ -30,9 +30,9 @@ struct Rounds {
     desired: u64,
     started: u64,
     finished: u64,
-    /// Ended with [`Verdict::Read`].
+    /// The latest round that ended with [`Verdict::Read`].
     passed: u64,
-    /// Of the round that finished last.
+    /// The verdict of the round that finished last.
     verdict: Verdict,
 }
 
@@ -54,7 +54,7 @@ impl Barrier {
     }
 }
 
-/// Whether a get needs no round.
+/// Whether a get can be served without waiting for a read index.
 pub(super) fn is_open(local: &LocalStream, is_leader: bool) -> bool {
     is_leader && read_index::is_reached(local)
         || local.replica.assignment.read().config.allows_stale_reads()

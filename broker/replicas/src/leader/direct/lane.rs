@@ -23,8 +23,9 @@ use crate::peer::Forwarded;
 /// Limits of a stream's waiting gets.
 const WAITING_MAX: usize = 200_000;
 const WAITING_BYTES_MAX: u64 = 64 << 20;
-/// A larger reply waits behind earlier gets only within the budget, and while the stream's gets hold less than the
-/// second size. Otherwise it is read again when its turn comes. Beyond that size, senders of gets wait.
+/// A reply above `SMALL_REPLY_BYTES` is buffered behind earlier gets only if the memory budget allows it and the
+/// stream's gets hold less than `HELD_BYTES_MAX`. Otherwise it is read again when its turn comes. Above
+/// `HELD_BYTES_MAX`, the senders of gets must wait.
 const SMALL_REPLY_BYTES: u64 = 4 << 10;
 const HELD_BYTES_MAX: u64 = 16 << 20;
 /// Gets of one lane that are in progress at once.
@@ -40,7 +41,7 @@ const REMOTE: u64 = 0;
 const UNAVAILABLE: &str = "503 No Leader";
 
 pub(super) struct Lanes {
-    /// By connection. [`Lanes::usage`] bounds the channels.
+    /// The open lanes, by connection. [`Lanes::usage`] bounds the channels.
     open: Mutex<BTreeMap<u64, UnboundedSender<Get>>>,
     usage: Arc<Usage>,
 }
@@ -57,7 +58,7 @@ struct Charge {
 }
 
 impl Charge {
-    /// False if there is no room to hold these replies.
+    /// Charges these replies to the memory budget. Returns false if they do not fit.
     fn add(&mut self, replies: &[Outgoing], is_first: bool) -> bool {
         let bytes = replies.iter().map(Outgoing::size).sum::<usize>() as u64;
         let queue = &self.usage.queue;
@@ -154,7 +155,7 @@ pub(super) fn enqueue(
     })
 }
 
-/// Ends when the lane is empty.
+/// Serves the gets of one connection, and ends when the lane is empty.
 async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiver<Get>) {
     let (account, mut running) = (local.replica.account(), FuturesOrdered::new());
     loop {
@@ -191,7 +192,8 @@ async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiv
     }
 }
 
-/// Returns the get with its replies, or without them if there is no room for them until it `is_first` in its lane.
+/// Returns the get with its replies. If the replies do not fit in memory and the get is not first in its lane, it
+/// returns `None` in their place, and the get is served again later.
 async fn serve(
     local: &Arc<LocalStream>,
     account: &str,
@@ -206,7 +208,7 @@ async fn serve(
     (get, held)
 }
 
-/// Empty if the leader or another task sends them. The error is the status for the client.
+/// The replies to a get; empty if the leader or another task sends them. The error is the status for the client.
 async fn replies(
     local: &Arc<LocalStream>,
     get: &Get,
@@ -228,7 +230,7 @@ async fn replies(
         ticket = local.gets.barrier.ticket();
     }
     let mut rest = answer.read_piece(local).await;
-    // The leader has no other server to forward to.
+    // The leader cannot forward the get, so it repairs the corrupt message itself.
     if let Rest::Unreadable(Some(seq)) = rest
         && replica.is_leader()
     {

@@ -1,9 +1,9 @@
 //! Deletes the objects that a stream no longer needs.
 //!
 //! 1. The leader retires an object.
-//! 2. Each replica settles: it makes sure that it can do without, also after a crash.
-//! 3. When all members have settled, the leader has the table forget the object.
-//! 4. Each replica deletes it, since brokers may have an archive each.
+//! 2. Each replica settles: it makes sure that it no longer needs the object, even after a crash.
+//! 3. When all members have settled, the leader removes the object from the table.
+//! 4. Each replica deletes the object, because each broker may have its own archive.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -19,11 +19,12 @@ use crate::archive::ArchiveError;
 use crate::peer::rpc;
 use crate::replica::{Replica, repair};
 
-/// Time between two searches of a stream's folder for interrupted uploads and lost objects. A start and an election cause one too.
+/// Time between two scans of a stream's folder for interrupted uploads and lost objects. A start or an election also
+/// triggers a scan.
 const LISTING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const DELETES_PER_PASS: usize = 1024;
 
-/// How far a replica has got with the objects that were retired up to a version.
+/// A replica's progress in checking that it no longer needs the objects retired up to `version`.
 pub(super) struct Settling {
     version: u64,
     /// The objects that remain to be checked, the next one last.
@@ -61,8 +62,8 @@ impl Pass<'_> {
         outcomes.into_iter().collect()
     }
 
-    /// Retires the objects without messages. If the stream is no longer archived, it retires those whose messages have
-    /// returned here, so that the others stay usable if the disk has no room for them.
+    /// Retires the objects that have no messages left. If the stream is no longer archived, it also retires the objects
+    /// whose messages are back on the local disk. The others stay usable, in case the disk has no space for them.
     async fn retire(&mut self) -> Result<(), ArchiveError> {
         while self.replica.is_leader() {
             let (version, first_seqs) = self.replica.read(|machine| {
@@ -118,7 +119,7 @@ impl Pass<'_> {
             self.memory.settling.as_mut().map(|it| it.unchecked.pop());
             tokio::task::consume_budget().await;
         }
-        // A crash may return to either of the last two checkpoints.
+        // Recovery after a crash may start from either of the last two checkpoints.
         let is_recent = |at: Instant| at.elapsed() < BUSY_CHECKPOINT_INTERVAL;
         let is_deferred = self.has_more && self.memory.settled_at.is_some_and(is_recent);
         if self.memory.settling.is_some()
@@ -149,7 +150,7 @@ impl Pass<'_> {
                 .next_segment(from..=object.last_seq, Place::SharedObjects)
         }) {
             (from, *transfers) = (seqs.end() + 1, *transfers + 1);
-            // The stream was taken out of the archive, and is put back before all of it has returned.
+            // Archiving was turned off, and then on again before all segments were downloaded.
             if self.after.is_some() && replica.is_leader() {
                 self.upload_uncovered(seqs.clone()).await?;
             }
@@ -160,7 +161,8 @@ impl Pass<'_> {
         Ok(true)
     }
 
-    /// A server that joins after the members were asked gets no reference to a retired object, so it need not be asked.
+    /// Removes retired objects from the table once all members have settled. A server that joins after this query need
+    /// not be asked, because it gets no reference to a retired object.
     async fn forget(&mut self) -> Result<(), ArchiveError> {
         let (replica, env) = (self.replica, &self.replica.env);
         let (version, oldest) =
@@ -266,8 +268,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Writes a lost object again, if any replica still has its messages. Those are repaired in memory until a checkpoint,
-    /// so it is one object in each pass.
+    /// Uploads a lost object again, if any replica still has its messages. Repaired messages stay in memory until a
+    /// checkpoint, so each pass restores only one object.
     async fn restore_unlisted(&mut self) -> Result<(), ArchiveError> {
         let replica = self.replica;
         let Some(&object) = self.memory.unlisted.last() else {
@@ -287,7 +289,8 @@ impl Pass<'_> {
             suspects.retain(|name| owners.contains(name.owner) && !machine.archive().is_live(name));
             machine.archive().version()
         });
-        // An interrupted upload could be added until the version changes.
+        // An unfinished upload can still be added to the table at its version. An empty change raises the version,
+        // which makes the upload garbage.
         if replica.is_leader() && suspects.iter().any(|name| name.version == version) {
             self.commit(version, Step::Retire(Vec::new())).await?;
         }

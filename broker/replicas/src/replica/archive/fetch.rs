@@ -1,4 +1,4 @@
-//! Downloads archived segments: as copies to read from, or for good.
+//! Downloads archived segments, either as cached copies for reading or permanently.
 
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Makes an archived message readable. If its object is lost, that takes another replica which still has the segment.
+    /// Makes an archived message readable. If its object is lost, the message is fetched from another replica that
+    /// still has it.
     pub async fn bring_back(&self, seq: u64) -> Result<(), ArchiveError> {
         let error = match fetch(self, seq).await {
             Err(error) if error.is_loss() => error,
@@ -71,7 +72,7 @@ impl Replica {
         Ok(self.read_messages(read).await?)
     }
 
-    /// A message for another replica, which lost its own copy.
+    /// Reads a message for another replica that has lost its own copy.
     pub(crate) async fn copy_for_replica(&self, seq: u64) -> Option<StoredMessage> {
         match self.message(seq).await {
             Err(messages::Error::Archived { .. }) => {
@@ -89,7 +90,7 @@ impl CopyHolder for Replica {
     }
 }
 
-/// Begins to download a message for a reader that asks again until it is here.
+/// Starts downloading a message, for a reader that retries until the message is readable.
 pub fn request(replica: &Replica, seq: u64) {
     let archiving = &replica.files.archiving;
     let is_idle = archiving
@@ -140,7 +141,7 @@ async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
     fetched
 }
 
-/// Returns a segment to the disk. False if it has changed meanwhile.
+/// Moves a segment from the archive back to the disk. Returns false if the segment has changed meanwhile.
 pub(super) async fn restore(
     replica: &Replica,
     archive: &Archive,

@@ -1,4 +1,4 @@
-//! Archives a replica's files as objects of its own, which takes no log entry.
+//! Archives a replica's segment files as objects that belong to that replica alone. This needs no log entry.
 
 use messages::Upload;
 
@@ -6,7 +6,7 @@ use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
 use crate::archive::{Archive, ArchiveError};
 use crate::replica::Replica;
 
-/// Both copies of the index of a segment of tiny messages take about this part of it.
+/// For a segment of tiny messages, the two copies of its index take about the segment's size divided by this.
 const INDEX_PARTS: u64 = 4;
 
 impl Pass<'_> {
@@ -32,7 +32,7 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// False if the segment is corrupt or has changed.
+    /// Uploads one segment. Returns false if it is corrupt or has changed.
     async fn upload_own(&mut self, work: Upload) -> Result<bool, ArchiveError> {
         let (replica, folder, seqs) = (self.replica, own_folder(self.replica), work.seqs());
         let _admitted = replica.env.memory.admit_upload().await;
@@ -80,7 +80,7 @@ impl Pass<'_> {
 /// Deletes the own objects of a replica that its store does not know: failed uploads, and those of a store that was replaced.
 pub async fn delete_strays(replica: &Replica, archive: &Archive) -> Result<(), ArchiveError> {
     let mut stored = archive.list(own_folder(replica)).await?;
-    // No upload runs while this is held, so the store knows all that it needs of the list.
+    // No upload runs while this lock is held, so the store knows every listed object that it needs.
     let no_pass = replica.files.archiving.memory.lock().await;
     let needed = replica.read(|machine| machine.store().objects());
     drop(no_pass);

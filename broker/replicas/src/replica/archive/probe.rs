@@ -1,4 +1,4 @@
-//! Finds out whether this server sees the objects that a snapshot refers to. Brokers may have an archive each.
+//! Detects whether this server can read the objects that a snapshot refers to. Each broker may have its own archive.
 
 use crate::replica::Replica;
 
@@ -8,7 +8,7 @@ pub(in crate::replica) enum Sharing {
     Unknown,
     Probing,
     Shared,
-    /// Snapshots have to bring the messages themselves.
+    /// This server has a different archive, so snapshots must contain the messages themselves.
     Separate,
 }
 

@@ -1,4 +1,4 @@
-//! Gets messages into the stream's objects, and gives up the replica's own copies of them.
+//! Uploads messages to the stream's shared objects, and deletes the replica's own copies of them.
 
 use std::ops::RangeInclusive;
 
@@ -19,7 +19,7 @@ const BATCH: ReadLimits = ReadLimits {
     bytes_max: 512 << 10,
 };
 
-/// Outdated objects that a pass tries to replace, so that unreadable ones do not hold up the others.
+/// The number of outdated objects that a pass tries to replace. Trying many keeps unreadable ones from blocking the rest.
 const REPLACEMENTS_TRIED_MAX: usize = 1024;
 
 /// The keys for reading or writing an object. Each attempt to write it gets a salt of its own.
@@ -29,7 +29,8 @@ pub(super) fn keys(replica: &Replica, table: &ObjectTable, object: ObjectName) -
 }
 
 impl Pass<'_> {
-    /// Files come first, so that taking over or encrypting a large archive does not let the disk fill up.
+    /// Moves segments into shared objects. Local files come first, so that the disk does not fill up while a large
+    /// archive is taken over or re-encrypted.
     pub(super) async fn share_segments(&mut self, before_ns: i64) -> Result<(), ArchiveError> {
         self.share_all_in(Place::Disk, before_ns).await?;
         self.replace_outdated().await?;
@@ -156,7 +157,7 @@ impl Pass<'_> {
         .await
     }
 
-    /// Opens the table, and gives it a key that follows from this server's current data key.
+    /// Opens the object table, and adds a key derived from this server's current data key.
     async fn prepare_table(&self) -> Result<(), ArchiveError> {
         if !self.table(ObjectTable::is_open) {
             self.commit(0, Step::Retire(Vec::new())).await?;
@@ -178,7 +179,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Writes an object from the messages here, reads it back, and returns how many it has.
+    /// Uploads an object with this replica's messages, reads it back, and returns the number of messages in it.
     async fn write(&mut self, object: Object) -> Result<u64, ArchiveError> {
         let replica = self.replica;
         let _admitted = replica.env.memory.admit_upload().await;
@@ -219,7 +220,7 @@ impl Pass<'_> {
             .ok_or(ArchiveError::Damaged(name))
     }
 
-    /// Gives up the file or the own object of a segment, if live objects have all of its messages.
+    /// Deletes a segment's file or own object, if live shared objects have all of its messages.
     async fn release(&mut self, seqs: RangeInclusive<u64>) -> Result<bool, ArchiveError> {
         // The owner of an inherited object may delete it at any time.
         let is_ours = |object: Object| self.owners.contains(object.name.owner);
@@ -231,7 +232,8 @@ impl Pass<'_> {
         }
         let replica = self.replica;
         let tag = replica.env.random.draw();
-        // Planned first: whatever segment takes the place of this one meanwhile has not been verified.
+        // Plan the release before verifying, so that it cannot apply to an unverified segment that replaces this one
+        // meanwhile.
         let planned = replica.read(|machine| machine.store().plan_release(*seqs.start(), tag));
         let Some(work) = planned else {
             return Ok(false);
@@ -252,7 +254,7 @@ impl Pass<'_> {
 
     /// Makes sure that this server can read every message among `seqs` from a live object. False if the table has none for one.
     ///
-    /// An object that is missing or incomplete is written again. So brokers also work with an archive each.
+    /// An object that is missing or incomplete is written again. So this also works if each broker has its own archive.
     pub(super) async fn verify(&mut self, seqs: RangeInclusive<u64>) -> Result<bool, ArchiveError> {
         self.catch_up().await?;
         let objects = self.replica.read(|machine| {

@@ -14,7 +14,7 @@ use messages::ColdRead;
 use super::{LARGE_MESSAGES, Owner, State, is_large};
 use crate::blocking;
 
-/// From this size on, the queued writes must finish before the next command is applied.
+/// Once the queued writes reach this size, they must finish before the next command is applied.
 const BACKLOG_BYTES_MAX: usize = 512 << 10;
 
 /// A command with its index, and with its bytes in the log if the store may borrow from them.
@@ -30,12 +30,13 @@ pub(in crate::replica) enum Blocked {
 
 /// Why a command stops the replica.
 pub(in crate::replica) enum Failure {
-    /// Every replica reads the same bytes. To skip the command would make this one differ from a newer version.
+    /// The command cannot be decoded. Skipping it would make this replica diverge from those on a newer release, which
+    /// read the same bytes.
     Undecodable(Damaged),
     Apply(ApplyError),
 }
 
-/// Follows a run of commands. No reader sees the state until [`Observer::end`] has returned.
+/// Observes a run of commands. No reader sees the state until [`Observer::end`] has returned.
 pub(in crate::replica) trait Observer {
     fn begin(&mut self, machine: &StreamMachine);
 
@@ -55,8 +56,8 @@ pub(in crate::replica) trait Observer {
 }
 
 impl Owner {
-    /// Applies commands until none is left or the disk is needed. Without `may_defer_reads`, the first command reads what
-    /// it needs in place.
+    /// Applies commands until none is left or the disk is needed. Without `may_defer_reads`, the first command does its
+    /// disk reads synchronously.
     pub(in crate::replica) fn apply(
         &self,
         commands: &mut Peekable<impl Iterator<Item = Committed>>,
@@ -95,7 +96,7 @@ impl Owner {
 }
 
 impl State {
-    /// A snapshot may have brought the machine beyond the position of the log.
+    /// Whether to skip a command: the replica has failed, or a snapshot has already moved the machine past this index.
     fn skips(&self, index: u64) -> bool {
         index <= self.machine.applied_index() || self.failed.is_some()
     }
@@ -120,7 +121,8 @@ impl State {
         }
         let machine = &mut self.machine;
         let applied = blocking::run(may_visit_many(&command.action, machine), || {
-            // Only finished segments are compressed, and one that borrows can stay open for three times as long.
+            // Compressed streams do not borrow from the log. Only finished segments are compressed, and a segment that
+            // borrows can stay open three times as long.
             let logged = logged.filter(|_| machine.config().compression == Compression::None);
             machine
                 .store_mut()

@@ -1,4 +1,4 @@
-//! Puts a received snapshot in force, in place of the state or merged into it.
+//! Installs a received snapshot, by replacing the state or by merging into it.
 
 use jetstream::StreamMachine;
 use messages::{MemoryStore, MessageStore};
@@ -11,8 +11,8 @@ impl Owner {
         std::mem::replace(&mut **self.write(), State::new(machine)).machine
     }
 
-    /// One step of a merge. From the first one, nothing is served until [`Owner::finish_merge`]. The caller has to write
-    /// the store's backlog.
+    /// Runs one step of a merge. From the first step until [`Owner::finish_merge`], the replica serves nothing. The
+    /// caller must write the store's backlog.
     pub(in crate::replica) fn merge<T>(&self, step: impl FnOnce(&mut dyn MessageStore) -> T) -> T {
         let mut state = self.write();
         state.is_merging = true;

@@ -48,7 +48,7 @@ impl Owner {
         self.write().machine.store_mut().rewritten(done);
     }
 
-    /// False if the segment has changed meanwhile, as for the next two.
+    /// Adopts a repacked segment. Like the next two functions, it returns false if the segment has changed meanwhile.
     pub(in crate::replica) fn repacked(&self, mut done: Repacked) -> Result<bool, Error> {
         self.lock_to_adopt(&mut done.file)?
             .machine
@@ -67,7 +67,7 @@ impl Owner {
             .returned(done)
     }
 
-    /// Renames the file while readers continue, and only then excludes them.
+    /// Renames the file while readers continue, and only then takes the write lock.
     fn lock_to_adopt(
         &self,
         file: &mut NewFile,
@@ -89,8 +89,8 @@ impl Owner {
         self.write().machine.store_mut().repair(message)
     }
 
-    /// Frees the buffers and files that were not used since the last call, and shows the result to `then`. Does nothing
-    /// and returns false if the stream is busy.
+    /// Frees the buffers and files that were not used since the last call, and then calls `then` with the state. Does
+    /// nothing and returns false if the stream is busy.
     pub(in crate::replica) fn release_idle_buffers(
         &self,
         then: impl FnOnce(&StreamMachine),

@@ -107,8 +107,8 @@ impl Reader {
         Ok(true)
     }
 
-    /// Sends what is known of a message that cannot be read. The receiver may get its content from another
-    /// replica, unless there is none.
+    /// Sends the metadata of a message that cannot be read. The receiver may get the content from another replica; if
+    /// there is no other replica, the message is given up as lost.
     fn report_corrupt(&mut self, store: &dyn MessageStore, seq: u64) -> Result<(), MachineError> {
         let (here, group) = (self.replica.env.node(), self.replica.group());
         if group.is_some_and(|group| group.members().voters.iter().all(|voter| *voter == here)) {

@@ -17,14 +17,14 @@ pub(super) const DELETED: u8 = 2;
 pub(super) const STATE: u8 = 3;
 pub(super) const DAMAGED: u8 = 4;
 // The next two are sent only to a receiver that has named a resume point.
-/// First: the sequence up to which messages are left out.
+/// The first record of a resumed transfer: the sequence up to which messages are left out.
 pub(super) const RESUMED: u8 = 5;
-/// In place of all `DELETED` records: a [`Summary`].
+/// A [`Summary`], which replaces all `DELETED` records.
 pub(super) const SUMMARY: u8 = 6;
 /// Messages in the archive, with the paths of objects to look for. Only for a receiver whose resume point accepts that.
 pub(super) const REFERENCE: u8 = 7;
 
-/// More than one, so that a lost object does not make a shared archive look like another.
+/// Several objects are probed, so that one lost object does not make a shared archive look like a separate one.
 pub(super) const PROBED_OBJECTS_MAX: usize = 2;
 
 /// Longest record of a snapshot, in bytes: the largest message, or the machine's state.
@@ -94,7 +94,7 @@ pub(super) fn put_message(out: &mut BytesMut, message: &StoredMessage) {
     put_record(out, MESSAGE, &body.finish());
 }
 
-/// A sequence that has a successor.
+/// Reads a sequence, and rejects `u64::MAX` so that adding one cannot overflow.
 pub(super) fn read_seq(fields: &mut Fields) -> Result<u64, Damaged> {
     match fields.u64("sequence")? {
         u64::MAX => Err(fields.damaged("sequence")),
@@ -136,7 +136,7 @@ pub(super) fn put_damaged(out: &mut BytesMut, message: &DamagedMessage) {
     body.i64(message.time_ns);
     body.u64(message.size_bytes);
     body.bool(message.is_lost);
-    // No message has an empty subject.
+    // An empty subject encodes an unknown one, because no real message has an empty subject.
     body.bytes(subject);
     put_record(out, DAMAGED, &body.finish());
 }

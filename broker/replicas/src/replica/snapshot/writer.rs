@@ -26,13 +26,13 @@ const BATCH: ReadLimits = ReadLimits {
     messages_max: 4096,
     bytes_max: 1 << 20,
 };
-/// Merged bytes after which their staged copies are deleted.
+/// During a merge, the staged copies are deleted each time this many bytes have been merged.
 const MERGED_BYTES_MAX: u64 = 16 << 20;
 /// The staged store writes a checkpoint when its subject indexes would take this much memory.
 const STAGED_INDEX_BYTES_MAX: u64 = 4 << 20;
-/// From indexes of this size on, an incremental transfer that has outgrown the replica begins again as a full one.
+/// An incremental transfer that has outgrown the replica restarts as a full one, once its indexes reach this size.
 const RESTART_INDEX_BYTES_MIN: u64 = 16 << 20;
-/// With more messages that may have to be erased, the whole store is replaced instead.
+/// If more messages than this may have to be erased, the whole store is replaced instead of merged.
 const ERASURES_MAX: u64 = 65_536;
 const NEEDS_EVERYTHING: &str = "replica cannot catch up incrementally; asking for a full snapshot";
 /// How long a broken transfer can be resumed.
@@ -48,7 +48,7 @@ pub(in crate::replica) struct Staging {
     needs_everything: bool,
 }
 
-/// The sender's messages after `after_seq`, as far as they have come.
+/// The sender's messages after `after_seq` that have been received so far.
 struct Staged {
     generation: u64,
     store: Box<dyn MessageStore>,
@@ -62,22 +62,23 @@ struct Staged {
 impl Staged {
     fn bound_and_charge_memory(&mut self) {
         let index_bytes = self.store.pending_indexes().finished_bytes;
-        // This checkpoint only frees memory. Any cause of failure also fails the last checkpoint.
+        // This checkpoint only frees memory, so its error is ignored. The same error would fail the final checkpoint.
         if index_bytes >= STAGED_INDEX_BYTES_MAX && self.store.checkpoint(b"").is_ok() {
             self.indexed_bytes += index_bytes;
         }
         self.memory.set(self.store.memory_bytes());
     }
 
-    /// A merge ends with one checkpoint that indexes all of its messages, whose entries take twice as much until then.
-    /// A full transfer holds the replica's store twice.
+    /// Whether a merge would need too much memory. It ends with one checkpoint that indexes all merged messages, and
+    /// until then their entries take twice the size of those indexes. A full transfer instead needs memory for a second
+    /// copy of the replica's store.
     fn is_too_large_to_merge(&self, own: &dyn MessageStore) -> bool {
         let free_bytes = self.memory.share().pool().free();
         self.indexed_bytes > own.memory_bytes().max(free_bytes / 3)
     }
 
-    /// Beginning again now costs less than twice what has come. A merge would write all of it a second time, and
-    /// [might not fit](Self::is_too_large_to_merge) once all of it has come.
+    /// Whether to restart as a full transfer. A restart now costs less than twice the data received so far. A merge
+    /// would also write that data a second time, and [might not fit](Self::is_too_large_to_merge) in memory at the end.
     fn has_outgrown(&self, own: &dyn MessageStore) -> bool {
         self.after_seq > 0
             && self.indexed_bytes >= RESTART_INDEX_BYTES_MIN
@@ -90,7 +91,7 @@ impl Staged {
 }
 
 impl Staging {
-    /// Up to where the replica's own messages can be kept.
+    /// The sequence up to which the replica's own messages can be kept.
     fn own_seq(&self, replica: &Replica) -> u64 {
         let state = replica.owner.read();
         if self.needs_everything || state.failure().is_some() {
@@ -186,13 +187,13 @@ pub struct Writer {
     complete: Option<Complete>,
 }
 
-/// A transfer that is all here.
+/// A transfer that has been received completely.
 struct Complete {
     end: End,
     staged: Staged,
-    /// The received state over an empty store, until it is in force.
+    /// The received machine state, with an empty store, until it is installed.
     machine: Option<StreamMachine>,
-    /// How own messages that the sender has not are removed. `None` if no own message stays.
+    /// How a merge removes the local messages that the sender lacks. `None` if the whole store is replaced instead.
     merge: Option<Erase>,
 }
 
@@ -341,11 +342,10 @@ impl Writer {
         Ok(Some(if must_erase { Erase::Yes } else { Erase::No }))
     }
 
-    /// What this replica has of a message that the sender cannot read. It may be the only copy, and the store that it
-    /// is in is about to go.
+    /// This replica's copy of a message that the sender cannot read. It may be the only copy, and its store is about to
+    /// be replaced.
     ///
-    /// # Errors
-    /// It is archived. It will be here when the sender begins anew, or is known to be lost.
+    /// # Errors The message is archived. By the time the sender retries, it has been downloaded or is known to be lost.
     fn own_copy(&self, damaged: &DamagedMessage) -> Result<Option<StoredMessage>, MachineError> {
         let own = match self
             .replica
@@ -366,7 +366,7 @@ impl Writer {
 }
 
 impl Complete {
-    /// Puts the staged store in the place of the replica's.
+    /// Replaces the replica's store with the staged one.
     fn replace(&mut self, replica: &Replica, seal: Bytes) -> Result<(), MachineError> {
         let Staged {
             store, generation, ..
@@ -384,7 +384,7 @@ impl Complete {
         let adopt = || {
             if let Some(mut machine) = self.machine.take() {
                 machine.swap_store(store);
-                // The former store's directory is deleted next.
+                // Wait for running writes, because the former store's directory is deleted next.
                 let _no_write = replica.files.writing.lock();
                 replica.owner.replace(machine);
             }
@@ -396,7 +396,8 @@ impl Complete {
         switched.map_err(store_error)
     }
 
-    /// Moves the staged messages into the replica's store. A crash before the checkpoint returns that to its last one.
+    /// Moves the staged messages into the replica's store. After a crash during the merge, the store returns to its
+    /// previous checkpoint.
     fn merge(
         &mut self,
         replica: &Replica,
@@ -425,7 +426,7 @@ impl Complete {
         Machine::checkpoint(replica, seal)
     }
 
-    /// False when nothing is left.
+    /// Merges one batch of staged messages. Returns false when none is left.
     fn merge_batch(&mut self, replica: &Replica) -> Result<bool, MachineError> {
         let staged = &mut self.staged.store;
         let next_seq = replica.read(|machine| machine.store().last_seq()) + 1;
@@ -466,7 +467,7 @@ impl Complete {
     }
 }
 
-/// Skips what an earlier transfer has brought.
+/// Appends a message, unless an earlier transfer has already delivered it.
 fn append(store: &mut dyn MessageStore, message: &StoredMessage) -> Result<(), MachineError> {
     let StoredMessage {
         seq,
@@ -513,7 +514,8 @@ fn remove_some(
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        // After a failed switch the disk may name this generation, so only a later change deletes it.
+        // After a failed switch, the `current` file may name this generation. So it is not deleted now, but with a
+        // later change.
         if let Some(complete) = &self.complete {
             self.replica
                 .files
