@@ -1,7 +1,7 @@
 //! The JetStream API: which server answers which request, and how.
 //!
-//! Every server with JetStream hears every request. The meta leader answers those about the set of
-//! streams, a stream's leader those about the stream; all others keep silent.
+//! Every server with JetStream receives every request. The meta leader responds to requests about the set of streams,
+//! and a stream's leader to requests about that stream. All other servers stay silent.
 
 mod account;
 mod admission;
@@ -58,7 +58,7 @@ pub(crate) use workers::start as serve_requests;
 use crate::recovery::streams::Losses;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 
-/// The handlers of requests, and what dispatching needs.
+/// The request handlers, and the state that dispatching needs.
 pub struct Api {
     pub cluster: Arc<Cluster>,
     pub accounts: Arc<Accounts>,
@@ -101,7 +101,7 @@ impl Api {
     }
 }
 
-/// Sends an API answer to where it was asked for.
+/// Sends an API response to the request's reply subject.
 pub fn answer(env: &Env, reply: Option<ReplyTo>, response: Vec<u8>) {
     if let Some(reply) = reply {
         let response = Bytes::from(response);
@@ -124,7 +124,7 @@ pub enum Outcome {
     Refused(ApiError),
     /// A refusal with these headers.
     RefusedWith(ApiError, Vec<u8>),
-    /// The response, and what goes on after it.
+    /// The response, and the work that continues after it is sent.
     Begun {
         response: Vec<u8>,
         work: BoxFuture<'static, ()>,
@@ -133,7 +133,7 @@ pub enum Outcome {
     Silent,
     /// Another cluster answers.
     Relayed,
-    /// This server does not lead any more, or is not sure to. The next leader answers.
+    /// This server no longer leads, or cannot confirm that it does. The next leader responds.
     Leaderless,
 }
 
@@ -141,7 +141,7 @@ impl From<Undecided> for Outcome {
     fn from(undecided: Undecided) -> Self {
         match undecided {
             Undecided::Refused => Outcome::Leaderless,
-            // To do it again might undo what came after it.
+            // The request may have been executed. Repeating it could undo a later change, so it is not forwarded.
             Undecided::Unknown => ApiError::CLUSTER_NOT_AVAIL.into(),
         }
     }
@@ -159,7 +159,8 @@ impl From<ApiError> for Outcome {
     }
 }
 
-/// The subjects of the API that do not belong to one stream's leader alone.
+/// The API subjects that every server subscribes to. Subjects that only a stream's leader or replicas serve, such as
+/// pull requests and direct gets, are not listed.
 const SUBJECTS: &[&str] = &[
     "INFO",
     "STREAM.CREATE.*",
@@ -200,7 +201,8 @@ pub fn subscribe(env: &Env, account: &str, waiting: &RequestQueue) -> Vec<Subscr
     listen(env, account, waiting, SUBJECTS)
 }
 
-/// Listens for the calls of the system account, and for those that it is to learn cannot be its own.
+/// Subscribes to the system account's API subjects. The regular subjects are included, so that requests on them get the
+/// error that JetStream is not enabled for the account.
 pub fn subscribe_system(env: &Env, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
     listen(env, account, waiting, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
 }
@@ -231,7 +233,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     job.is_tolerated = api.cluster.env.options.tolerates_unknown_fields;
     prepare_reports(&api.cluster, &mut job, &request).await;
     let outcome = if is_rescue(&api.cluster.env, &job, &request) {
-        // Whoever asks this has a cluster that can do nothing else.
+        // A rescue is handled before the availability checks, because it is meant for a cluster without a quorum.
         api.servers.rescue(&job).await
     } else if api.cluster.member.is_unavailable() {
         Outcome::Refused(ApiError::CLUSTER_NOT_AVAIL)
@@ -289,7 +291,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         Outcome::Refused(error) => refuse(&error),
         Outcome::RefusedWith(error, headers) => (headers, refuse(&error).1),
     };
-    // Reading what a stream holds is no administration: it is neither counted nor told.
+    // Reading a stream's content is not administration, so it is neither counted nor audited.
     let is_read = matches!(request.verb, Verb::StreamMsgGet | Verb::StreamSessions) && !is_refused;
     if !is_read {
         api.accounts.count_request(&job.account, is_refused);
@@ -309,7 +311,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     }
 }
 
-/// Decides how a request will be reported, and finds its client if a report names that.
+/// Decides whether a request is audited or recorded in the trail, and looks up its client if a report needs it.
 async fn prepare_reports(cluster: &Arc<Cluster>, job: &mut Job, request: &ApiRequest<'_>) {
     let (env, local) = (
         &cluster.env,
@@ -345,7 +347,8 @@ fn may_answer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bo
     is_alone || cluster.meta.is_leader() || local.is_some_and(|local| local.replica.is_leader())
 }
 
-/// One server speaks for all, whoever would answer the request.
+/// Refuses a request that needs a higher API level. Only the meta leader responds, regardless of which server would
+/// handle the request.
 fn refuse_level(meta: &MetaGroup) -> Outcome {
     match meta.is_leader() {
         true => Outcome::Refused(ApiError::REQUIRED_API_LEVEL),
@@ -397,7 +400,8 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
     }
     let (outcome, was_claimed) = execute_federated(api, job, request).await;
     match outcome {
-        // A concurrent creation may have taken the room here while the name was being claimed.
+        // A concurrent creation may have used up this cluster's capacity while the name was being claimed, so route the
+        // request again.
         Outcome::Refused(error)
             if is_creation && was_claimed && assignment::lacks_servers(&error) =>
         {
@@ -407,7 +411,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
     }
 }
 
-/// Also returns whether the request was executed here under a claim.
+/// Executes or relays a request. Also returns whether it was executed here under a claim.
 async fn execute_federated(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> (Outcome, bool) {
     let reservation = match Box::pin(federated::route(api, job, request)).await {
         ControlFlow::Break(outcome) => return (outcome, false),
@@ -476,7 +480,7 @@ async fn dispatch_to_stream(
     if let Some(leadership) = local.leadership() {
         match request.verb {
             StreamInfo => leadership.settle(&local.replica).await,
-            // Consumers show acknowledgements before the log has them.
+            // These need not wait for acks to be committed, because consumer info reflects them at once.
             StreamMsgGet | ConsumerInfo | ConsumerList => leadership.inbox.settle().await,
             _ => {}
         }
@@ -515,7 +519,7 @@ async fn dispatch_to_stream(
     }
 }
 
-/// Why a stream that is moving or in conflict refuses a request. What it holds can still be inspected and backed up.
+/// Why a stream that is moving or in conflict refuses a request. Its content can still be inspected and backed up.
 fn suspension(replica: &Replica, verb: Verb) -> Option<String> {
     if matches!(
         verb,

@@ -1,7 +1,7 @@
 //! The background tasks that keep this server in line with the cluster's metadata.
 //!
-//! Each holds only the collaborators that it uses. The reconciler and the supervisors run whole replicas, and so use all of
-//! them. [`crate::Engine`] starts the controllers.
+//! Each controller holds only the components that it uses. The reconciler and the supervisors run whole replicas, and
+//! so use all components. [`crate::Engine`] starts the controllers.
 
 pub(crate) mod archiving;
 mod balance;

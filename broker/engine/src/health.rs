@@ -34,7 +34,7 @@ pub enum ReplicaProblem {
     NoLeader,
     /// The replica does not vote yet.
     CatchingUp,
-    /// By this many entries.
+    /// The replica lags by this many entries.
     Lagging(u64),
     /// The replica's log does not have the assigned configuration.
     StaleConfig,
@@ -82,7 +82,8 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
             return Some(ReplicaProblem::Lagging(lag));
         }
     }
-    // A follower's log may be ahead of its meta state instead, and only a version tells the two apart.
+    // A follower's log may also differ because it is ahead of the meta state. Only the assignment version distinguishes
+    // the two cases.
     let logged = local.replica.read(|machine| machine.assignment_version());
     let is_behind = local.replica.is_leader() || logged < local.replica.assignment.read().version;
     let is_overdue = local.replica.assignment.since().elapsed() >= GRACE;
@@ -125,8 +126,8 @@ pub(crate) fn membership_problem(cluster: &Cluster) -> Option<&'static str> {
     }
 }
 
-/// Whether a stream has fewer replicas on members than it asks for, or is still adding some. A replica that is being
-/// rebuilt is seen only by the servers that hold the stream.
+/// Whether a stream has fewer replicas on cluster members than configured, or is still adding some. Only the servers
+/// that hold the stream can see that a replica is being rebuilt.
 fn is_under_replicated(
     env: &Env,
     registry: &Registry,

@@ -1,7 +1,7 @@
-//! Who a server is, on its disk.
+//! The server's identity file.
 //!
-//! Votes and replicas belong to the node id that was drawn when the store was created. Without it they would have no owner, and
-//! it could not be recovered. So it is stored twice.
+//! Votes and replicas belong to the node ID that was generated when the store was created. The ID cannot be recovered
+//! if it is lost, so it is stored twice.
 
 use std::io;
 use std::path::Path;
@@ -23,7 +23,7 @@ pub fn load_identity(fs: &dyn FileSystem, dir: &Path, node: u64) -> io::Result<I
         let bytes = read_either_copy(fs, &file, BYTES_MAX)?;
         FORMAT.check(json_version(&bytes))?;
         let identity = Identity::decode(&bytes).ok_or_else(|| lost(&file))?;
-        // A corrupt copy is repaired, and a file of an older version has its second one.
+        // Rewrite the file, which repairs a corrupt copy and adds the second copy to a file from an older release.
         if let Err(error) = store_identity(fs, dir, &identity) {
             tracing::warn!(file = %file.display(), %error, "cannot rewrite the server identity file");
         }

@@ -5,8 +5,8 @@
 //! | A replica on this server has failed or is corrupt | [`replica`] |
 //! | A crash left files of a removed replica | [`orphans`] |
 //! | A stream has permanently lost its quorum | [`streams`], by the rules of [`lost_quorum`] |
-//! | The meta group has, and one survivor becomes a new cluster | [`forced`] |
-//! | The same, but the survivor continues standalone | [`rescue`], then [`standalone`] |
+//! | The meta group has lost its quorum, and one survivor becomes a new cluster | [`forced`] |
+//! | The meta group has lost its quorum, and the survivor continues standalone | [`rescue`], then [`standalone`] |
 //! | A standalone server starts as a cluster member | [`migration`] |
 
 pub(crate) mod forced;

@@ -1,4 +1,4 @@
-//! Gets requests to the leader that answers them, while it is elsewhere or changing.
+//! Routes requests to the responsible leader when it is on another server or is changing.
 //!
 //! [`lookup`] finds the leader. What arrives while there is none is buffered, then [offered](offer) to the next leader and
 //! [retried](retry) until a deadline, after which its client gets an error. The kinds of traffic differ in what may
@@ -36,7 +36,7 @@ use tokio::time::Instant;
 const RETRY: Duration = Duration::from_millis(10);
 /// How long a leader may take to accept or decline an offer.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most requests that wait for the interest in their replies.
+/// The maximum number of forwarded requests that wait for their reply subject to have a subscriber.
 const AWAITING_INTEREST_MAX: usize = 16 * 1024;
 
 pub struct Router {
@@ -63,7 +63,7 @@ impl Router {
     }
 }
 
-/// Whether the leader took it; `None` if that is unknown.
+/// Offers a request to a leader. Returns whether the leader accepted it, or `None` if that is unknown.
 async fn offer(env: &Env, leader: NodeId, request: impl Rpc<Reply = bool>) -> Option<bool> {
     rpc::call(&*env.peers, leader, &request, OFFER_TIMEOUT).await
 }

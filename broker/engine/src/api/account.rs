@@ -80,7 +80,7 @@ const NO_LIMITS_AT_ALL: AccountLimits = AccountLimits {
     max_bytes_required: false,
 };
 
-/// What the streams of some numbers of replicas use.
+/// The usage of the account's streams whose replica count `is_meant` selects.
 fn tier(meta: &MetaGroup, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -> bool) -> Tier {
     let mut used = usage.clone();
     used.retain(|replicas, _| is_meant(*replicas));
@@ -139,7 +139,7 @@ pub(super) fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
     accounts.allowance(account).unwrap_or_else(unlimited)
 }
 
-/// The limits of an account for streams of this number of replicas; none if it is not known.
+/// The account's limits for streams with this replica count; unlimited if the account is unknown.
 pub fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLimits {
     let allowance = allowance_of(accounts, account);
     allowance.of(replicas).cloned().unwrap_or_default()

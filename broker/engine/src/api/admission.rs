@@ -18,7 +18,8 @@ use super::account::{allowance_of, config_fits};
 #[derive(Debug, PartialEq, Eq)]
 enum Admitted {
     Fits,
-    /// nats-server refuses it, but deployments of earlier releases rely on it. Publishes are still limited.
+    /// nats-server would refuse the stream, but deployments of earlier releases rely on its admission. Publishes are
+    /// still limited.
     Overcommits(&'static str),
 }
 
@@ -26,7 +27,7 @@ enum Admitted {
 #[derive(Clone, Copy)]
 struct Capacity {
     limit: u64,
-    /// By the other streams of all accounts.
+    /// The bytes reserved by the other streams of all accounts.
     reserved: u128,
 }
 
@@ -164,7 +165,7 @@ fn check_memory_for_stream(
     }
 }
 
-/// The limit behind a refusal of the API that was decided without access to the account's counters.
+/// Maps an API error to the limit that caused it, for refusals that were decided without access to the account's counters.
 pub(super) fn limit_behind(error: &ApiError, is_disk_full: bool) -> Option<Reason> {
     let storage = match is_disk_full {
         true => Reason::DiskFull,

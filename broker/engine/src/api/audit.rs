@@ -42,7 +42,7 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
     }
 }
 
-/// The client of this server that wants an answer there; null if none does.
+/// Describes the local client that sent this request; null if no local client did.
 pub fn client_here(env: &Env, router: &Router, reply: &str, request: &RequestKey) -> Value {
     let connection = router.queue.requester(reply, request);
     connection.map_or(Value::Null, |connection| env.bus.client(connection))
@@ -64,7 +64,7 @@ async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
             }
         });
     }
-    // Ends when all have answered.
+    // Drop the sender, so that `recv` ends once all servers have responded.
     drop(found);
     answers.recv().await.unwrap_or_default()
 }

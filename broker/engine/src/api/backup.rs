@@ -1,7 +1,7 @@
-//! Backups of streams: sent to a client in chunks, and received from one to make a stream of.
+//! Stream backups: sends them to a client in chunks, and restores a stream from a client's chunks.
 //!
-//! What a backup contains and which part comes next is decided by `jetstream::snapshot`; here it
-//! moves. Neither direction keeps more than a few chunks and one message in memory.
+//! `jetstream::snapshot` defines the content and order of a backup; this module transfers it. Neither direction keeps
+//! more than a few chunks and one message in memory.
 
 mod interest;
 mod pages;

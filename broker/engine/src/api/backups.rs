@@ -1,4 +1,4 @@
-//! Requests for backups of streams, and for streams made of backups.
+//! Requests to back up and restore streams.
 
 use std::sync::Arc;
 
@@ -152,7 +152,7 @@ impl StreamChanges {
         })
     }
 
-    /// The account must have room for all that the backup holds.
+    /// Checks that the account's quota has space for the whole backup.
     fn check_space(
         &self,
 

@@ -1,5 +1,5 @@
-//! Requests that create, change and delete streams. The meta leader answers them, on what is planned for
-//! all streams.
+//! Requests that create, change and delete streams. The meta leader decides them against the applied meta state plus
+//! its own pending proposals.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -182,8 +182,8 @@ impl StreamChanges {
         ApiError::CLUSTER_NOT_AVAIL.into()
     }
 
-    /// `checked` are the limits that all consumers of the stream are known to keep. `ranking` has its best
-    /// replicas first.
+    /// Proposes an update. `checked` are limits that all of the stream's consumers are known to satisfy. `ranking`
+    /// lists the stream's replicas, best first.
     fn propose_update(
         &self,
 
@@ -270,8 +270,8 @@ impl StreamChanges {
         Ok(Update::Proposed(propose(&mut plan, &command)))
     }
 
-    /// Existing consumers must keep within the stream's new limits for them. This server may have no
-    /// replica of the stream and has to ask one that does.
+    /// Checks the existing consumers against the stream's new consumer limits. If this server has no replica of the
+    /// stream, it asks one that does.
     async fn check_consumers_of(
         &self,
 
@@ -297,7 +297,7 @@ impl StreamChanges {
         None
     }
 
-    /// The info of a stream that was asked for again; one that has just been created may have no leader yet.
+    /// The response to a repeated create request. If the stream was just created, this waits until it has a leader.
     async fn info_once_led(&self, account: &str, name: &str, created_ns: i64) -> Outcome {
         loop {
             let outcome = self
@@ -363,7 +363,7 @@ enum New {
 /// The outcome of validating an update.
 enum Update {
     Proposed(Outcome),
-    /// The consumers of the stream have to be looked at first.
+    /// The stream's consumers must first be checked against the new limits.
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
     /// The change drops replicas, so the stream's leader must first report which are current.
     DropsReplicas(Box<Assignment>),
@@ -383,7 +383,7 @@ pub fn check_consumers_here(
     })
 }
 
-/// Proposes a change that is answered once it is applied.
+/// Proposes a change. The response is sent when the command is applied.
 pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
     if !command.is_readable() {
         return ApiError::BAD_REQUEST.into();
@@ -396,7 +396,8 @@ pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
     }
 }
 
-/// Waits for a change that its handler answers. Success is never reported for one that a new leader could lose.
+/// Waits until a change is applied, for a handler that sends its own response. So success is never reported for a
+/// change that a new leader could lose.
 pub async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ApiError> {
     let commit = commit.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
     commit

@@ -43,7 +43,7 @@ pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery
     let (now_ns, stream_ns) = (replica.env.now_ns(), replica.now_ns());
     replica.read(|machine| {
         let consumer = machine.consumers().get(name)?;
-        // Deliveries show at once, not when the log has them.
+        // Prefer the running delivery's state, so that deliveries show before they are committed.
         let state = delivery.map_or(&consumer.state, Delivery::state);
         let mut live = delivery.map(Delivery::live_info).unwrap_or_default();
         if replica.env.is_clustered() && state.delivered().consumer_seq > 0 {
@@ -55,7 +55,8 @@ pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery
         let mut info = Info::new(names, created, &consumer.config, state, live, now_ns);
         info.scheduling = delivery.and_then(|it| it.scheduling_info(stream_ns, machine.store()));
         info.delivery_rate = delivery.and_then(|it| it.delivery_rate_info(stream_ns));
-        // nats-server counts skipped messages only for these. A cursor with lanes also passes undelivered ones.
+        // nats-server counts skipped messages as delivered only for replicated consumers. Consumers with lanes are
+        // excluded, because their cursor also passes undelivered messages.
         if consumer.config.replicas(machine.config()) > 1 && state.lanes().is_none() {
             info.delivered.stream_seq = delivery
                 .map_or(0, Delivery::skipped_seq)

@@ -179,8 +179,8 @@ impl ConsumerRequests {
         self.respond_info(replica, request.verb, request.consumer)
     }
 
-    /// Starts a consumer again at another message. The answer comes when the log has it, so that no
-    /// new leader of the stream goes back on it.
+    /// Resets a consumer to another start sequence. The response is sent once the reset is committed, so that no new
+    /// leader can undo it.
     pub async fn reset(
         &self,
 
@@ -204,14 +204,14 @@ impl ConsumerRequests {
             return Outcome::Silent;
         };
         let name = request.consumer;
-        // The reset is checked against the start time.
+        // The reset is validated against the consumer's start time, so load that position from disk first.
         let _preloaded = local.replica.preload(|machine| {
             let time = machine.consumers().get(name)?.config.opt_start_time?;
             machine.timeline().seq_at_time(machine.store(), time.0).ok()
         });
         let started = leadership.with_settled_consumers(&local.replica, |consumers| {
             let started = consumers.reset(&local.replica, name, body.seq)?;
-            // Under the same lock, so that it shows no later delivery.
+            // Describe the consumer under the same lock, so that the response shows no delivery after the reset.
             let info = describe(
                 &local.replica,
                 name,
@@ -270,7 +270,7 @@ pub(super) fn read_create(job: &Job, request: &ApiRequest<'_>) -> Result<CreateR
     Ok(body)
 }
 
-/// Reads a create request and settles the consumer's name.
+/// Reads a create request and determines the consumer's name.
 fn parse_create(
     env: &Env,
     replica: &Replica,
@@ -347,7 +347,7 @@ fn prepare(
         if existing.config.is_kept_for_copying() && config.is_kept_for_copying() {
             let asked = Box::new(config.clone());
             config.start_like(&existing.config);
-            // A reader that was just deleted may still ask.
+            // Keep the flag that the mirror or source is local. One that was just deleted may still send this request.
             if existing.config.has_local_reader() {
                 config.set_local_reader();
             }
@@ -362,12 +362,13 @@ fn prepare(
                 action,
             });
         }
-        // A server that stands alone compares with what it filled in for whoever named no time.
+        // A standalone nats-server compares the request with the default inactivity threshold that it filled in. So a
+        // repeated create request without a threshold counts as a different configuration.
         let is_taken_for_another = !env.is_clustered()
             && !existing.config.is_durable()
             && config.inactive_threshold_ns == 0
             && machine.config().consumer_limits.inactive_threshold_ns == 0;
-        // Also with a wildcard, which does not count as being bound to the consumer.
+        // A wildcard subscriber counts here too, although it does not bind the consumer for deliveries.
         let (account, deliver_subject) = (replica.account(), &existing.config.deliver_subject);
         let bound =
             existing.config.is_push() && replica.env.bus.has_interest(&account, deliver_subject);
@@ -561,7 +562,7 @@ pub(super) fn read_unpin(job: &Job) -> Result<UnpinRequest, ApiError> {
     Ok(body)
 }
 
-/// Lets another client of a priority group be served.
+/// Unpins the client of a priority group, so that another can be served.
 pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let body = match read_unpin(job) {
         Ok(body) => body,

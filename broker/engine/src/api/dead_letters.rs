@@ -37,7 +37,7 @@ pub(super) async fn check_config(
     }
 }
 
-/// Lets pending dead letters be copied first. If they cannot be, the deletion is refused where it would remove them.
+/// Waits for pending dead letters to be copied before a consumer is deleted. Refuses the deletion if it would lose some.
 pub(super) async fn check_deletion(local: &LocalStream, name: &str) -> Result<(), ApiError> {
     let has_target = local.replica.read(|machine| {
         let consumer = machine.consumers().get(name);

@@ -1,6 +1,7 @@
-//! Deletes streams, once enough of their replicas can hear of it.
+//! Deletes streams, provided that enough of their replicas are reachable.
 //!
-//! Replicas that are cut off from the meta leader with a quorum of their own would go on acknowledging publishes.
+//! Otherwise a quorum of replicas that is cut off from the meta leader would keep acknowledging publishes to the
+//! deleted stream.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -79,7 +80,7 @@ pub async fn purge_account(env: &Env, meta: &MetaGroup, request: &ApiRequest<'_>
     Outcome::respond(Verb::AccountPurge, &Initiated { initiated: true })
 }
 
-/// Fails unless each stream has too few replicas out of reach for a quorum. Those on removed servers do not count.
+/// Fails if the unreachable replicas of any of the streams could form a quorum. Replicas on removed servers do not count.
 pub(super) async fn check_reach(
     env: &Env,
     meta: &MetaGroup,

@@ -26,13 +26,14 @@ use tokio::time::Instant;
 
 use super::{Api, Job, Outcome, admission, changes, departures};
 
-/// How often a request is relayed: to the owner, and on from there if the stream has just moved.
+/// The maximum number of relays for a request: to the owning cluster, and once more if the stream has just moved.
 const HOPS_MAX: u8 = 2;
-/// How long a claim is repeated while another cluster wants the same, and the longest pause in between.
+/// How long a claim is retried while another cluster contends for the same name or subjects, and the longest pause
+/// between attempts.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 const CLAIM_BACKOFF_MS: u64 = 400;
 
-/// Either the request's outcome, or leave to handle it here.
+/// Either the request's outcome, or permission to handle it in this cluster.
 type Routed = ControlFlow<Outcome, Option<Reservation>>;
 
 pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
@@ -71,7 +72,7 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
         }
         (Some(_), _) => Continue(None),
         (None, _) => {
-            // A stream that was created this moment is known only as a claim.
+            // A stream that was just created in another cluster may be known here only as a claim.
             let claim = claim_of(job, request.stream, Vec::new(), None);
             if federation.owner(&job.account, request.stream).is_none() {
                 // A stream that was created while this cluster was cut off is not known at all.
@@ -120,7 +121,7 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
     }
 }
 
-/// On a server that has links but has met no other cluster yet: refuses streams that are not meant to be here.
+/// On a server that has links but has not met another cluster yet: refuses to create streams that belong elsewhere.
 pub(super) fn check_unjoined(
     meta: &MetaGroup,
     federation: &Arc<Federation>,
@@ -150,7 +151,8 @@ pub(super) fn check_unjoined(
     Ok(())
 }
 
-/// The source serves a stream until it activates the copy. A copy whose source is gone can be deleted.
+/// Routes a request about a stream that is moving to this cluster. The source cluster serves the stream until it
+/// activates the copy. A copy whose source is gone can be deleted.
 async fn arriving(
     federation: &Arc<Federation>,
     job: &Job,
@@ -198,7 +200,7 @@ fn claim_of(job: &Job, name: &str, subjects: Vec<String>, created_ns: Option<i64
     }
 }
 
-/// The other cluster that a configuration asks for.
+/// The cluster that the configuration's placement names, unless it is this one.
 pub(super) fn placed_elsewhere<'a>(
     federation: &Arc<Federation>,
     config: &'a StreamConfig,
@@ -300,7 +302,8 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
     }
 }
 
-/// Whether the stream counts towards a limit, which must include what other clusters created or deleted this moment.
+/// Whether the stream counts towards an account limit. The check of such a limit must include the latest creations and
+/// deletions in other clusters.
 fn has_quota(accounts: &Accounts, account: &str, config: &StreamConfig) -> bool {
     let allowance = accounts.allowance(account);
     let limits = allowance.as_ref().and_then(|it| it.of(replicas_of(config)));
@@ -388,7 +391,8 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
     }
 }
 
-/// `None`, after a pause, if another cluster wants or has the same and the request is to be looked at again.
+/// Tries to claim a name and subjects. If another cluster contends for them or has them, this pauses and returns
+/// `None`, and the caller routes the request again.
 async fn try_claim(
     env: &Env,
     federation: &Arc<Federation>,
@@ -408,7 +412,7 @@ async fn try_claim(
     }
 }
 
-/// Takes a cluster that is lost for good out of the super-cluster, here and in every reachable cluster.
+/// Removes a permanently lost cluster from the super-cluster, here and in every reachable cluster.
 pub(super) async fn remove_cluster(
     meta: &MetaGroup,
     federation: &Arc<Federation>,

@@ -8,7 +8,8 @@ use replicas::env::Env;
 
 use super::{Job, consumers, messages};
 
-/// A malformed request is reported as such wherever nats-server reads it before it looks for the stream.
+/// nats-server parses some requests before it looks up the stream. For those, a malformed body is reported instead of
+/// the missing stream.
 pub(super) fn error(env: &Env, job: &Job, request: &ApiRequest<'_>) -> ApiError {
     use Verb::*;
     let is_empty = jetstream::json::says_nothing(&job.payload);

@@ -37,8 +37,8 @@ impl Moves {
         }
     }
 
-    /// Takes a server out of one stream and puts another in its place. Removing and evacuating are the
-    /// same here: the replica goes once the stream has another.
+    /// Replaces one of a stream's servers with another. Peer removal and evacuation work alike here: the old replica is
+    /// dropped once the stream has a new one.
     pub async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
         if !self.meta.is_leader() {
             return Outcome::Silent;
@@ -54,7 +54,7 @@ impl Moves {
                 let staying = others(&stream, Some(leaving));
                 let replicas = assignment::relocate(&self.servers, &plan, &stream, &staying);
                 let replicas = replicas.map_err(|reason| {
-                // The error has a fixed text.
+                // The API error has a fixed text, so the reason is logged.
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
                 ApiError::PEER_REMAP
             })?;
@@ -71,7 +71,8 @@ impl Moves {
         }
     }
 
-    /// Moves one replica of a stream off a server, or all that lack the tags; for the system account.
+    /// The system account's request to move one replica of a stream off a server, or all replicas whose servers lack
+    /// the given tags.
     pub fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
         if !self.meta.is_leader() {
             return Outcome::Silent;
@@ -130,13 +131,14 @@ impl Moves {
                 Some(node)
             }
         };
-        // Without a name, the last replica leaves, which is rarely the leader.
+        // If the request names no server, the last replica moves, because that is rarely the leader.
         let one = leaving.or(stream.replicas.last().copied());
         let rest = others(stream, one);
         let replicas = if body.tags.is_empty() {
             assignment::relocate(&self.servers, plan, stream, &rest)?
         } else {
-            // Tags that too few servers have, such as one server's own, select the target of a single replica.
+            // If too few servers have the tags for all replicas, as with a tag unique to one server, only one replica
+            // moves to them.
             let replace_one = || {
                 assignment::place_without(
                     &self.servers,
@@ -193,7 +195,7 @@ impl Moves {
             let is_listed = |node| self.meta.read(|meta| meta.servers().contains_key(node));
             stream.replicas = match origin.replicas.iter().all(is_listed) {
                 true => origin.replicas,
-                // One of them has been removed or replaced since.
+                // One of the original servers has since been removed or replaced.
                 false => {
                     let keep: Vec<NodeId> = origin
                         .replicas
@@ -213,7 +215,8 @@ impl Moves {
     }
 }
 
-/// Consumers live on the servers of their stream and cannot leave one of them alone.
+/// Handles a peer removal for a consumer. Consumers share their stream's servers, so a consumer alone cannot be moved
+/// off one.
 pub fn remove_consumer_peer(
     servers: &Servers,
     replica: &Replica,

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{Job, Outcome};
 
-/// The store lists between two rounds, so it does not answer while a commit is stuck.
+/// The session store lists sessions only between rounds, so it does not respond while a commit is stuck.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Default, Deserialize)]

@@ -15,7 +15,7 @@ use replicas::meta::Assignment;
 use super::{Job, Outcome, answer};
 use crate::api::Api;
 
-/// Requests that wait to be refused. More are refused at once.
+/// The maximum number of requests whose refusal is delayed. Further ones are refused at once.
 pub const MAX_WAITING: usize = 1024;
 /// Delays the refusal, so that a real response arrives first if only this server has lost contact with the stream.
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
@@ -28,8 +28,8 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
     }
 }
 
-/// The reason why a stream is offline, if this server must report it. That is so if it has the only replica, or the
-/// first of several that were all written by a newer server.
+/// Why a stream is offline, if this server is the one to report it. It is if it has the only replica, or is the first
+/// replica of a stream that a newer release wrote.
 pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
     let assignment = cluster
@@ -50,7 +50,7 @@ pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String>
     (first == Some(here)).then_some(reason.text)
 }
 
-/// Whether all servers that have the stream are away.
+/// Whether all servers that hold the stream are offline.
 pub fn is_absent(servers: &Servers, stream: &Assignment) -> bool {
     stream.holders().all(|node| !servers.is_online(node))
 }
@@ -62,7 +62,7 @@ fn absent(meta: &MetaGroup, servers: &Servers, account: &str, stream: &str) -> O
     is_told.then_some(stream)
 }
 
-/// Answers a request that only servers could answer that are away.
+/// Refuses a request about a stream whose servers are all offline.
 pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let Some(stream) = absent(
         &api.cluster.meta,

@@ -14,7 +14,7 @@ use super::{Job, Outcome};
 /// The header that distinguishes streams of the same name, for mirrors and sources.
 const IDENTITY: &str = "Nats-Stream-Identity";
 
-/// Refuses a mirror or source that has copied another history than that of `origin`. Returns the headers of the response.
+/// Refuses a mirror or source whose copied history does not match that of `origin`. Returns the headers for the response.
 pub(super) async fn check_history(origin: &Replica, job: &Job) -> Result<Vec<u8>, Outcome> {
     let Some(copied_identity) = wire::headers::get(&job.headers, IDENTITY) else {
         return Ok(Vec::new());
@@ -43,8 +43,8 @@ pub(super) async fn check_history(origin: &Replica, job: &Job) -> Result<Vec<u8>
     })
 }
 
-/// Whether the consumer is requested by a stream of this system. Account, name and domain are not enough to decide: a
-/// stream behind a leafnode link can have the same.
+/// Whether the consumer is requested by a stream of this JetStream system. Account, name and domain are not enough to
+/// decide, because a stream behind a leafnode link can match all three.
 pub(super) fn is_local(
     env: &Env,
     meta: &MetaGroup,
@@ -55,7 +55,7 @@ pub(super) fn is_local(
     if !consumer.sourcing {
         return false;
     }
-    // The consumer of a stream with limits retention has a suffix.
+    // On an origin with limits retention, the consumer's name has a suffix.
     let is_named = |name: &String| consumer.name.starts_with(name);
     wire::headers::get(&job.headers, LOCAL_HEADER).is_some()
         || expected_names(env, meta, origin, consumer)
@@ -63,7 +63,7 @@ pub(super) fn is_local(
             .any(is_named)
 }
 
-/// The names of the consumers with which the stream that `consumer` is for copies `origin` now.
+/// The consumer names that the mirror or source behind `consumer` currently uses to copy `origin`.
 pub(crate) fn expected_names(
     env: &Env,
     meta: &MetaGroup,

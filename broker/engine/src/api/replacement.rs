@@ -22,8 +22,8 @@ use super::{Job, Outcome, admission, deletion};
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl StreamChanges {
-    /// Checks that the live stream is the one that was `created` then, and removes an earlier replacement of it.
-    /// Returns the ownership of the new one.
+    /// Checks that the live stream has the creation time `created`, and removes any replacement staged earlier. Returns
+    /// the ownership for the new staged stream.
     pub(super) async fn begin_replacement(
         &self,
         account: &str,
@@ -31,7 +31,7 @@ impl StreamChanges {
         created: Timestamp,
     ) -> Result<Ownership, ApiError> {
         if !self.env.level.allows(Level::V4).await {
-            // Like the error of an older release, it names the field.
+            // The error names the field, as an older release's error about an unknown field does.
             return Err(ApiError::invalid_json("weir_replace needs feature level 4"));
         }
         let key = (account.to_owned(), config.name.clone());
@@ -76,7 +76,7 @@ impl StreamChanges {
         let Some(staged) = self.planned(&staged_key(&key)).filter(is_replacement) else {
             return ApiError::stream_restore("the replacement has been discarded").into();
         };
-        // The replica that is asked may lag, so the client is to try again.
+        // The queried replica may lag, so return an error that the client retries.
         if !self.is_complete(&staged).await {
             return ApiError::CLUSTER_NOT_AVAIL.into();
         }
@@ -157,7 +157,7 @@ impl StreamChanges {
         changes::committed(commit).await
     }
 
-    /// Whether any replica has applied the end of the restore, which is then committed.
+    /// Whether any replica has applied the end of the restore, which proves that it is committed.
     async fn is_complete(&self, stream: &Assignment) -> bool {
         let local = self.registry.of_group(stream.group);
         let query = rpc::AwaitsBackup {

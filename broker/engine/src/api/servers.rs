@@ -44,7 +44,7 @@ impl ServerRequests {
         }
     }
 
-    /// Removes a server from the cluster. One that runs gives up its replicas first.
+    /// Removes a server from the cluster. A running server hands over its replicas first.
     pub async fn remove(&self, job: &Job) -> Outcome {
         if !self.meta.is_leader() {
             return Outcome::Silent;
@@ -55,11 +55,12 @@ impl ServerRequests {
             Err(error) => return error.into(),
         };
         if node == self.env.node() {
-            // A leader cannot remove itself, but the next one can.
+            // The meta leader cannot remove itself. It transfers the leadership, and the client retries with the next
+            // leader.
             leader_transfer::hand_over_meta(&self.servers).await;
             return ApiError::CLUSTER_NOT_AVAIL.into();
         }
-        // A replicated stream can do with one replica less.
+        // Only unreplicated streams need another server, because a replicated stream can run with one replica fewer.
         if self.servers.is_online(node)
             && let Err(error) = self.check_movable(node, |stream| stream.replicas.len() == 1)
         {
@@ -235,7 +236,7 @@ impl ServerRequests {
         Ok(())
     }
 
-    /// The server that a request names; its id counts more than its name.
+    /// The server that a request names. Its ID takes precedence over its name.
     fn member(&self, body: &PeerRequest) -> Result<NodeId, ApiError> {
         // A founder may be a voter without a record. Reports show its ID as its name.
         let with_id = |id: &str| {

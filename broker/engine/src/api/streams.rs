@@ -32,8 +32,8 @@ use super::{Job, Outcome, offline};
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For how long after a stream's creation a later leader responds too, in case the first did not get that far.
-/// In nanoseconds. The first leader responds however late it is.
+/// A later leader also responds to a stream's creation within this many nanoseconds, in case the first leader did not.
+/// The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
 
 pub async fn names(meta: &MetaGroup, federation: &Arc<Federation>, job: &Job) -> Outcome {
@@ -62,7 +62,8 @@ struct List {
     streams: Vec<Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing: Vec<String>,
-    /// Why streams are missing that only a newer server or an unreachable cluster can serve, by name.
+    /// The streams that are missing from the list because they need a newer release or are in an unreachable cluster,
+    /// each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     offline: BTreeMap<String, String>,
 }
@@ -152,7 +153,7 @@ impl Infos {
         if let Some(group) = &info.cluster {
             info.alternates = self.alternates(&local.replica, &group.name);
             if let Some(origin) = job.routing.origin {
-                // Clients read from the first.
+                // Put the client's own cluster first, because clients read from the first alternate.
                 info.alternates
                     .sort_by_key(|it| checksum(it.cluster.as_bytes()) != origin);
             }
@@ -165,7 +166,7 @@ impl Infos {
         Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
     }
 
-    /// A stream and its mirrors, those of its own cluster first; nothing if it has none.
+    /// A stream and its mirrors, those in its own cluster first. Empty if the stream has no mirrors.
     fn alternates(&self, replica: &Replica, cluster_name: &str) -> Vec<Alternate> {
         let (account, name) = replica.key();
         let alternate = |name: &String| Alternate {
@@ -237,7 +238,7 @@ impl Infos {
         let replies = local.replica.role.take_creations();
         let (account, stream) = local.replica.key();
         cluster::advisory::leader_elected(&self.servers, local);
-        // Whoever led before answered before it did anything else.
+        // If anything has been applied, an earlier leader has already responded, because that is a leader's first action.
         let is_first = local.replica.read(|machine| machine.applied_index() == 0);
         let age_ns = self.env.now_ns() - local.replica.read(|machine| machine.created_ns());
         if replies.is_empty() || !is_first || age_ns > AWAITED_NS && local.replica.has_followed() {
@@ -282,7 +283,7 @@ impl Infos {
             .collect()
     }
 
-    /// The infos of streams of any cluster that answers.
+    /// The infos of streams in all clusters that respond.
     async fn gather_everywhere(
         &self,
 
@@ -381,7 +382,7 @@ fn name_of(info: &Value) -> Option<&str> {
     info.pointer("/config/name")?.as_str()
 }
 
-/// In order, and of all clusters. Those of an unreachable one are the last known.
+/// The sorted names of the matching streams in all clusters. For an unreachable cluster, the last known names are used.
 async fn names_matching(
     meta: &MetaGroup,
     federation: &Arc<Federation>,

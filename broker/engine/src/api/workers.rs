@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep_until};
 use super::{Api, serve};
 use crate::router::Lane;
 
-/// Requests of one lane that are handled at the same time. They begin in their order.
+/// The maximum number of one lane's requests that are handled concurrently. They start in arrival order.
 const BEGUN_MAX: usize = 64;
-/// The requests of a [turn](replicas::turns) and of a slow one, for each worker thread, and its longest duration.
+/// A [turn](replicas::turns) of requests: its normal and its slow size for each worker thread, and its maximum duration.
 const TURN_REQUESTS: usize = 1;
 const SLOW_TURN_REQUESTS: usize = 16;
 const TURN_TIME: Duration = Duration::from_millis(10);
@@ -29,7 +29,7 @@ pub fn start(api: &Arc<Api>) {
     let (weak, runtime) = (Arc::downgrade(api), Handle::current());
     api.router.queue.start(move |lane| {
         if let Some(api) = weak.upgrade() {
-            // Any thread may publish a request.
+            // This callback may run on any thread that publishes a request, so enter the runtime first.
             let _context = runtime.enter();
             api.cluster.tasks.spawn_as("api", work(api.clone(), lane));
         }
@@ -46,7 +46,7 @@ async fn refuse_overflow(api: Arc<Api>) {
     }
 }
 
-/// Ends when the lane is idle.
+/// Handles the requests of one lane, and ends when the lane is idle.
 async fn work(api: Arc<Api>, lane: Lane) {
     let mut begun = FuturesUnordered::new();
     let mut turns = Turns::new(TURN_REQUESTS, SLOW_TURN_REQUESTS, TURN_TIME);

@@ -93,7 +93,7 @@ impl Archiver {
         }
     }
 
-    /// Runs a pass of every replica at each interval, and in between those of the replicas that have work left.
+    /// Runs a pass for every replica at each interval. In between, it runs passes for the replicas that have work left.
     async fn run_passes(&self, archive: &Archive, owners: Owners) {
         let (mut backoffs, mut unfinished) = (BTreeMap::<u64, Backoff>::new(), Vec::new());
         let mut next_round = Instant::now() + interval(archive);

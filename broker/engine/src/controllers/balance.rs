@@ -1,7 +1,7 @@
-//! Spreads leaderships over the servers: without it they pile up on those that restarted first.
+//! Spreads leaderships over the servers: otherwise they pile up on the servers that restarted first.
 //!
-//! Each server looks at the groups it takes part in and hands over what it leads beyond the others,
-//! a few at a time. Small differences stay, so that a leader chosen by hand is kept.
+//! Each server compares itself with the other members of its groups, and transfers its surplus leaderships a few at a
+//! time. Small differences are tolerated, so that a manually chosen leader is kept.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,13 @@ use replicas::leader::{Leadership, LocalStream};
 
 use super::uplinks::Uplinks;
 
-/// How many more leaderships than another a server may have, at least and in parts of its own.
+/// The tolerated surplus of leaderships over another server: `SURPLUS_MIN`, or this server's count divided by
+/// `SURPLUS_PARTS` if that is more.
 const SURPLUS_MIN: usize = 2;
 const SURPLUS_PARTS: usize = 8;
-/// How long a leadership stays where it is, nanoseconds.
+/// The minimum age of a leadership before it is transferred, in nanoseconds.
 const SETTLED_NS: i64 = 60_000_000_000;
-/// Leaderships handed over in one go.
+/// The maximum number of leaderships transferred in one round.
 const HAND_OVERS_MAX: usize = 16;
 
 /// The leaders and replicas of this server's groups.
@@ -107,7 +108,7 @@ impl Balancer {
         }
     }
 
-    /// The replica with the fewest leaderships, if this server has too many more.
+    /// The replica whose server has the fewest leaderships, if this server's surplus over it is too large.
     fn relieved_by(&self, group: &Group, led: &Led) -> Option<NodeId> {
         let replicas = group.replicas().into_iter();
         let others = replicas
@@ -132,12 +133,12 @@ fn is_at_rest(local: &Arc<LocalStream>) -> bool {
     local.leadership().is_some_and(is_settled) && local.replica.assignment.read().moving.is_none()
 }
 
-/// How many groups this server leads and how many another one does, of those that both take part in.
+/// For each other server: among the groups that both servers are in, how many this server leads and how many the other does.
 type Led = BTreeMap<NodeId, (usize, usize)>;
 
-/// Compares this server with the others, by the leaders and replicas of its own groups. The other groups that they
-/// lead are unknown here. If each server counted such groups only for itself, leaderships would be handed back and
-/// forth.
+/// Compares this server with each other one, counting only the groups that both are in. This server does not know which
+/// further groups the other leads. If each server counted such groups only for itself, leaderships would be handed back
+/// and forth.
 fn compare(here: NodeId, groups: impl Iterator<Item = (NodeId, Vec<NodeId>)>) -> Led {
     let mut led = Led::new();
     for (leader, replicas) in groups {

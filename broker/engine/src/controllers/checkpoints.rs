@@ -20,39 +20,41 @@ use replicas::replica::Replica;
 use tokio::time::Instant;
 
 const TICK: Duration = Duration::from_millis(250);
-/// The tick while the log is above its limit and checkpoints help.
+/// The shorter tick that is used while the log is above its limit and checkpoints shrink it.
 const PRESSED_TICK: Duration = Duration::from_millis(20);
 /// Groups that write a checkpoint at the same time.
 const CONCURRENCY: usize = 8;
-/// A shorter log is replayed faster than its checkpoint is written.
+/// A log shorter than this is replayed faster than its checkpoint is written.
 const SHORT_LOG_BYTES: u64 = 256 << 10;
-/// How long a server that stops begins checkpoints.
+/// How long a stopping server spends on checkpoints.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 /// A standalone group writes a checkpoint when its log is larger than this, which bounds what a restart applies again.
-/// A replicated group keeps its log while there is space, for replicas that were away.
+/// A replicated group keeps its log while there is space, for replicas that were offline.
 const LOCAL_LOG_BYTES_MAX: u64 = 8 << 20;
-/// The same for a standalone group that is idle, and the least garbage that is worth a checkpoint.
+/// An idle standalone group writes a checkpoint when its log is larger than this. It is also the least garbage that is
+/// worth a checkpoint.
 const IDLE_BYTES_MAX: u64 = 64 << 10;
-/// Either waits until the log is this many times the state that a checkpoint rewrites, such as that of all consumers.
+/// Both log limits apply only once the log is this many times the size of the state that a checkpoint rewrites, such as
+/// the state of all consumers.
 const LOG_PER_STATE: u64 = 8;
-/// The whole log of a standalone server is kept below this while few groups have to write a checkpoint for that: one
-/// entry of an idle group keeps all segments behind it, and a restart reads them.
+/// A standalone server keeps its whole WAL below this size, as long as at most `FEW_GROUPS` must write a checkpoint for
+/// that. One entry of an idle group pins all later segments, and a restart has to read them.
 const LOCAL_SEGMENTS_BYTES_MAX: u64 = 128 << 20;
 const FEW_GROUPS: usize = 16;
-/// A group writes a checkpoint when the indexes of its finished segments reach this part of the free memory. That
-/// returns the memory which is reserved for them, and bounds what a restart has to read at once.
+/// A group writes a checkpoint when the indexes of its finished segments reach the free memory divided by this. The
+/// checkpoint frees the memory reserved for them, and bounds what a restart has to read at once.
 const FREE_MEMORY_PER_INDEX: u64 = 32;
 /// A smaller index is not worth a checkpoint.
 const SMALL_INDEX_BYTES: u64 = 1 << 20;
-/// Time between two attempts to write what a full volume did not take.
+/// Time between two retries of the writes that failed on a full volume.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two trims of the WAL segments that streams have borrowed from.
 const TRIM_INTERVAL: Duration = Duration::from_secs(2);
 /// Time between two sweeps for disk space.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
-/// A sweep empties the log if it grew by less than this since the last one,
+/// A sweep empties the log only if it grew by less than this since the last sweep.
 const SLOW_LOG_BYTES: u64 = 4 << 20;
-/// and, unless it is idle, if that frees this much for each checkpoint.
+/// Unless the log is idle, a sweep must also free this much for each checkpoint that it writes.
 const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
 
 /// Writes the checkpoints that are due.
@@ -89,15 +91,17 @@ impl Checkpointer {
             .collect();
         logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
-        // Below the newest level an older release may start next, whose rules need not replay the log to the same result.
-        // A few take no longer than one, and leave nothing to replay.
+        // Short logs are skipped only at the newest level. Below it an older release may start next, and may not replay
+        // a log to the same result. They are not skipped if there are few logs either, because those checkpoints all
+        // run in parallel.
         if self.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
             logs.truncate(long);
         }
         let all =
             futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
                 let indexes = local.replica.read(|it| it.store().pending_indexes());
-                // The first moves the indexes of finished segments to their files, and only the second records that.
+                // The first checkpoint moves the indexes of finished segments to their files, and only the second
+                // records that move.
                 if local.replica.checkpoint().await && indexes.finished_bytes > IDLE_BYTES_MAX {
                     local.replica.checkpoint().await;
                 }
@@ -120,7 +124,7 @@ impl Checkpointer {
             }
             if Instant::now() >= next_retry {
                 next_retry = Instant::now() + RETRY_INTERVAL;
-                // Publishes are refused for their sake, so nothing else would make them write.
+                // Streams with a full store refuse publishes, so only this retry makes them write again.
                 let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
                 let full = self
                     .registry
@@ -206,7 +210,8 @@ impl Checkpointer {
             let is_worth_it = grown < IDLE_BYTES_MAX
                 || grown < SLOW_LOG_BYTES
                     && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
-            // A replica of the first release that misses purged entries gets the whole stream again.
+            // Below level 2, keep the log: a replica on the first release that misses purged entries would get the
+            // whole stream again.
             if env.is_clustered() && env.level.get() < Level::V2 {
                 continue;
             }
@@ -263,7 +268,8 @@ fn garbage_bytes(replica: &Replica) -> Option<u64> {
     (bytes > IDLE_BYTES_MAX.max(replica.files.checkpoint_bytes())).then_some(bytes)
 }
 
-/// Each checkpoint rewrites a bounded amount, and the one after it deletes what was replaced.
+/// Writes checkpoints until a replica's garbage stops shrinking. Each checkpoint rewrites a bounded amount, and the
+/// next one deletes the replaced files.
 async fn collect_garbage(replica: &Replica) {
     let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
     while let Some(bytes) = garbage_bytes(replica) {
@@ -308,7 +314,8 @@ fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
         .filter(|local| local.replica.stop_reason().is_none())
 }
 
-/// Moves what a group has in the oldest segment that cannot let go of it, so that the log does not grow for all.
+/// Moves a group's entries out of the oldest WAL segment when the group cannot write a checkpoint, so that it does not
+/// pin the log that all groups share.
 async fn make_way(env: &Arc<Env>, group: GroupId) {
     let wal = env.wal.clone();
     let moved = move || wal.move_entries(group).map_err(MachineError::new);

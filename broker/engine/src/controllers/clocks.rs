@@ -1,4 +1,5 @@
-//! Checks this broker's clock against its last run and its peers, and has the streams that it leads follow it.
+//! Checks this broker's clock against its last run and its peers, and keeps the streams that it leads in step with the
+//! clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,7 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 const FORMAT: Format = Format::new("clock file", 1);
 const FILE: &str = "clock";
-/// Beside [`FILE`], which older releases read as one number.
+/// The setback has a file of its own, because older releases read [`FILE`] as a single number.
 const SETBACK_FILE: &str = "clock-setback";
 const FILE_BYTES_MAX: u64 = 4096;
 const SECOND_NS: i64 = 1_000_000_000;
@@ -38,7 +39,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(2);
 const START_RETRY: Duration = Duration::from_millis(50);
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Refuses a file of a newer release, which would be overwritten. A missing or corrupt one does no harm.
+/// Refuses a clock file from a newer release, because it would be overwritten. A missing or corrupt file is accepted.
 pub(crate) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), NewerFormat> {
     match read_either_copy(fs, &store_dir.join(FILE), FILE_BYTES_MAX) {
         Ok(text) => FORMAT.check(json_version(&text)),
@@ -90,7 +91,7 @@ impl ClockMonitor {
         match tokio::time::timeout(START_TIMEOUT, asked).await {
             Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
             Ok(_) => {}
-            // Below level 3 a stream cannot leave time out.
+            // Below level 3, a stream cannot exclude unverified downtime from its time.
             Err(_) if env.level.get() < Level::V3 => {}
             Err(_) => {
                 if let Some(recorded_ns) = read_ns(env, FILE) {
@@ -111,7 +112,7 @@ impl ClockMonitor {
             let ask =
                 |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
             let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
-            // At the same time, or one silent peer would use up `START_TIMEOUT`.
+            // Send both queries concurrently, so that one silent peer does not use up `START_TIMEOUT`.
             let ((), answers) = join(votes.collect(env, peers.clone()), answers).await;
             let trusted_ns = match has_trusted_time {
                 true => answers.into_iter().flatten().min(),
@@ -128,7 +129,8 @@ impl ClockMonitor {
     pub(crate) async fn run(self, votes: Votes) {
         let is_downtime_open = votes.is_downtime_open;
         let verify_downtime = async {
-            // For the replicated streams, which cannot elect a leader before a peer is up.
+            // Verify the downtime once a peer is up. That is early enough for replicated streams, which cannot elect a
+            // leader before.
             if is_downtime_open {
                 let trusted_ns = self.query_peers(&mut Votes::default()).await;
                 self.env.clock.verify_downtime(trusted_ns);
@@ -137,8 +139,9 @@ impl ClockMonitor {
         join(verify_downtime, self.monitor(votes)).await;
     }
 
-    /// Corrects the streams that may differ from the clock, and returns their lags. An idle stream can only come to differ
-    /// when the clock steps, and gets new means of correction with the feature level. `followed` has both from last time.
+    /// Corrects the streams whose time may differ from the clock, and returns their lags. An idle stream needs a visit
+    /// only after the clock steps, or after a new feature level allows another kind of correction. `followed` holds the
+    /// clock's skew and the level of the previous call.
     fn follow_clock(&self, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
         let now = self.env.clock.read();
         let current = (
@@ -155,7 +158,7 @@ impl ClockMonitor {
             .map(|local| {
                 let before_ns = local.replica.now_ns();
                 let lag_ns = local.replica.follow_clock();
-                // The leader sleeps by the monotonic clock.
+                // The leader's sleep uses the monotonic clock, so wake it when its stream time has jumped.
                 if (!is_steady || local.replica.now_ns().saturating_sub(before_ns) > SECOND_NS)
                     && let Some(leadership) = local.leadership()
                 {
@@ -187,9 +190,10 @@ impl ClockMonitor {
             reported = reported.update(now, streams_off);
             let setback_ns = env.clock.setback_ns();
             let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
-            // The next start must not take a step for downtime while a stream has yet to account for it.
+            // Do not record the time while a stream still lags after a clock step. The next start would count that step
+            // as downtime.
             if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
-                // A crash between the writes leaves the larger setback.
+                // The writes are ordered so that a crash between them leaves the larger setback on disk.
                 if setback_ns > recorded_setback_ns {
                     write_ns(env, SETBACK_FILE, setback_ns).await;
                 }
@@ -205,7 +209,7 @@ impl ClockMonitor {
 
 /// This broker's answer to [`rpc::Time`].
 pub(crate) fn vote(env: &Env) -> Option<i64> {
-    // Older releases believe a single answer.
+    // An outvoted server abstains below level 3, because older releases trust a single response.
     let abstains = env.level.get() < Level::V3 && env.clock.read().is_outvoted;
     env.clock.vote_ns().filter(|_| !abstains)
 }
@@ -217,7 +221,7 @@ pub(crate) struct Votes {
     clocks: BTreeMap<NodeId, (i64, Instant)>,
     /// The peers that were queried last, and when.
     asked: Option<(BTreeSet<NodeId>, Instant)>,
-    /// No peer answered at the start.
+    /// The downtime is still unverified, because no peer responded at startup.
     is_downtime_open: bool,
 }
 
@@ -297,7 +301,7 @@ impl Report {
     }
 }
 
-/// The number in a clock file; without it the clock is taken as it is.
+/// Reads the number in a clock file. If it is missing or unreadable, the caller trusts the clock.
 fn read_ns(env: &Env, file: &str) -> Option<i64> {
     let path = env.options.store_dir.join(file);
     let text = read_either_copy(&*env.fs, &path, FILE_BYTES_MAX).ok()?;

@@ -63,12 +63,12 @@ impl Convergence {
         futures::future::join(self.converge_config(local), members).await;
     }
 
-    /// Makes sure that no newer assignment has been in the log, and records this one's version there.
+    /// Verifies that the stream's log has seen no newer assignment, and records this assignment's version in the log.
     async fn claim(&self, replica: &Replica, assignment: &Assignment) -> bool {
         let logged = replica.read(|machine| machine.assignment_version());
         let is_versioned = assignment.version > 0 || self.env.level.get() >= Level::V3;
-        // Below feature level 3, only the meta leader can decide. It also decides after a forced recovery, in which a
-        // corrupt replica can keep a version that the meta state never received.
+        // Confirm the assignment with the meta leader if versions cannot decide. That is so below feature level 3, and
+        // after a forced recovery, in which a corrupt replica can keep a version that the meta state never received.
         if !is_versioned || assignment.version < logged {
             let is_current = read_index::catch_up(&self.servers).await
                 && self.meta.assignment(&assignment.key()).as_ref() == Some(assignment);
@@ -83,12 +83,12 @@ impl Convergence {
     async fn converge_config(&self, local: &LocalStream) {
         let mut changes = local.replica.assignment.changes();
         if drift::has_assigned_config(&local.replica) {
-            // An earlier leader wrote these, and responded.
+            // An earlier leader has written these updates and responded to them.
             local.updates.take();
         }
         loop {
             changes.mark_unchanged();
-            // Taken first, so that the assignment which is written includes all of them.
+            // Take the updates first, so that the assignment written next includes all of them.
             let updates = local.updates.take();
             if self.write_config(&local.replica).await {
                 self.respond_to_updates(local, updates).await;
@@ -203,7 +203,8 @@ impl Convergence {
             }
             // A leader that is leaving transfers first, which avoids an election. The next leader removes it.
             let stays = |node| desired.contains(&node);
-            // A move to a server that is evacuated meanwhile has to end before the stream can move on.
+            // Fall back to an evacuated server: if the move's target is being evacuated, this move must still end
+            // before the next one can start.
             let next = leader_transfer::successor(&self.servers, group, stays)
                 .or_else(|| leader_transfer::any_successor(&self.servers, group, stays));
             let next = next.ok_or(ChangeError::NoTarget)?;

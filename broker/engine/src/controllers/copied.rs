@@ -1,10 +1,10 @@
-//! The consumers that a stream keeps for mirrors and sources: makes them when it begins to remove what was read, and ends
-//! those of mirrors and sources that are no more.
+//! Manages the durable consumers that a stream keeps for its mirrors and sources. They are created when the stream's
+//! retention begins to remove messages that were read, and deleted when their mirror or source is gone.
 //!
-//! Such a consumer keeps messages however long they stay unread. So it ends when the stream that copies is
-//! deleted, or copies something else, and never only because it is away. The meta state knows that, once it is as
-//! new here as it was in the cluster when the consumer was looked at. It knows nothing of a stream behind a leafnode link,
-//! which deletes its consumer itself, nor of one whose consumer came from a backup and that has not asked for it since.
+//! Such a consumer retains messages however long they stay unread. So it is deleted only when the copying stream is
+//! deleted or stops copying this origin, never because that stream is offline. The meta state decides this, after it
+//! has caught up with the cluster. The meta state cannot decide for a stream behind a leafnode link, which deletes its
+//! consumer itself. Nor can it for a consumer restored from a backup, until its mirror or source requests it again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 
 use crate::api::readers;
 
-/// How often to look without a reason: what was due may have been missed while another server led.
+/// The interval of periodic checks. They catch changes that happened while another server led the stream.
 const LOOK: Duration = Duration::from_secs(10);
 
 /// A consumer for a stream that does not copy this one any more.
@@ -62,7 +62,7 @@ impl CopyConsumers {
         }
     }
 
-    /// Looks after each change of a stream, and now and then. Never ends.
+    /// Checks the consumers after each change of a stream, and periodically. Never returns.
     pub(crate) async fn run(self, streams_changed: Arc<Notify>) {
         loop {
             let changed = streams_changed.notified();
@@ -73,8 +73,8 @@ impl CopyConsumers {
         }
     }
 
-    /// Has mirrors and sources that go on with a consumer from before the stream removed what was read ask for the one
-    /// that is kept: they do when they hear nothing more.
+    /// Deletes the ephemeral consumers that mirrors and sources created while the stream had limits retention. Their
+    /// deliveries stop, so the mirrors and sources request the durable consumers that replace them.
     async fn end_short_lived(&self, origins: Vec<Arc<LocalStream>>) {
         for local in origins {
             if !local.replica.is_leader() || local.replica.config().retention == Retention::Limits {
@@ -127,15 +127,16 @@ impl CopyConsumers {
     }
 }
 
-/// The streams that are led here and have consumers of mirrors or sources. They stay due, because it is a change of
-/// another stream that ends such a consumer.
+/// The streams led by this server that have consumers of mirrors or sources. They are visited every time, because such
+/// a consumer is abandoned through a change of another stream.
 fn origins(registry: &Registry) -> Vec<Arc<LocalStream>> {
     registry.due_while(Duty::CheckCopies, |replica| {
         replica.is_leader() && replica.read(|it| it.consumers().copying().next().is_some())
     })
 }
 
-/// Keeps what mirrors and sources have not stored, if they read this stream with consumers that end by themselves.
+/// Creates a durable successor for each ephemeral consumer of a mirror or source, so that the stream retains the
+/// messages that are not copied yet.
 pub(super) async fn keep_for_copies(env: &Env, accounts: &Accounts, replica: &Replica) {
     let limits = crate::api::consumer_limits(env, accounts, replica, 1, false);
     let kept: Vec<ConsumerConfig> = replica.read(|machine| {
@@ -158,12 +159,13 @@ pub(super) async fn keep_for_copies(env: &Env, accounts: &Accounts, replica: &Re
     }
 }
 
-/// Whether the directory has what every other cluster has now. A reader may be in any of them.
+/// Refreshes the directory from all other clusters, because a mirror or source may be in any of them. Returns whether
+/// that succeeded.
 async fn is_directory_current(federation: &Arc<Federation>) -> bool {
     !federation.is_active() || federation.call(&federation.name(), Refresh).await == Some(true)
 }
 
-/// As far as this server knows.
+/// The consumers that no mirror or source needs, according to this server's possibly stale meta state.
 fn abandoned(env: &Env, meta: &MetaGroup, origins: &[Arc<LocalStream>]) -> Vec<Abandoned> {
     let mut found = Vec::new();
     for local in origins {
@@ -193,8 +195,8 @@ fn abandoned(env: &Env, meta: &MetaGroup, origins: &[Arc<LocalStream>]) -> Vec<A
     found
 }
 
-/// Whether the stream for which the consumer is kept copies this one. If it asks for consumers of other names
-/// now, this one stays until they are there.
+/// Whether the stream for which the consumer is kept still copies this origin. If that stream now uses other consumer
+/// names, this consumer stays until those consumers exist.
 fn is_in_use(
     env: &Env,
     meta: &MetaGroup,

@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 /// Batches of one stream that are in flight at a time.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
-/// The pause after a failure doubles from the first to the second.
+/// The pause after a failure doubles from `RETRY_MIN` up to its maximum.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 
@@ -38,7 +38,8 @@ pub(crate) async fn run(
     let mut names = leadership.dead_letters().await;
     let slots = Semaphore::new(BATCHES_IN_FLIGHT_MAX);
     let mut copiers = FuturesUnordered::new();
-    // Consumers that have a copier, and those of them that got more dead letters since it started.
+    // `active` has the consumers with a running copier. `again` has those that got more dead letters since their copier
+    // started.
     let (mut active, mut again) = (BTreeSet::new(), BTreeSet::new());
     loop {
         for name in std::mem::take(&mut names) {
@@ -89,7 +90,7 @@ struct Next {
     seqs: Vec<u64>,
     /// The dead letters whose message has left the stream.
     gone: Vec<u64>,
-    /// Why the one after them could not be read.
+    /// Why the next dead letter after this batch could not be read.
     unreadable: Option<messages::Error>,
 }
 
@@ -99,7 +100,7 @@ impl Copier<'_> {
         let mut pause = Duration::ZERO;
         loop {
             let slot = slots.acquire().await;
-            // A target that refuses is probed with one letter.
+            // After a failure, probe the target with a single dead letter.
             let most = if pause.is_zero() {
                 MAX_BATCH_MESSAGES
             } else {
@@ -197,7 +198,7 @@ impl Copier<'_> {
         Err("the stream has no leader, or is offline".to_owned())
     }
 
-    /// Ends the wait of these messages, unless the consumer was replaced by another of its name.
+    /// Marks these dead letters as done, unless the consumer was replaced by another of the same name.
     fn finish(&self, epoch: u64, stored: &[u64], gone: &[u64]) {
         if stored.is_empty() && gone.is_empty() {
             return;
@@ -240,7 +241,7 @@ impl Copier<'_> {
     }
 }
 
-/// At most `most` dead letters that are committed and that the `working` copy of the state still waits for.
+/// The next batch: at most `most` dead letters that are committed and are still pending in the leader's `working` state.
 fn next(machine: &StreamMachine, name: &str, working: &State, most: usize) -> Option<Next> {
     let consumer = machine.consumers().get(name)?;
     let dead = consumer.state.dead_letters()?;

@@ -1,6 +1,7 @@
 //! Checks this server's disk, tells the peers of a fault, and replaces the leaders whose disks have one.
 //!
-//! The peers do the replacing, as for a dead server, because a hung one cannot be relied on to hand anything over.
+//! The peers start the elections, as they do for a dead server, because a server with a hung disk may be unable to
+//! transfer its leaderships.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const REFUSAL_PAUSE: Duration = Duration::from_secs(15);
-/// In the store's directory. Its content means nothing.
+/// The file in the store directory that the probe writes. Its content is irrelevant.
 const PROBE_FILE: &str = "disk-probe";
 
 pub(crate) async fn run(env: Arc<Env>) {
@@ -49,11 +50,12 @@ async fn check(env: &Env) {
         for peer in expired {
             env.consensus.set_disk_fault(peer, None);
         }
-        // A full disk is still better than a hung one.
+        // A full disk does not count as stuck, so this server may still take over from a peer with a hung disk.
         if fault.is_some_and(|it| it != DiskFault::Full) {
             stuck_at = Some(now);
         }
-        // Disks that stalled together recover a moment apart.
+        // Wait after this disk recovers before replacing other leaders, because disks that stalled together recover a
+        // moment apart.
         if stuck_at.is_none_or(|at| now - at >= HUNG_AFTER) && is_working(&symptoms) {
             for peer in faulty {
                 env.consensus.replace_faulty_leader(peer);
@@ -81,9 +83,10 @@ fn record(env: &Env, problem: Option<DiskProblem>) -> bool {
 
 #[derive(Default)]
 struct Reporter {
-    /// Each call returns its peer, unless the peer has replied.
+    /// The running reports. Each returns its peer's ID if the peer did not reply.
     calls: JoinSet<Option<NodeId>>,
-    /// When peers did not reply that may be of an earlier release. They log each report that they refuse.
+    /// When each peer that may run an earlier release last failed to reply. Reports to it pause, because such a release
+    /// logs every report that it refuses.
     refused_at: BTreeMap<NodeId, Instant>,
 }
 
@@ -113,7 +116,7 @@ impl Reporter {
     }
 }
 
-/// Gives an idle disk something to do. A standalone server has no leadership to lose, so it only probes for a recovery.
+/// Writes to an idle disk to test it. A standalone server has no leadership to lose, so it probes only to detect a recovery.
 async fn probe(env: &Env) {
     loop {
         let synced = env.disk.watch.symptoms().synced;

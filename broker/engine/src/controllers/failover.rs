@@ -1,5 +1,5 @@
-//! A crash breaks the connections of a server long before its leases end. Once a majority cannot reach it, the groups that
-//! it led elect new leaders without waiting for their election timeout.
+//! Fast failover. A crash breaks a server's connections long before its leases end. Once a majority cannot reach the
+//! server, the groups that it led elect new leaders without waiting for their election timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 /// Pause before each round of requests, in which the other servers can notice the loss too.
 const SETTLE: Duration = Duration::from_millis(60);
-/// Rounds of requests. After these, the elections have begun by themselves.
+/// The number of rounds of requests. After these, the regular election timeout has passed anyway.
 const ATTEMPTS: usize = 5;
 /// Covers slow links; the wait ends as soon as a majority agrees.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ impl Failover {
         }
     }
 
-    /// The connection to a server broke.
+    /// Handles a broken connection to a server.
     pub(crate) async fn server_lost(self, lost: NodeId) {
         for _ in 0..ATTEMPTS {
             tokio::time::sleep(SETTLE).await;

@@ -1,6 +1,8 @@
-//! Tells the peers which accounts are short of memory here, so that leaders admit state by their fullest replica.
+//! Tells the peers which accounts are short of memory here, so that each leader can apply the highest memory pressure
+//! among its replicas.
 //!
-//! Nothing is sent while memory is plentiful. A server of an earlier release refuses the report, and admits as before.
+//! Nothing is sent while memory is plentiful. A server of an earlier release refuses the report, and considers only its
+//! own memory.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Makes this server's replicas match the committed meta state.
 //!
-//! It is level-triggered: a meta change, a snapshot, a start and a timer only say which streams to compare
+//! It is level-triggered: a meta change, a snapshot, a start and a timer only select which streams to compare
 //! ([`drift::compare`]). This one task decides what to open, update and delete, and [`operations`] does the disk work.
 //! What has to go through a stream's log is left to its leader ([`super::convergence`]).
 
@@ -55,11 +55,11 @@ pub(crate) struct Reconciler {
     recovering: BTreeSet<u64>,
     /// Streams that seem to have moved off this server, and wait for a read index.
     departed: BTreeSet<StreamKey>,
-    /// Each tick also compares one replica without a reason, in turn. This is the last one's group.
+    /// Each tick also compares one replica in round-robin order, as an audit. This is the group that was audited last.
     audited: u64,
     is_confirming: bool,
     has_deleted_orphans: bool,
-    /// Has at most one entry for each recovery, and one for the read index.
+    /// The results of background work. Holds at most one entry for each recovery, and one for the read index.
     finished: (
         mpsc::UnboundedSender<Finished>,
         mpsc::UnboundedReceiver<Finished>,
@@ -69,7 +69,7 @@ pub(crate) struct Reconciler {
 /// The result of work that ran beside the reconciler.
 enum Finished {
     Recovery(Box<Assignment>, Result<Arc<Replica>, Reason>),
-    /// The meta state is current, if `Some`. These streams waited for that.
+    /// The streams that waited for a read index; `None` if the meta state could not be confirmed as current.
     ReadIndex(Option<BTreeSet<StreamKey>>),
 }
 
@@ -88,7 +88,7 @@ impl Reconciler {
         streams_changed: Arc<Notify>,
         mut changes: mpsc::UnboundedReceiver<Change>,
     ) -> Reconciler {
-        // These were replayed from the log, and no client waits for their responses.
+        // Discard the changes that were replayed from the log, because no client waits for their responses.
         while changes.try_recv().is_ok() {}
         let mut reconciler = Reconciler {
             cluster: api.cluster.clone(),
@@ -122,7 +122,8 @@ impl Reconciler {
                 Some(finished) = self.finished.1.recv() => self.finish(finished).await,
                 Some((key, events)) = self.operations.next() => self.advance(key, events).await,
                 Ok(()) = exclusion.changed() => {
-                    // The replicas that an exclusion closes may have been deleted by the time it ends.
+                    // Look for orphans again, because the streams of replicas closed during an exclusion may have been
+                    // deleted by now.
                     self.has_deleted_orphans = false;
                     self.resync().await;
                 }
@@ -148,7 +149,7 @@ impl Reconciler {
         }
     }
 
-    /// Continues until only an operation, the stream's leader or a later attempt can do more.
+    /// Corrects drift until the rest depends on a running operation, on the stream's leader or on a later attempt.
     async fn correct(&mut self, key: &StreamKey, meta: Meta) {
         let cluster = self.cluster.clone();
         let registry = &cluster.registry;
@@ -160,7 +161,7 @@ impl Reconciler {
                 local.replica.activity.revisit(Duty::Reconcile);
             }
             let stream = cluster.meta.assignment(key);
-            // The events behind this state have been sent by now.
+            // The events that led to this meta state are in the channel by now, so receive them before acting on it.
             self.receive_all();
             let is_assigned = |it: &Assignment| it.is_held_by(cluster.env.node());
             match (drift, stream, local) {
@@ -200,7 +201,8 @@ impl Reconciler {
                         local.replica.reassign(stream);
                         continue;
                     }
-                    // A newer release updated it. The files stay as they are, and opening reports it as offline.
+                    // A newer release updated the stream. Its files stay unchanged, and the next attempt to open it
+                    // reports it as offline.
                     self.close(key, local);
                 }
                 (Drift::Config | Drift::Members, _, Some(local)) => {
@@ -247,7 +249,8 @@ impl Reconciler {
         }
     }
 
-    /// Indexes what opening or removing a replica needs of an event, since that may happen before the event's turn.
+    /// Queues a change, and indexes its creation or removal. The replica may be opened or removed before the change
+    /// itself is handled.
     fn enqueue(&mut self, change: Change) {
         match &change {
             Change::Applied(MetaEvent::Added {
@@ -329,7 +332,8 @@ impl Reconciler {
         );
     }
 
-    /// A replica that was staged stays open, because a memory stream of a standalone server has no files.
+    /// Opens a replica, or adopts the staged one under the live key. A staged replica is not reopened, because a memory
+    /// stream on a standalone server has no files.
     fn open_or_adopt(&mut self, stream: Assignment) {
         let (registry, staged) = (&self.cluster.registry, staged_key(&stream.key()));
         registry.offline.forget(&staged, stream.group);
@@ -347,7 +351,7 @@ impl Reconciler {
         let creation = self.creations.remove(&group);
         let bound = creation.as_ref().map_or(Bound::Disk, |_| Bound::Cpu);
         let open = opening::open(self.api.clone(), self.quotas.clone(), stream, creation);
-        // Otherwise it would be tried again at once.
+        // Mark the replica as offline after a failure, or it would be opened again at once.
         let on_failure = move |key: &StreamKey| {
             cluster
                 .registry
@@ -382,7 +386,7 @@ impl Reconciler {
         let stream_remains = self.stream_remains(key, group);
         registry.offline.forget(key, group);
         let Some(local) = registry.of_group(group) else {
-            // Otherwise it is deleted when its recovery ends.
+            // A replica that is being recovered is deleted when its recovery ends.
             if !self.recovering.contains(&group) {
                 let env = self.cluster.env.clone();
                 self.clean_up(key, async move {
@@ -418,7 +422,7 @@ impl Reconciler {
         }
         let leadership = local.leadership();
         registry.remove(key);
-        // At once, because a later stream may take its subjects.
+        // End the replica at once, because a later stream may take its subjects.
         local.replica.end();
         self.clean_up(key, async move {
             local.replica.remove(stream_remains).await;

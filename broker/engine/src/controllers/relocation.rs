@@ -20,7 +20,7 @@ const MOVES_AT_ONCE: usize = 32;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const ROUNDS_PER_BALANCING: u32 = 5;
-/// Space can be freed without a change of the meta state.
+/// Placement is rechecked after this many rounds even if the meta state has not changed, because space may have been freed.
 const ROUNDS_PER_RECHECK: u32 = 30;
 
 /// Starts the automatic moves of replicas and leaderships.
@@ -122,8 +122,8 @@ impl Relocator {
     }
 }
 
-/// Whether a stream lacks a replica on an eligible server, and has a copy to move. A move that is under way is
-/// redirected only if it can never end, because a target has left the cluster.
+/// Whether a stream lacks a replica on an eligible server, and has a replica to copy from. A running move is redirected
+/// only if it can never finish because a target has left the cluster.
 fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool {
     let is_listed = |node: NodeId| meta.servers().contains_key(&node);
     let may_end = stream.moving.is_some() && stream.replicas.iter().copied().all(is_listed);

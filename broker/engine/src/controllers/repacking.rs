@@ -1,4 +1,4 @@
-//! Stores finished segments as their streams ask for, one after the other, while the server runs.
+//! Rewrites finished segments to match their stream's compression and encryption settings, one at a time, in the background.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -9,12 +9,12 @@ use replicas::activity::Duty;
 use replicas::leader::LocalStream;
 use tokio::time::Instant;
 
-/// Time between two looks at the streams.
+/// Time between two checks of the streams.
 const LOOK: Duration = Duration::from_secs(1);
-/// Looks between two rounds of checkpoints that give former files up. Streams that are busy write
-/// checkpoints of their own before.
+/// The number of checks between two rounds of checkpoints that delete the replaced files. Busy streams write their own
+/// checkpoints sooner.
 const LOOKS_PER_RELEASE: u32 = 5;
-/// How long a stream is left alone whose device has no room or does not work.
+/// How long a stream is skipped after its device was full or failed.
 const REST: Duration = Duration::from_secs(60);
 
 pub(crate) async fn run(registry: Arc<Registry>) {
@@ -47,7 +47,7 @@ pub(crate) async fn run(registry: Arc<Registry>) {
         if looks.is_multiple_of(LOOKS_PER_RELEASE) {
             let replicas = std::mem::take(&mut changed).into_values();
             for local in replicas.filter_map(|local| local.upgrade()) {
-                // The first names the new files, the second lets the former ones go.
+                // The first checkpoint records the new files, and the second deletes the old ones.
                 local.replica.checkpoint().await;
                 local.replica.checkpoint().await;
             }

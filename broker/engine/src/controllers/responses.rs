@@ -26,7 +26,8 @@ pub(super) fn is_deletion(stream: &Assignment, reply: &Option<ReplyTo>) -> bool 
     reply.is_some() || !stream.is_changing_cluster() && !stream.is_staged()
 }
 
-/// Responds to the creation of a stream that was deleted before this server saw it led. Only one server does.
+/// Responds to the create request of a stream that was deleted before this server saw a leader for it. Only one server
+/// responds.
 pub(super) fn deleted_before_led(
     env: &Env,
     meta: &MetaGroup,
@@ -55,7 +56,8 @@ fn refuse_creation(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, error
     answer(env, reply, refuse(verb.response_name(), error));
 }
 
-/// Call it after the event's stream has been reconciled. A stream's leader responds to its creation and updates.
+/// Responds to the request behind a meta event. Call it after the event's stream has been reconciled. Successful
+/// creations and updates are left to the stream's leader.
 pub(super) fn respond_to(
     env: &Env,
     meta: &MetaGroup,

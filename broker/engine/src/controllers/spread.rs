@@ -40,8 +40,9 @@ impl ZoneSpreader {
         }
     }
 
-    /// On the meta leader. It waits until every server is upgraded, online and in a known zone, so that no stream moves
-    /// twice. True if nothing can be improved until the meta state changes or space is freed.
+    /// On the meta leader: starts moves that improve the spread. It waits until every server is upgraded, online and in
+    /// a known zone, so that no stream moves twice. Returns true if nothing can be improved until the meta state
+    /// changes or space is freed.
     pub(super) async fn improve(&self) -> bool {
         let exposed = self.meta.read(zones::crowded_streams);
         if exposed.is_empty() {
@@ -107,7 +108,8 @@ impl ZoneSpreader {
                 is_done = false;
                 continue;
             };
-            // Placement checks a stream's reservation. One without could fill its new server.
+            // Placement checks only a stream's reservation. A stream without `max_bytes` could fill its new server, so
+            // check its actual size.
             let has_space = |node: NodeId| {
                 let fits_on = |space| fits(space, stream.config.storage, bytes, moving);
                 stream.config.max_bytes > 0 || spaces.get(&node).is_some_and(fits_on)
@@ -131,8 +133,8 @@ impl ZoneSpreader {
     }
 }
 
-/// A replica may take half of a server's free space. Beside other moves, whose data may be yet to arrive, it may take
-/// only its share of that.
+/// Whether a replica fits in half of a server's free space. While other moves run, their data may not have arrived yet,
+/// so that half is divided among the moves.
 fn fits(space: &Space, storage: Storage, bytes: u64, other_moves: usize) -> bool {
     let free = match storage {
         Storage::File => space.free_file_bytes,

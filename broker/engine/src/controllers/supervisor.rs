@@ -44,7 +44,7 @@ async fn wake_on_changes(replica: &Replica) {
     // The sender lives as long as the replica.
     let assignments = async { while assignments.changed().await.is_ok() {} };
     let group = OptionFuture::from(replica.group().map(Group::watch));
-    // Unlike `join`, this polls them only when they have woken the task.
+    // Unlike `join`, `FuturesUnordered` polls a watcher only when that watcher has woken the task.
     let mut watchers = FuturesUnordered::from_iter([assignments.boxed(), group.map(drop).boxed()]);
     while watchers.next().await.is_some() {}
 }
@@ -65,7 +65,8 @@ async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
     }
 }
 
-/// Serves as the leader, which it leaves in `leader`. Returns whether it has stopped for the cut-over of a move.
+/// Serves as the leader, and stores the `Leader` in `leader` for the caller to stop. Returns whether it stopped for the
+/// cut-over of a move.
 async fn lead(
     api: &Arc<Api>,
     local: &Arc<LocalStream>,
@@ -77,7 +78,7 @@ async fn lead(
     if !local.replica.is_staged() {
         transfer::until_servable(&api.federation, local, freezes).await;
     }
-    // Nothing else can be done with a stream that waits for its backup.
+    // A stream that awaits its backup serves nothing until the restore is complete.
     let restored = restore::run(api, local).await;
     let leader = leader.insert(Leader::start(local, role_count));
     routes.lead(leader.leadership()).await;
@@ -108,7 +109,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
                 return routes.follow().await;
             }
             let leading = lead(&api, &local, &mut routes, &mut leader, role_count, freezes);
-            // Boxed, so that followers do not carry its size.
+            // Boxed, so that the tasks of followers do not need memory for this future.
             is_cut_over_due = Box::pin(leading).await;
         };
         tokio::select! {

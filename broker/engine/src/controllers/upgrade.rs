@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
 /// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
-/// clean stop: every release safely refuses the few streams that need them.
+/// clean stop. Older releases safely refuse the few streams that need these levels.
 const UNRECORDED_MAX: Level = Level::V4;
 
 /// The highest level that this server agrees to.
@@ -87,7 +87,7 @@ impl LevelRaiser {
                 }
                 reported = blockers;
             }
-            // A new cluster is to have its level before its first requests.
+            // Wake up on these events too, so that a new cluster raises its level before its first requests.
             tokio::select! {
                 biased;
                 () = meta.level_raised.notified() => {}

@@ -1,6 +1,7 @@
 //! `jetstream_cluster_migrate`: moves an account's stream leaderships off a server whose leafnode remote is down.
 //!
-//! They only go to a server whose own remote is up. When the whole cluster is cut off, its streams keep their leaders.
+//! Leaderships move only to a server whose own remote is up. When the whole cluster is cut off, its streams keep their
+//! leaders.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use replicas::env::{Env, PeerCalls};
 use replicas::peer::rpc;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
-/// Leaderships handed over in one go.
+/// The maximum number of leaderships transferred in one round.
 const HAND_OVERS_MAX: usize = 256;
 
-/// The accounts with such a remote, and whether it is down.
+/// The accounts that have a leafnode remote with this option, and whether that remote is down.
 #[derive(Default)]
 pub(crate) struct Uplinks(RwLock<BTreeMap<String, bool>>);
 

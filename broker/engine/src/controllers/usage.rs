@@ -189,10 +189,10 @@ impl Quotas {
         }
     }
 
-    /// Recomputes an account's quotas between two updates, when the ledger lags.
+    /// Recomputes an account's quotas directly from its replicas, for use between two updates of the ledger.
     fn recount(&self, account: &str) {
         self.recompute(account, self.registry.account_usage(account));
-        // This may have overwritten what a concurrent update set.
+        // The recount may have overwritten the result of a concurrent update, so the next update recomputes it.
         self.invalidate([account.to_owned()]);
     }
 
@@ -218,8 +218,9 @@ impl Quotas {
 
     /// Adds the peers' reports to an account's usage `here`.
     ///
-    /// Just after a leader change or a deletion, a stale report counts a stream once too often. Only local usage counts
-    /// until the next report, so that nothing within the quota is refused.
+    /// Just after a leader change or a deletion, a stale report may still include a stream. If the reports add up to
+    /// more streams than exist, only local usage counts until the next report, so that nothing within the quota is
+    /// refused.
     fn in_cluster(&self, account: &str, here: TierUsage) -> TierUsage {
         let mut used = here.clone();
         for reported in self
@@ -235,7 +236,7 @@ impl Quotas {
         if allowance::total(&used).streams <= existing as u64 {
             return used;
         }
-        // It may also be the meta state that lags.
+        // The meta state may be what lags instead of the reports, so recompute at the next update.
         self.invalidate([account.to_owned()]);
         here
     }
@@ -255,7 +256,7 @@ pub(super) struct UsageTracker {
 impl UsageTracker {
     /// Updates the remaining quotas, and reports local usage to the peers.
     pub(super) fn update(&mut self, quotas: &Quotas) {
-        // Taken first, so that the ledger is at least as new as each invalidation.
+        // Take the invalidated accounts first, so that the ledger is at least as new as each invalidation.
         let mut stale = std::mem::take(&mut *quotas.stale.lock());
         for (group, local) in quotas.registry.changes(Duty::CountUsage) {
             let usage = local.map(|local| {
@@ -326,7 +327,8 @@ fn offered(env: &Env, storage: Storage) -> Option<u64> {
     }
 }
 
-/// Adds stored bytes to a capacity derived from free space, so that it is the same after each start.
+/// Adds the bytes already stored to a capacity that was derived from free space, so that the capacity does not shrink
+/// with each restart.
 pub(crate) fn settle_offer(env: &Env, registry: &Registry) {
     if env.options.offers_free_space {
         let stored = bytes_here(env, registry, Storage::File);

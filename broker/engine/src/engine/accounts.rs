@@ -16,7 +16,7 @@ impl Engine {
         self.set_access(name, Some(allowance.into()), Vec::new());
     }
 
-    /// Takes JetStream away from an account, or refuses it. Its streams stay, but store nothing until it is back.
+    /// Disables JetStream for an account. Its streams remain, but store nothing until JetStream is enabled again.
     ///
     /// `imports` are the local subjects of its service imports; requests on them are left to the
     /// exporter. If they cover `$JS.API.INFO` the account uses another account's JetStream, and the
@@ -55,11 +55,11 @@ impl Engine {
     /// Serves the calls that only users of the system account may make.
     pub fn enable_system_account(&self, name: &str) {
         self.env().system.set(name.to_owned()).ok();
-        // They last as long as the server.
+        // These subscriptions last as long as the server.
         api::subscribe_system(&self.cluster.env, name, &self.api.router.queue);
     }
 
-    /// Forgets an account that is gone. Its streams stay and come back with it.
+    /// Forgets a removed account. Its streams remain, and are served again if the account returns.
     pub fn remove_account(&self, name: &str) {
         if let Some(account) = self.accounts().by_name.write().remove(name) {
             for id in account.subscriptions {

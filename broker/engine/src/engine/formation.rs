@@ -22,9 +22,9 @@ use crate::recovery::replica::ReplicaRecovery;
 const TICK: Duration = Duration::from_millis(250);
 /// Timeout of a protocol message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
-/// Messages held back while the identity cannot be stored; more are dropped and sent again.
+/// The maximum number of messages held back while the identity cannot be stored. Further ones are dropped, and resent later.
 const MAX_ACTIONS: usize = 1024;
-/// Events that wait to be handled; more are dropped and sent again.
+/// The maximum number of queued events. Further ones are dropped, and resent later.
 const MAX_WAITING: usize = 1024;
 
 /// The bootstrap settings, and the queue of the task that uses them.
@@ -136,7 +136,7 @@ fn announce(member: &LocalMember, identity: &Identity) {
 struct Driver {
     formation: Formation,
     engine: Engine,
-    /// Until the meta group is opened.
+    /// Held here until the meta group is opened.
     changes: Option<mpsc::UnboundedReceiver<Change>>,
     roster: Roster,
     started: tokio::time::Instant,
@@ -162,7 +162,8 @@ impl Driver {
             if let Action::Persist(identity) = &action
                 && !self.persist(identity)
             {
-                // The next actions would make promises that a restart forgets.
+                // Stop here: the next actions would make promises that a restart would forget, because the identity is
+                // not stored.
                 self.actions.push_front(action);
                 break;
             }
@@ -172,7 +173,7 @@ impl Driver {
 
     fn act(&mut self, action: Action) {
         match action {
-            // It is stored already.
+            // `persist` has already stored the identity.
             Action::Persist(identity) => announce(&self.engine.cluster.member, &identity),
             Action::Send(to, message) => self.send(to, &message),
             Action::Start(membership) => self.start(membership),
@@ -182,7 +183,8 @@ impl Driver {
                     && let Some(membership) = self.formation.membership().cloned()
                 {
                     let founder = membership.founder_names.get(&name).copied();
-                    // Only with its replica open can it catch up.
+                    // Send the welcome first, because the joining server can catch up only after it has opened its meta
+                    // replica.
                     self.send(node, &Message::Welcome(membership));
                     let admission = async move { changes.admit(node, &name, founder).await };
                     self.engine.cluster.tasks.spawn(admission);
@@ -194,7 +196,7 @@ impl Driver {
         }
     }
 
-    /// Whether the identity is stored now; if not, it is tried again at the next event.
+    /// Stores the identity, and returns whether that succeeded. A failure is retried at the next event.
     fn persist(&mut self, identity: &Identity) -> bool {
         let env = self.engine.env();
         let dir = &env.options.store_dir;
@@ -271,7 +273,8 @@ impl Driver {
         {
             self.handle(Event::JoinsAnew);
         }
-        // During a replacement neither store is listed, so that a change which is lost cannot look like another one.
+        // List only the servers that vote in every voter set. During a replacement that excludes both the old and the
+        // new store, so a membership change that is rolled back cannot look like a second replacement.
         let voter_sets = group.voter_sets();
         let is_voter =
             |node| !voter_sets.is_empty() && voter_sets.iter().all(|voters| voters.contains(&node));
@@ -305,7 +308,8 @@ impl Driver {
         }
     }
 
-    /// A greeting may be handled after its sender has disconnected. The sender would keep its name for good.
+    /// Drops the peers that are no longer connected. A greeting may be handled after its sender has disconnected, and
+    /// the sender's name would otherwise stay taken forever.
     fn forget_disconnected(&mut self) {
         let connected = self.engine.cluster.servers.connected();
         let gone = self.formation.peers().filter(|it| !connected.contains(it));

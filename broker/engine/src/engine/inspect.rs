@@ -1,4 +1,4 @@
-//! What monitoring asks JetStream about.
+//! The engine's queries for monitoring.
 
 mod groups;
 
@@ -16,7 +16,7 @@ use replicas::replica::Replica;
 
 use crate::Engine;
 
-/// What one consumer has to do.
+/// The backlog and progress of one consumer, for monitoring.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsumerNumbers {
     pub name: String,
@@ -24,7 +24,7 @@ pub struct ConsumerNumbers {
     pub num_pending: u64,
     /// Messages delivered and not acknowledged.
     pub num_ack_pending: u64,
-    /// Of those, the ones delivered more than once.
+    /// Unacknowledged messages that were delivered more than once.
     pub num_redelivered: u64,
     /// Pull requests that wait for messages.
     pub num_waiting: u64,
@@ -36,21 +36,23 @@ pub struct ConsumerNumbers {
     /// See [`jetstream::consumer::delivery::Liveness`].
     pub acks: u64,
     pub abandoned: u64,
-    /// The time since the last of them was abandoned.
+    /// The time since a message was last abandoned.
     pub abandoned_age: Option<Duration>,
-    /// How long messages have waited for workers without any ack; zero if none wait.
+    /// How long the consumer has had waiting messages without receiving an ack; zero if no message waits.
     pub stalled: Duration,
     /// See [`Delivery::oldest_in_flight`]; zero if there is none.
     pub oldest_seq: u64,
     pub oldest_deliveries: u64,
 }
 
-/// How long the oldest message that awaits a worker has done so without any ack.
+/// How long a consumer has been stalled: messages wait for its clients, and no ack arrives. The time counts from when
+/// the delivery began to wait or the oldest waiting message was stored, whichever is later.
 fn stalled(replica: &Replica, name: &str, delivery: &Delivery, now_ns: i64) -> Duration {
     let Some(from_seq) = delivery.awaits_workers(now_ns) else {
         return Duration::ZERO;
     };
-    // The index has the time. If that would take a disk read, the message is old.
+    // Take the message's timestamp from the index. If that needs a disk read, the message is old and its timestamp is
+    // ignored.
     let stored_ns = replica.read(|machine| {
         let (store, filters) = (machine.store(), &machine.consumers().get(name)?.filters);
         let oldest = || {
@@ -72,13 +74,13 @@ fn elapsed(since_ns: i64, now_ns: i64) -> Duration {
 }
 
 impl Engine {
-    /// Everything the API tells about a stream, as this replica knows it.
+    /// The API's stream info, as this replica knows it.
     pub fn stream_info(&self, replica: &LocalStream) -> StreamInfo {
         self.api.infos.stream_info(replica)
     }
 
-    /// Everything the API tells about a consumer, as this replica knows it. What waits and what is
-    /// bound only the leader knows.
+    /// The API's consumer info, as this replica knows it. Only the leader knows the waiting pull requests and whether a
+    /// push consumer is bound.
     pub fn consumer_info(
         &self,
         replica: &LocalStream,
@@ -95,8 +97,8 @@ impl Engine {
         infos.unwrap_or_default()
     }
 
-    /// What the consumers of a stream have to do; empty unless this server leads the stream. Much
-    /// cheaper than their infos.
+    /// The monitoring numbers of a stream's consumers; empty unless this server leads the stream. Much cheaper than
+    /// their full infos.
     pub fn consumer_numbers(&self, local: &LocalStream) -> Vec<ConsumerNumbers> {
         let Some(leadership) = local.leadership() else {
             return Vec::new();
@@ -148,7 +150,7 @@ impl Engine {
         numbers
     }
 
-    /// Bytes that the `max_bytes` of this server's replicas promise: in memory, in files.
+    /// The bytes that this server's replicas reserve through `max_bytes`: in memory, and in files.
     pub fn reserved_bytes(&self) -> (u64, u64) {
         let mut reserved = (0, 0);
         for local in self.cluster.registry.all() {
@@ -182,7 +184,7 @@ impl Engine {
         let servers = &self.cluster.servers;
         let group = self.meta().group().filter(|_| self.env().is_clustered());
         let mut members = std::collections::BTreeMap::new();
-        // A server that has a new store is a member twice for a while.
+        // While a server's store is being replaced, two voters have its name.
         for node in group.iter().flat_map(|group| group.members().voters) {
             *members.entry(servers.server_name(node)).or_default() |= servers.is_online(node);
         }

@@ -25,7 +25,7 @@ impl Engine {
 
     /// Hands over all leaderships and stops all groups.
     pub async fn shutdown(&self) {
-        // First, while everything still runs: publishers go on with the next leaders meanwhile.
+        // Transfer the leaderships first, while everything still runs, so that publishers continue with the next leaders.
         self.leave().await;
         // Publishers to the remaining streams get "no responders" instead of a timeout.
         self.env().bus.stop_listening();
@@ -49,7 +49,7 @@ impl Engine {
         self.cluster.env.consensus.shutdown().await;
     }
 
-    /// Ends all tasks, while none has a blocking write in progress.
+    /// Ends all tasks, at a moment when none has a blocking write in progress.
     async fn end_tasks(&self) {
         let replicas = self.cluster.registry.all();
         let mut paused = Vec::new();
@@ -107,12 +107,12 @@ pub struct ShutdownGuard {
 }
 
 impl ShutdownGuard {
-    /// Whether nothing is left, so that another engine may have the store directory.
+    /// Whether all references are gone, so that another engine may open the store directory.
     pub fn are_gone(&self) -> bool {
         self.env.strong_count() == 0 && self.meta.strong_count() == 0
     }
 
-    /// Returns when nothing is left.
+    /// Waits until all references are gone.
     pub async fn gone(&self) {
         while !self.are_gone() {
             tokio::time::sleep(SETTLE_POLL).await;

@@ -6,8 +6,8 @@ use parking_lot::RwLock;
 
 use crate::Engine;
 
-/// Where everybody else of a server finds its engine while JetStream is on. Cheap to clone. Who keeps the engine
-/// longer than for one piece of work keeps its files from being closed.
+/// A shared handle through which the rest of the server reaches the engine while JetStream is on. Cheap to clone. Do
+/// not hold an engine beyond one operation, because that keeps its files open.
 #[derive(Clone, Default)]
 pub struct Running(Arc<RwLock<Option<Engine>>>);
 
@@ -22,7 +22,7 @@ impl Running {
         self.0.read().as_ref().map(work)
     }
 
-    /// Shows another engine, or none.
+    /// Replaces the engine; `None` means that JetStream is off.
     pub fn set(&self, engine: Option<Engine>) {
         *self.0.write() = engine;
     }

@@ -45,7 +45,7 @@ impl Engine {
         self.cluster.member.store_state()
     }
 
-    /// Explains each store of another cluster that this server has met.
+    /// A description of each server that this one has met whose store belongs to another cluster.
     pub fn cluster_conflicts(&self) -> Vec<String> {
         self.cluster.member.cluster_conflicts()
     }
@@ -109,7 +109,7 @@ impl Engine {
         health::problem(&self.cluster, &(account.to_owned(), stream.to_owned()))
     }
 
-    /// The same for all replicas that are assigned to this server.
+    /// The problems of all unhealthy replicas that are assigned to this server.
     pub fn replica_problems(&self) -> Vec<(StreamKey, ReplicaProblem)> {
         health::problems(&self.cluster)
     }
@@ -130,7 +130,7 @@ impl Engine {
         health::membership_problem(&self.cluster)
     }
 
-    /// How many of the cluster's streams have fewer replicas than they ask for.
+    /// How many of the cluster's streams have fewer replicas than configured.
     pub fn under_replicated(&self) -> usize {
         health::under_replicated(&self.cluster)
     }
@@ -140,12 +140,13 @@ impl Engine {
         zones::report(&self.cluster.meta, listed)
     }
 
-    /// Whether the server of this name, or this one, can be stopped; `None` if there is no such server.
+    /// Whether the named server, or this one if `server` is `None`, can be stopped safely. Returns `None` if there is
+    /// no such server.
     pub async fn stop_safety(&self, server: Option<&str>) -> Option<StopSafety> {
         stop_safety::check(&self.cluster, server).await
     }
 
-    /// Lists up to `listed` streams of each kind.
+    /// The report for `/quorumz`. Lists up to `listed` streams of each kind.
     pub fn quorum_report(&self, listed: usize) -> QuorumReport {
         let federation = &self.api.federation;
         let mut unreachable_clusters = federation.members();

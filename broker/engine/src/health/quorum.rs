@@ -22,12 +22,12 @@ pub struct QuorumReport {
     pub peer: String,
     /// Empty until the server has joined a cluster.
     pub cluster_id: String,
-    /// The clusters that forced recoveries replaced with this one.
+    /// The former cluster IDs that forced recoveries have fenced.
     pub fenced: Vec<String>,
     /// The peer IDs of former members that streams have continued without.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fenced_stores: Vec<String>,
-    /// Explains each server with a store of another cluster.
+    /// A description of each server whose store belongs to another cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<String>,
     /// This server leads the meta group and is in contact with a majority.
@@ -39,10 +39,10 @@ pub struct QuorumReport {
     /// The other clusters of the super-cluster that this server cannot reach.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreachable_clusters: Vec<String>,
-    /// Streams that have fewer replicas than they ask for, or are still adding some.
+    /// Streams that have fewer replicas than configured, or are still adding some.
     pub under_replicated: usize,
     pub zones: ZoneReport,
-    /// Streams of which this server has a replica, and streams of which it has none.
+    /// The number of streams with a replica on this server, and the number without one.
     pub held_count: usize,
     pub missing_count: usize,
     /// The lists are given only on request.
@@ -59,10 +59,11 @@ pub struct QuorumReport {
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct LostQuorum {
     pub peer_ids: BTreeSet<String>,
-    /// Streams that continue from their newest remaining replica, and streams that have none and are removed.
+    /// The number of streams that would continue from their newest remaining replica, and the number that have none and
+    /// would be removed.
     pub kept_count: usize,
     pub removed_count: usize,
-    /// Streams that are in neither group until these servers have answered.
+    /// The number of streams whose fate is unknown until the servers listed here have responded.
     pub undecided_count: usize,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub waiting_for: BTreeSet<String>,

@@ -18,8 +18,8 @@ use super::ReplicaProblem;
 
 /// How long a peer may take to report.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(1500);
-/// A replica is current if it gets, within this time, what was committed when the check began. Under load it lacks the
-/// newest entries at almost any moment.
+/// A replica counts as current if, within this time, it receives what was committed when the check began. The grace
+/// period is needed because under load a replica almost always lacks the newest entries.
 const CATCH_UP_MAX: Duration = Duration::from_millis(750);
 const CATCH_UP_POLL: Duration = Duration::from_millis(10);
 /// Blockers that are listed; the rest is only counted.
@@ -54,9 +54,9 @@ pub struct StopSafety {
     pub paired: usize,
     /// The number of groups in which the server's replica is not current, or that have no leader to confirm it.
     pub behind: usize,
-    /// Groups that keep the server from being stopped.
+    /// The number of groups that prevent stopping the server.
     pub blocked: usize,
-    /// The first hundred of them.
+    /// The first hundred of those groups.
     pub blockers: Vec<Blocker>,
 }
 
@@ -91,7 +91,8 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
     }
     // A lagging meta state would leave streams out, and a stream that is created meanwhile has no report yet.
     let is_meta_current = read_index::catch_up(&cluster.servers).await;
-    // Both are read at once, or a takeover between two reads would appear in neither.
+    // Read both counts in one access. A stream that passes from the replaced store to this one between two reads would
+    // appear in neither.
     let (mut expected_before, inherited) = cluster.meta.read(|meta| {
         let former = meta.namesakes(node);
         let inherited = former.map(|old| meta.streams().load(old).replicas.streams + 1);
@@ -105,7 +106,8 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
             let is_reported = || reports.values().any(|it| has_group(it, group.group));
             group.group == META_GROUP.0
                 || stream.is_some_and(|it| {
-                    // A server that joins a new stream later has something to catch up with.
+                    // A stream that is just starting with this server as a founder need not have a report yet. A server
+                    // that joins it later does have to catch up.
                     let is_founding = super::is_starting(it, now_ns) && it.founders.contains(&node);
                     it.group == group.group && (!is_founding || is_reported())
                 })
@@ -254,8 +256,8 @@ fn add_group(reports: &mut GroupReports, group: &Group, node: NodeId, committed:
     }
 }
 
-/// Whether a group has two replicas that are both current. It stops without either, so there is no better moment to
-/// wait for.
+/// Whether a group has exactly two replicas and both are current. Such a group pauses whenever either stops, so waiting
+/// would not help.
 fn is_pair(members: &Members, replicas: &[ReplicaStatus]) -> bool {
     let is_at_rest = members.voters.len() == 2 && members.learners.is_empty();
     is_at_rest && replicas.iter().all(|replica| replica.current)
@@ -267,7 +269,7 @@ struct Expected {
     account: String,
     stream: String,
     is_replicated: bool,
-    /// The stream leaves the server, which may be out of the group already.
+    /// The stream is moving off the server, which may have left the group already.
     is_leaving: bool,
 }
 

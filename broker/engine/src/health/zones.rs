@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// The meta group's name among the streams.
 const META: &str = "_meta_";
-/// With fewer replicas, a stream stops with any one server, wherever that is.
+/// A stream with fewer replicas than this stops with the loss of any one server, regardless of zones.
 const REPLICAS_MIN: usize = 3;
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -74,7 +74,7 @@ fn dependent_streams(meta: &MetaState) -> impl Iterator<Item = (&Assignment, &st
     })
 }
 
-/// Those of the dependent streams that have more replicas in their zone than an even spread would put there.
+/// The zone-dependent streams that have more replicas in that zone than an even spread would put there.
 pub(crate) fn crowded_streams(meta: &MetaState) -> Vec<StreamKey> {
     let zone_count = zones(meta).len();
     let crowded = dependent_streams(meta).filter(|(stream, zone)| {

@@ -82,7 +82,8 @@ pub(crate) async fn finish(
     Ok(())
 }
 
-/// The survivor's logs end at different times, so it may have only half of a subject's move between two streams.
+/// Logs the subjects that two streams share. The survivor's logs end at different times, so it may have seen a subject
+/// added to one stream but not removed from the other.
 fn report_shared_subjects(streams: &Streams) {
     for stream in streams.iter() {
         let (account, name) = stream.key();
@@ -117,7 +118,8 @@ fn as_logged(env: &Arc<Env>, stream: &Assignment) -> Assignment {
     }
 }
 
-/// Makes a stream's group local; opening the stream makes it a replicated one again. False if nothing of it is here.
+/// Converts a stream's group to a local one; opening the stream makes it replicated again. Returns false if this server
+/// has none of its data.
 async fn detach(env: &Arc<Env>, stream: &Assignment) -> Result<bool, Failure> {
     let group = stream.group_id();
     if !stream.is_held_by(env.node()) {

@@ -1,4 +1,4 @@
-//! Which streams have lost their quorum for good while the meta group has kept its own. Pure.
+//! Determines which streams have permanently lost their quorum while the meta group still has one. No I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ pub(crate) struct Loss {
     pub survivor: Option<(NodeId, LogEnd)>,
     /// Every quorum included the survivor. So it has every committed entry, and a store that returns cannot outvote it.
     is_complete: bool,
-    /// Remaining holders that have not answered. Until they do, one of them may have a newer log, or a quorum.
+    /// The remaining holders that have not responded. Any of them may have a newer log, or complete a quorum.
     pub silent: BTreeSet<NodeId>,
 }
 
@@ -60,7 +60,8 @@ impl Affected {
         if can_elect {
             return None;
         }
-        // Whatever a newer log has beyond this one's was never committed.
+        // A replica that was in every quorum has all committed entries. Any further entries in a newer log were never
+        // committed.
         let complete = ends.iter().find(|(node, end)| {
             is_in_every_quorum(*node, end)
                 && !is_replaying(end)
@@ -77,7 +78,7 @@ impl Affected {
     }
 }
 
-/// Whether the replica was added again, and has only reached memberships from before it left.
+/// Whether the replica left the group and was added again, and its new log has not yet reached the point at which it left.
 fn is_replaying(end: &LogEnd) -> bool {
     (end.term, end.index) < end.former_end
 }

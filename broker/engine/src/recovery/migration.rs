@@ -83,8 +83,8 @@ async fn try_migrate(
     Ok(identity)
 }
 
-/// A standalone server's memory streams have no log. In a cluster, one that came from a backup would start an empty
-/// log, pass for an interrupted restore and be deleted.
+/// Recreates the memory streams that were restored from a backup. On a standalone server they have no log. In a cluster
+/// they would start with an empty log, be mistaken for interrupted restores and be deleted.
 async fn recreate_restored_memory_streams(meta: &MetaGroup, group: &Group) -> Result<(), String> {
     let restored: Vec<Assignment> = meta.read(|meta| {
         let streams = meta.streams().iter();

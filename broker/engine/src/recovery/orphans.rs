@@ -9,11 +9,11 @@ use consensus::GroupId;
 use replicas::env::Env;
 use replicas::replica::{Replica, groups_with_files};
 
-/// The meta state must be current.
+/// Deletes all orphaned files and logs. The meta state must be current.
 pub(crate) async fn delete_all(env: &Arc<Env>, meta: &MetaGroup, registry: &Registry) {
     let remaining: BTreeSet<u64> =
         meta.read(|meta| meta.streams().iter().map(|stream| stream.group).collect());
-    // The others are tombstones, which are kept as long as their streams.
+    // Skip the tombstones of existing streams, which are kept as long as the stream exists.
     let is_log =
         |group: &GroupId| !remaining.contains(&group.0) || !env.consensus.is_retired(*group);
     let logs = env
@@ -37,7 +37,8 @@ pub(crate) async fn delete_all(env: &Arc<Env>, meta: &MetaGroup, registry: &Regi
     }
 }
 
-/// For a stream that was deleted after it had left this server. The next start deletes what a failure leaves.
+/// Deletes the tombstone of a stream that was deleted after it had moved off this server. If that fails, the next start
+/// deletes it.
 pub(crate) fn delete_tombstone(env: &Env, group: GroupId) {
     if env.consensus.is_retired(group) {
         env.consensus.remove(group).ok();

@@ -113,7 +113,7 @@ impl ReplicaRecovery {
         }
     }
 
-    /// Opens a closed replica. `missing` is a corrupt message that its log cannot be applied without. `start` overrides
+    /// Opens a closed replica. `missing` is a corrupt message that is needed to apply its log. `start` overrides
     /// [`start_of`].
     pub(crate) async fn reopen(
         &self,
@@ -149,7 +149,8 @@ impl ReplicaRecovery {
         if let Some(seq) = missing.filter(|_| others) {
             let restored = replicas::replica::repair::restore(&replica, seq).await;
             if !restored.map_err(|error| error.to_string())? {
-                // The others have removed it since, so only their state has its effects.
+                // The other replicas have since removed the message, so the command cannot be applied here. Rebuild
+                // from their state.
                 drop(replica);
                 return self.rebuild(assignment).await;
             }

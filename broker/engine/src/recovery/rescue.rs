@@ -11,7 +11,8 @@ use replicas::env::Env;
 
 use super::standalone;
 
-/// Always an error. If the quorum is lost, it permits a standalone start, and the error explains the steps.
+/// Handles `META.RESCUE`, which always responds with an error. If the quorum is lost, it permits a standalone start,
+/// and the error explains the steps.
 pub(crate) async fn handle(
     env: &Arc<Env>,
     servers: &Servers,
@@ -36,7 +37,7 @@ pub(crate) async fn handle(
     }
 }
 
-/// The refusals that nats-server has too.
+/// Checks for the conditions under which nats-server also refuses the request.
 fn reason(
     request: &RescueRequest,
     voters: &BTreeSet<NodeId>,

@@ -48,8 +48,7 @@ pub(crate) fn revoke_permit(env: &Env) {
 
 /// Converts a replicated group to a local one. The machine must be reopened afterwards.
 ///
-/// # Errors
-/// Also if there is no [`permit`].
+/// # Errors Fails if the conversion fails, or if there is no [`permit`].
 pub(crate) async fn convert_group(
     env: &Env,
     group: GroupId,
@@ -86,7 +85,7 @@ pub(crate) async fn convert_stream(env: &Arc<Env>, assignment: &Assignment) -> R
 pub(crate) async fn remove_other_servers(meta: Arc<MetaGroup>, here: NodeId) {
     let gone: Vec<NodeId> = meta.read(|meta| meta.servers().keys().copied().collect());
     for node in gone {
-        // A failure is harmless: a standalone server contacts none of them.
+        // A failure is harmless, because a standalone server never contacts the other servers.
         let command = MetaCommand::RemoveServer { node };
         meta.propose(&command).ok();
     }

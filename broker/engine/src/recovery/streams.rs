@@ -1,7 +1,7 @@
-//! Recovers streams whose quorum is lost for good, by the rules of [`super::lost_quorum`].
+//! Recovers streams whose quorum is permanently lost, by the rules of [`super::lost_quorum`].
 //!
-//! The meta leader compares the remaining replicas and has the newest one continue as the only voter. It keeps no progress: a round
-//! that is interrupted is repeated, also by the next leader.
+//! The meta leader compares the remaining replicas and makes the newest one the only voter. It keeps no progress: a
+//! round that is interrupted is repeated, also by the next leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const CONTINUING: &str = "its quorum is permanently lost; reopening it as the on
 pub(crate) type Losses = parking_lot::Mutex<Vec<Loss>>;
 type VoterSets = Vec<BTreeSet<NodeId>>;
 
-/// On the meta leader: continues streams whose quorum is lost for good.
+/// On the meta leader: recovers the streams whose quorum is permanently lost.
 pub(crate) struct QuorumRecovery {
     env: Arc<Env>,
     meta: Arc<MetaGroup>,
@@ -187,7 +187,8 @@ fn remove(meta: &MetaGroup, stream: Affected) {
     plan.propose(&command).ok();
 }
 
-/// Answers [`rpc::LogEnds`]. A fenced store could otherwise still extend one of the logs that are compared.
+/// Handles [`rpc::LogEnds`]. It reports nothing until this server has fenced the `fenced` stores, which could otherwise
+/// still extend the logs that are compared.
 pub(crate) fn log_ends(
     member: &LocalMember,
     registry: &Registry,
@@ -218,7 +219,7 @@ pub(crate) fn log_ends(
     groups.iter().filter_map(end_of).collect()
 }
 
-/// Takes these replicas out of service, to be reopened each as its group's only voter.
+/// Takes these replicas out of service, so that each is reopened as its group's only voter.
 pub(crate) fn force_single_voter(registry: &Registry, groups: Vec<(u64, VoterSets)>) {
     for (group, voter_sets) in groups {
         if let Some(local) = registry.of_group(group)

@@ -9,13 +9,13 @@ use tokio::task::AbortHandle;
 
 use super::Listening;
 
-/// Time between two looks whether a replica that has just begun has what the others have.
+/// Time between two checks of whether a newly started replica has caught up.
 const LOOK: Duration = Duration::from_millis(250);
 /// The number of entries that a current replica may still have to apply. Under load there are
 /// always some.
 const NEARLY_ALL: usize = 100;
 
-/// Takes direct gets until it is dropped.
+/// A follower's subscription to direct gets, which ends when this is dropped.
 pub struct FollowerGets(AbortHandle);
 
 impl Drop for FollowerGets {

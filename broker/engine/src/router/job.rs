@@ -23,7 +23,7 @@ pub struct Job {
     pub reply: String,
     pub headers: Bytes,
     pub payload: Bytes,
-    /// The client of this server that asks; 0 if it is not one of them.
+    /// The ID of the local client connection that sent the request; 0 if it came from elsewhere.
     pub connection: u64,
     /// The requester, as the server describes clients; null until that is needed.
     pub client: Value,
@@ -46,7 +46,8 @@ pub struct Routing {
     pub(super) is_delayed: bool,
     /// The client has sent the same request with the same reply subject before, so copies cannot be distinguished.
     pub(super) is_repeat: bool,
-    /// The cluster that relayed it has set `is_repeat`. A second copy may come from its next meta leader, not the client.
+    /// The relaying cluster has already set `is_repeat`. This server must not derive it again, because a second copy
+    /// may come from that cluster's next meta leader instead of the client.
     pub(super) is_repeat_known: bool,
     /// This copy is the one that this server executes.
     pub(super) is_claimed: bool,
@@ -79,7 +80,7 @@ impl Job {
         }
     }
 
-    /// Clients use a new reply subject for each request.
+    /// The request's fingerprint. It is unique because clients use a new reply subject for each request.
     pub fn id(&self) -> RequestId {
         RequestId::of(&[
             self.account.as_bytes(),
@@ -92,7 +93,8 @@ impl Job {
     pub fn audit(&self) -> Audit {
         Audit {
             subject: self.subject.clone(),
-            // The trail has no use for it, and it would double the entry in the meta log.
+            // Only the advisory needs the request body. It is left out otherwise, because it would double the size of
+            // the meta log entry.
             request: match self.is_audited {
                 true => String::from_utf8_lossy(&self.payload).into_owned(),
                 false => String::new(),

@@ -13,19 +13,21 @@ use tokio::time::Instant;
 
 use super::Job;
 
-/// How much later a request may come to one server than to another.
+/// How much later a request may reach one server than another.
 const SKEW: Duration = Duration::from_secs(1);
-/// The same over a congested route.
+/// The corresponding delay over a congested route.
 const SKEW_MAX: Duration = Duration::from_secs(5);
 
-/// The leader of a stream; `None` also while this replica was the last one known to lead.
+/// The leader of a stream. Returns `None` if it is unknown, or if the last known leader is this replica and it has
+/// stepped down.
 pub fn stream_leader(replica: &Replica) -> Option<NodeId> {
     replica
         .leader()
         .filter(|leader| replica.is_leader() || *leader != replica.env.node())
 }
 
-/// The existing stream that a request names, or else its account with an empty name. Requests are queued by this.
+/// The key of the queue for a request: the stream that it names if that exists, and otherwise its account with an empty
+/// name.
 pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
     let stream = ApiRequest::parse(&job.subject)?.stream;
     let exists = meta.read(|meta| meta.stream(&job.account, stream).is_some());
@@ -33,7 +35,7 @@ pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
     Some((job.account.clone(), name.to_owned()))
 }
 
-/// Whether this server would keep silent, because only the stream's replicas and the meta leader can have a response.
+/// Whether this server can ignore the request, because only the stream's replicas and the meta leader can respond to it.
 pub fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
     let env = &cluster.env;
     if !env.is_clustered() || cluster.meta.is_leader() || job.account == env.system_account() {
@@ -78,7 +80,7 @@ pub fn is_read(verb: Verb) -> bool {
     )
 }
 
-/// Whether a stream's leader answers, and not that of all streams.
+/// Whether a stream's leader responds to this verb, as opposed to the meta leader.
 pub fn is_for_stream(verb: Verb) -> bool {
     use Verb::*;
     matches!(
@@ -148,7 +150,7 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     }
 }
 
-/// What leaders have sent to this server's replica of the group that decides, see [`Group::taken`].
+/// The count of what leaders have sent to the local replica of the group responsible for a request; see [`Group::taken`].
 pub fn taken(
     meta: &MetaGroup,
     registry: &Registry,
@@ -164,7 +166,7 @@ pub fn taken(
     }
 }
 
-/// Whether this server answered such requests until a moment ago.
+/// Whether this server was the responsible leader for this request until a moment ago.
 pub fn has_just_led(
     meta: &MetaGroup,
     registry: &Registry,
@@ -182,8 +184,8 @@ pub fn has_just_led(
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
 }
 
-/// If this server took over shortly before a request arrived, or since: the time of that, and the possible former
-/// leaders.
+/// If this server became the leader shortly before a request arrived, or later: the time of the election, and the
+/// servers that may have led before.
 pub fn recent_predecessors(
     cluster: &Arc<Cluster>,
     account: &str,

@@ -7,8 +7,8 @@ use budget::{Lease, Slots};
 use parking_lot::Mutex;
 use replicas::meta::StreamKey;
 
-/// The maximum of waiting requests; a large one counts as several. One stream gets at most half of what the
-/// others leave.
+/// The slots for waiting requests. A large request takes several. One stream gets at most half of the slots that other
+/// streams leave free.
 const SLOTS: u64 = 2048;
 const SLOT_BYTES: usize = 8 * 1024;
 
@@ -18,7 +18,7 @@ pub(super) struct Parking {
     by_stream: Mutex<HashMap<StreamKey, Lease>>,
 }
 
-/// The space of one request; given back when dropped.
+/// The slots of one waiting request, which are freed when this is dropped.
 pub(super) struct Permit {
     parking: Arc<Parking>,
     stream: StreamKey,

@@ -6,12 +6,12 @@ use parking_lot::Mutex;
 
 use super::Job;
 
-/// Changes that wait for the log of all streams, and the largest of them that is kept.
+/// The maximum number of remembered requests, and the maximum size of one.
 const PROPOSED_MAX: usize = 256;
 const PROPOSED_BYTES_MAX: usize = 64 * 1024;
 
-/// The latest changes of streams that were asked for here while this server decided on them. When it does no more it
-/// still answers those that are made, and passes on those that its log refused.
+/// The latest stream changes that this server proposed as the meta leader. After it steps down, it still responds to
+/// those that are applied, and forwards those that its log refused.
 #[derive(Default)]
 pub struct Proposed(Mutex<VecDeque<Job>>);
 

@@ -1,7 +1,8 @@
 //! Forwards publishes that a leader could not get into its log to the next leader.
 //!
-//! Only what was refused or never proposed is forwarded, and each batch has an id by which the next leader recognises it
-//! when its answer got lost. So nothing is stored twice. A publisher gets an error only for what is certainly not stored.
+//! Only publishes that were refused or never proposed are forwarded. Each batch has an ID, by which the next leader
+//! detects a retry after a lost response, so nothing is stored twice. A publisher gets an error only for a message that
+//! is certainly not stored.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use super::lookup::stream_leader;
 use super::{offer, retry};
 
-/// How long the next leader is looked for.
+/// How long to wait for the next leader.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
@@ -61,7 +62,7 @@ pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeI
     }
 }
 
-/// Waits until the leader that has succeeded this replica takes publishes, or until it is not looked for any more.
+/// Waits until this replica's successor accepts publishes, or until the wait times out.
 pub async fn until_successor_serves(local: &LocalStream) {
     let (deadline, group) = (
         Instant::now() + WAIT_MAX,
@@ -85,7 +86,7 @@ pub async fn until_successor_serves(local: &LocalStream) {
     }
 }
 
-/// Takes forwarded publishes as if they came from their publishers, unless the batch came before; false
+/// Queues forwarded publishes as if they came from their publishers, and ignores a duplicate batch. Returns false
 /// unless this replica leads.
 pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {
     let Some(leadership) = local.leadership() else {
@@ -124,7 +125,8 @@ pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) 
     true
 }
 
-/// A fast batch learns of its gaps by its own protocol, and would end on an error.
+/// Sends an error to the publishers, except for fast batches. Their own protocol reports gaps, and an error would end
+/// the batch.
 fn refuse(replica: &Replica, messages: &[Forwarded], error: ApiError) {
     let replies = messages
         .iter()
@@ -133,8 +135,8 @@ fn refuse(replica: &Replica, messages: &[Forwarded], error: ApiError) {
     replica.refuse(replies.map(Bytes::copy_from_slice), error);
 }
 
-/// Whether later messages of the same fast batch may have come first, and their publisher takes gaps. It
-/// rather has one than a batch that ends because its messages are out of order.
+/// Whether a message belongs to a fast batch that tolerates gaps. Later messages may have overtaken it, and a gap is
+/// better than a message out of order, which would end the batch.
 fn may_end_batch(message: &Forwarded) -> bool {
     let reply = message.reply.as_deref().unwrap_or_default();
     Place::parse(reply).is_some_and(|place| place.takes_gaps)

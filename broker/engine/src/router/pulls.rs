@@ -1,7 +1,8 @@
 //! Pull requests while a stream has no leader.
 //!
-//! A client that gets "no responders" pulls again only when it has missed heartbeats, half a minute later. So the replicas
-//! keep what comes until one of them leads, and pass it on. After a transfer, the former leader does the same with acks.
+//! A client that gets "no responders" pulls again only when it has missed heartbeats, half a minute later. So the
+//! replicas buffer pull requests until there is a leader, and then forward them. After a leadership transfer, the
+//! former leader also buffers and forwards acks.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,9 +22,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::lookup::stream_leader;
 use super::{Listening, RETRY, Router, offer, publishes, reply};
 
-/// The maximum of requests that wait for a leader. Clients repeat any beyond that.
+/// The maximum number of requests that wait for a leader. Further ones are dropped, and their clients repeat them.
 const WAITING_MAX: usize = 10_000;
-/// The room that acks leave for pulls.
+/// The part of the buffer that acks may not use.
 const RESERVED_FOR_PULLS: usize = 2_000;
 /// How long acks may still reach a former leader once its successor serves.
 const ACK_LINGER: Duration = Duration::from_millis(100);
@@ -31,7 +32,7 @@ const ACK_LINGER: Duration = Duration::from_millis(100);
 const BATCH: usize = 256;
 /// How long a request waits until its client gets "no responders".
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long a new leader's interest may take to be known everywhere.
+/// How long a new leader's subscriptions may take to reach all servers.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// The queue group for a stream's pull requests. Its member is the leader, or the other replicas while there is no leader.
@@ -42,7 +43,7 @@ pub(super) fn pull_subject(stream: &str) -> String {
     format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.*")
 }
 
-/// Takes pull requests from now on until the stream has had a leader for a moment.
+/// Buffers pull requests until the stream has had a leader for a moment.
 pub struct PullBuffer {
     hold: Arc<Hold>,
     task: JoinHandle<()>,
@@ -50,14 +51,14 @@ pub struct PullBuffer {
 }
 
 struct Parked {
-    /// Boxed, because the channel of every replica keeps a block of 32.
+    /// Boxed, because each replica's channel preallocates a block of 32 entries.
     request: Box<Forwarded>,
     since: Instant,
     _buffered: Arc<()>,
 }
 
 impl PullBuffer {
-    /// Goes on with `former` if it still works.
+    /// Starts buffering, or reuses `former` if it is still active.
     pub fn start(
         router: &Arc<Router>,
         local: &Arc<LocalStream>,
@@ -90,12 +91,12 @@ impl PullBuffer {
         !self.hold.waiting.is_closed()
     }
 
-    /// Keeps a request that came too late for a leader here.
+    /// Buffers a request that the local leader did not handle before it stepped down.
     pub fn hold(&self, request: Request) {
         self.hold.push(request);
     }
 
-    /// Also takes the stream's acks, until the other servers send them to the next leader.
+    /// Also buffers the stream's acks, until the other servers send them to the next leader.
     pub fn hold_late_acks(&self, router: &Router) {
         let local = self.local.clone();
         if local.replica.read(|machine| machine.consumers().is_empty()) {
@@ -118,7 +119,7 @@ impl PullBuffer {
 
 impl Drop for PullBuffer {
     fn drop(&mut self) {
-        // Once it takes nothing more it ends by itself, when everything is passed on.
+        // A task that has stopped buffering is not aborted. It ends by itself once it has forwarded everything.
         if self.works() && !self.local.replica.has_ended() {
             self.task.abort();
         }
@@ -133,7 +134,7 @@ struct Hold {
 impl Handler for Hold {
     fn deliver(&self, message: &Incoming<'_>) {
         let kind = kind_of(message.subject);
-        // The next leader may get the same ack directly, and these two would take effect twice.
+        // The next leader may also get this ack directly, and `+NXT` and `-NAK` would then take effect twice.
         let is_repeatable = || {
             !matches!(
                 AckVerb::parse(message.payload),
@@ -256,7 +257,7 @@ fn refusal(request: Forwarded) -> Option<Outgoing> {
     Some(nobody_listens(message.subject, reply))
 }
 
-/// Takes requests as if they came from their clients; false unless this replica leads.
+/// Queues requests as if they came from their clients. Returns false unless this replica leads.
 pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> bool {
     let Some(leadership) = local.leadership() else {
         return false;

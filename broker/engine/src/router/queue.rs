@@ -1,7 +1,8 @@
 //! API requests that wait for a worker.
 //!
 //! The task that receives a request puts it straight into a [`Lane`]: that of its stream, or else that of its account.
-//! Each lane has its own worker and limit, and its memory is charged to the account, so a flood delays no other.
+//! Each lane has its own worker and limit, and its memory is charged to the account, so a flood in one lane delays no
+//! other lane.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -21,12 +22,12 @@ use super::{Job, lookup};
 
 /// The lanes are spread over this many locks.
 const SHARDS: usize = 32;
-/// Dropped requests that wait to be refused. Further ones get no response.
+/// The maximum number of dropped requests that wait for their error response. Further ones get no response.
 const SHED_MAX: usize = 10_000;
 /// The number of recent requests from local clients whose sender is remembered.
 const REQUESTERS_MAX: usize = 1024;
 
-/// Cheap to clone.
+/// The queue of API requests. Cheap to clone.
 #[derive(Clone)]
 pub struct RequestQueue(Arc<Shared>);
 
@@ -41,7 +42,8 @@ struct Shared {
     spawn_worker: OnceLock<SpawnWorker>,
     overflow: Mutex<Overflow>,
     has_overflowed: Notify,
-    /// Reply subjects and connections of the latest requests of clients here: another server may answer them.
+    /// The reply subjects and connections of local clients' latest requests. The server that responds may ask who the
+    /// client was.
     requesters: Mutex<VecDeque<(String, RequestKey, u64)>>,
 }
 
@@ -55,7 +57,7 @@ struct Backlog {
 #[derive(Default)]
 pub struct Overflow {
     pub count: u64,
-    /// The first [`SHED_MAX`] of them, without their bodies.
+    /// The first [`SHED_MAX`] dropped requests, without their bodies.
     pub jobs: Vec<Job>,
 }
 
@@ -93,7 +95,8 @@ impl Lane {
         Some((job, !backlog.jobs.is_empty()))
     }
 
-    /// False if a request waits. Otherwise the worker must end, because the next request starts another.
+    /// Closes the lane, unless a request is waiting. If it returns true the worker must end, because the next request
+    /// starts a new one.
     pub fn try_close(&self) -> bool {
         let mut shard = self.shard.lock();
         let is_empty = shard.get(&self.key).is_none_or(|it| it.jobs.is_empty());
@@ -197,7 +200,7 @@ impl RequestQueue {
         self.0.shards.iter().map(count).sum()
     }
 
-    /// The connection of the client of this server that wants an answer there.
+    /// The connection of the local client that sent this request with this reply subject.
     pub fn requester(&self, reply: &str, request: &RequestKey) -> Option<u64> {
         let requesters = self.0.requesters.lock();
         let requester = requesters

@@ -1,7 +1,7 @@
-//! Requests that come before the interest in their answers.
+//! Delays forwarded requests until their reply subject has a subscriber.
 //!
-//! A client subscribes and asks at once. Both reach the leader in this order unless the request was passed on by
-//! another replica: then it may be the first, and its answer would go nowhere.
+//! A client subscribes to its reply subject and sends its request at once. Normally both reach the leader in this
+//! order. A request that another replica forwarded can overtake the subscription, and its response would then be lost.
 
 use std::sync::Arc;
 use std::time::Duration;

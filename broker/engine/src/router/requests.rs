@@ -1,8 +1,9 @@
-//! API requests between two leaders.
+//! Handles API requests during a leader change.
 //!
-//! Every server hears every request and only the leader answers. While there is none, each server parks the request. During
-//! a handover it may reach the next leader too early and the last one too late, so the last one forwards it. A
-//! leader executes only the first copy that it gets, and a new one first asks whether another replica knows it as executed.
+//! Every server receives every request, and only the leader responds. While there is no leader, each server parks the
+//! request. During a transfer, a request may reach the next leader too early and the former leader too late, so the
+//! former leader forwards it. A leader executes only the first copy that it gets. A new leader first asks the other
+//! replicas whether the request was already executed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ use super::lookup::{
 use super::parking::Permit;
 use super::{Job, Router, offer, reply, retry};
 
-/// How long a request waits: a little less than clients do, so that nothing is done for those that gave up.
+/// How long a request waits for a leader. This is a little less than the clients' timeout, so that nothing is executed
+/// after the client has given up.
 const WAIT_MAX: Duration = Duration::from_secs(4);
 /// No failover is quicker than this.
 const FAILOVER_MIN: Duration = Duration::from_millis(50);
@@ -33,16 +35,16 @@ pub enum Admission {
     Serve,
     /// Another copy of the request was served.
     Duplicate,
-    /// A leader that cannot be asked may have executed it.
+    /// An unreachable former leader may have executed the request.
     InDoubt,
-    /// This server led until a moment ago. If it has no answer, the next leader is to be asked.
+    /// This server led until a moment ago. If it cannot respond, it forwards the request to the next leader.
     Late,
     /// The request timed out waiting for a leader. If this server has no response, no other has one.
     Overdue,
 }
 
 impl Router {
-    /// Parks a request that cannot be answered yet, to be queued again later. Gives back what is to be handled now.
+    /// Parks a request that cannot be handled yet, to be queued again later. Returns the request if it can be handled now.
     pub fn park(self: &Arc<Self>, mut job: Job) -> Option<Job> {
         let (cluster, request) = (&self.cluster, ApiRequest::parse(&job.subject)?);
         if !may_wait(request.verb) || !cluster.env.is_clustered() {
@@ -186,7 +188,8 @@ impl Router {
         true
     }
 
-    /// Takes a request that another cluster relays. It may be ahead of its client's interest in the answer.
+    /// Queues a request that another cluster has relayed. It may arrive before its client's subscription to the reply
+    /// subject.
     pub fn take_relayed(self: &Arc<Self>, job: Job) {
         let is_move =
             || ApiRequest::parse(&job.subject).is_some_and(|it| it.verb.is_account_move());
@@ -206,7 +209,7 @@ impl Router {
         });
     }
 
-    /// Whether a request that a new leader has got too was executed, as far as this server knows.
+    /// Whether this server knows a request as executed. A new leader asks this before it executes the request.
     pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
         Job::from_forwarded(request)
             .is_some_and(|job| self.cluster.env.executions.contains(job.id()))

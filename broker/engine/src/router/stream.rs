@@ -16,11 +16,12 @@ use super::{Listening, Router, publishes, reply, waiting_pulls};
 pub struct StreamRoutes {
     router: Arc<Router>,
     local: Arc<LocalStream>,
-    /// Kept while this replica leads: its interest is known to the others already when it follows again.
+    /// Kept even while this replica leads, so that the other servers already know its subscription when it becomes a
+    /// follower again.
     gets: Option<FollowerGets>,
     pulls: Option<PullBuffer>,
     to_leader: Option<Listening>,
-    /// The server that may have the oldest deferred publishes although it did not answer.
+    /// A server that did not respond to the oldest deferred batch, and may have accepted it.
     in_doubt: Option<NodeId>,
 }
 
@@ -63,10 +64,10 @@ impl StreamRoutes {
         publishes::forward(&self.local, &mut self.in_doubt).await;
     }
 
-    /// Ends a leadership, and keeps what came too late for it for the next leader.
+    /// Ends a leadership, and buffers its unhandled requests for the next leader.
     pub fn step_down(&mut self, leader: Leader, why: End) {
         let has_successor = why == End::LeadershipChange && !self.local.replica.has_ended();
-        // First, so that there is a subscriber at every moment.
+        // Start buffering before the leader unsubscribes, so that pull requests have a subscriber at every moment.
         if has_successor {
             self.buffer_pulls();
         }
@@ -118,7 +119,7 @@ impl StreamRoutes {
     }
 }
 
-/// Takes requests that may have come by way of another server.
+/// Handles requests for the leader, which may have been forwarded by another server.
 struct ToLeader {
     router: Arc<Router>,
     handler: Arc<dyn Handler>,

@@ -39,7 +39,7 @@ pub fn note(registry: &Registry, leader: NodeId, reports: Vec<WaitingPulls>) {
 
 /// Sends the reports of the streams that this server leads. Never ends.
 pub async fn run(router: Arc<Router>) {
-    // When the whole burst is available again.
+    // The time at which the whole burst is available again.
     let mut refilled = Instant::now();
     loop {
         if timeout(REPORT_INTERVAL, router.pulls_changed.notified())
@@ -83,7 +83,8 @@ fn send(env: &Env, tasks: &Tasks, node: NodeId, request: impl Rpc<Reply = ()> + 
     });
 }
 
-/// On a former leader that has ended its pulls: keeps the next one from continuing them.
+/// On a former leader that has ended its waiting pull requests: notifies the other replicas, so that the next leader
+/// does not continue them.
 pub fn dismissed(env: &Env, tasks: &Tasks, local: &LocalStream) {
     local.remote_pulls.clear(env.node());
     let group = local.replica.assignment.read().group;
@@ -105,7 +106,8 @@ pub fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leader
         .spawn(end_without_snapshot(local.clone(), leadership.clone()));
 }
 
-/// Ends the pulls that were reported below feature level 3, which has only their reply subjects.
+/// Ends the pull requests that were reported below feature level 3. Those reports hold only reply subjects, which is
+/// not enough to continue them.
 async fn end_without_snapshot(local: Arc<LocalStream>, leadership: Arc<Leadership>) {
     sleep(DISMISSAL_WAIT).await;
     if !local

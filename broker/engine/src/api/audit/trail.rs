@@ -32,7 +32,8 @@ struct Event<'a> {
     host: &'a str,
 }
 
-/// Whether a request belongs in the trail. Consumers without a durable name come and go with their clients, and do not.
+/// Whether a request belongs in the trail. Requests for consumers without a durable name do not, because those come and
+/// go with their clients.
 pub fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replica>) -> bool {
     use Verb::*;
     match request.verb {

@@ -1,4 +1,4 @@
-//! Whether anybody listens where a backup goes.
+//! Watches whether a backup's deliver subject has a subscriber.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use replicas::bus::{Bus, WatchId};
 use tokio::sync::Notify;
 
-/// How often a bus is asked that cannot tell by itself.
+/// The poll interval, for a bus that does not report changes of interest.
 const POLL: Duration = Duration::from_millis(500);
 
 pub struct Interest {
@@ -31,7 +31,7 @@ impl Interest {
         }
     }
 
-    /// Returns once exactly this subject has a subscriber. Clients have wildcards that match it
+    /// Waits until exactly this subject has a subscriber. Wildcards do not count, because clients have matching ones
     /// before they are ready.
     pub async fn begins(&self) {
         while !self.bus.has_literal_interest(&self.account, &self.subject) {
@@ -47,7 +47,7 @@ impl Interest {
     }
 
     async fn look_again(&self) {
-        // Both outcomes mean the same.
+        // After a notification or a timeout alike, the caller checks again.
         tokio::time::timeout(POLL, self.changed.notified())
             .await
             .ok();

@@ -1,4 +1,4 @@
-//! Reads a stream from front to back into the bytes of a backup, while the stream goes on.
+//! Encodes a stream as a backup, from front to back, while the stream keeps running.
 
 use std::sync::Arc;
 
@@ -33,8 +33,8 @@ impl Pages {
         }
     }
 
-    /// The next `bytes` bytes; fewer only at the end. What was removed since the backup began is not in it,
-    /// nor what came later.
+    /// Returns the next `bytes` bytes, or fewer at the end. Messages that were removed or added since the backup began
+    /// are left out.
     pub async fn next(&mut self, bytes: usize) -> Result<Bytes, messages::Error> {
         while self.writer.ready_bytes() < bytes && !self.is_complete {
             match self.contents.next_file() {

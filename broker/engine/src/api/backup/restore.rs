@@ -1,9 +1,9 @@
-//! Makes a stream of a backup that a client sends.
+//! Restores a stream from a backup that a client sends.
 //!
-//! The first leader of the new stream does it: it tells the client where to send chunks, and proposes
-//! what is in them to the stream's log, so that every replica gets it. A backup that ends early, by an
-//! error, silence or a change of leader, leaves nothing: the stream is given up in its log, so that no other
-//! leader can complete it, and then deleted.
+//! The first leader of the new stream tells the client where to send chunks, and proposes their content to the stream's
+//! log, so that every replica gets it. A restore that ends early, through an error, a timeout or a leader change,
+//! leaves nothing behind. It is first marked as abandoned in the log, so that no other leader can complete it, and then
+//! the stream is deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,11 +37,11 @@ use crate::api::{Api, consumer_limits};
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// Chunks that may wait. A client sends the next one when the last is confirmed.
 const WAITING_CHUNKS: usize = 16;
-/// Most bytes of one entry: the largest message, or what a consumer has delivered.
+/// The maximum size of one entry: the largest message, or a consumer's delivery state.
 const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
-/// An entry of this size is taken however short memory is.
+/// An entry up to this size is accepted even if memory is short.
 const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
-/// How long until the meta leader is told again that a stream was given up.
+/// Time between two reports to the meta leader that a restore was abandoned.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 /// How long a complete staged stream waits for its client to put it in the live stream's place.
 const STAGED_MAX: Duration = Duration::from_secs(15 * 60);
@@ -60,9 +60,9 @@ impl Drop for Confirmation {
     }
 }
 
-/// On the leader of a stream that waits for its backup: makes the stream complete, or gives it up.
-/// Returns only if it is complete. The caller keeps the result until clients can use the stream.
-/// For a staged stream it returns once that has replaced the live one.
+/// On the leader of a stream that awaits its backup: completes the restore, or abandons it and never returns. The
+/// caller holds the confirmation until clients can use the stream. For a staged stream, this returns once it has
+/// replaced the live stream.
 pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmation> {
     let (replica, env) = (&local.replica, &api.cluster.env);
     let confirmation = complete(api, local).await;
@@ -86,14 +86,14 @@ pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmatio
     None
 }
 
-/// Publishes the advisories of a new stream and its consumers. That of the restore comes between them.
+/// Publishes the advisories for the new stream, the completed restore and the consumers, in that order.
 fn announce(env: &Env, replica: &Replica, transfer: Option<&Transfer>) {
     advisory::stream_action(env, &replica.account(), &replica.name(), ActionKind::Create);
     if let Some(transfer) = transfer {
         advisory::restore_complete(replica, transfer);
     }
     if env.is_clustered() {
-        // A standalone nats-server announces none.
+        // A standalone nats-server publishes no advisories for restored consumers.
         advisory::consumers_created(replica);
     }
 }
@@ -110,7 +110,7 @@ async fn complete(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmati
                 return Some(confirmation);
             }
         }
-        // A memory stream is empty after its server was started again, like others.
+        // A restored memory stream is empty after a restart, like any other memory stream on a standalone server.
         (Restoration::Awaited, None)
             if local.replica.group().is_none() && !local.replica.is_staged() =>
         {
@@ -126,7 +126,7 @@ async fn complete(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmati
     None
 }
 
-/// `None` unless all of the backup came.
+/// Receives the backup. Returns `None` unless all of it arrived.
 async fn receive(
     api: &Arc<Api>,
     local: &Arc<LocalStream>,
@@ -201,7 +201,8 @@ async fn receive(
     }
 }
 
-/// Has the stream deleted. Never ends, since that ends the stream's leadership.
+/// Abandons the restore and requests the stream's deletion. Never returns: the deletion ends the leadership, which
+/// cancels this future.
 async fn abandon(servers: &Servers, replica: &Replica) {
     loop {
         let given_up = replica.request(Action::Restore(Restore::Abandon)).await;
@@ -212,7 +213,7 @@ async fn abandon(servers: &Servers, replica: &Replica) {
     }
 }
 
-/// A stream that has replaced the live one is complete, and stays.
+/// Asks the meta leader to delete the stream, unless the restore is complete and the stream is live.
 async fn request_removal(servers: &Servers, replica: &Replica) {
     let assignment = replica.assignment.read().clone();
     if assignment.is_staged() || replica.awaits_backup() {
@@ -237,7 +238,7 @@ struct Chunks {
 
 impl Handler for Chunks {
     fn deliver(&self, message: &Incoming<'_>) {
-        // One always fits, so that a restore goes on while publishes hold all of the memory.
+        // One chunk is always accepted, so that a restore makes progress even while publishes hold all of the memory.
         if self.memory.is_flooded() && self.chunks.capacity() < WAITING_CHUNKS {
             return self.memory.refuse(Reason::QueueMemory, 1);
         }
@@ -248,14 +249,14 @@ impl Handler for Chunks {
             reply: message.reply.map(Bytes::copy_from_slice),
             payload: Bytes::copy_from_slice(message.payload),
         };
-        // Who sends more than may wait gets a backup with a hole, which is refused.
+        // If the client overruns the queue, the chunk is dropped. The restore then fails on the gap.
         if self.chunks.try_send(chunk).is_err() {
             self.memory.refuse(Reason::RequestQueue, 1);
         }
     }
 }
 
-/// Why a stream could not be made of a backup.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error(transparent)]
@@ -281,11 +282,11 @@ impl From<Failure> for ApiError {
     }
 }
 
-/// The part of a backup that has come and is not in the stream's log yet.
+/// The part of a backup that has been received but is not in the stream's log yet.
 struct Session<'a> {
     local: &'a LocalStream,
     reader: BackupReader,
-    /// For the entry that is being read.
+    /// The memory reserved for the entry that is being read.
     memory: Holding,
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
@@ -315,7 +316,7 @@ impl<'a> Session<'a> {
     async fn chunk(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.reader.push(bytes);
         while let Some(item) = self.next_item()? {
-            // Every replica has to know `Restore::Remove`.
+            // Every replica must support `Restore::Remove`.
             if matches!(item, Item::Legacy(_))
                 && !self.local.replica.env.level.allows(Level::V2).await
             {
@@ -337,7 +338,8 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// A few bytes of a chunk can announce and fill a large entry, so it is refused at its head unless there is memory for it.
+    /// Reads the next item. A few compressed bytes can expand to a large entry, so an entry is refused at its header
+    /// unless there is memory for it.
     fn next_item(&mut self) -> Result<Option<Item>, Failure> {
         let allowed = self.memory.ceiling().max(self.memory.amount());
         self.reader
@@ -359,7 +361,8 @@ impl<'a> Session<'a> {
         let end = self.restoring.end()?;
         self.flush().await?;
         let positions = self.restoring.positions();
-        // Every replica has to know `Restore::Position`. Without it, the messages' headers give the positions.
+        // Every replica must support `Restore::Position`. Below that level, the positions are derived from the
+        // messages' headers.
         if !positions.is_empty() && self.local.replica.env.level.allows(Level::V2).await {
             for position in positions {
                 self.store(position).await?;

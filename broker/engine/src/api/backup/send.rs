@@ -1,4 +1,4 @@
-//! Sends a stream to a client, no faster than the client confirms.
+//! Sends a stream's backup to a client, paced by the client's confirmations.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::pages::Pages;
 
 /// How long a client may take to confirm a chunk.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a client may take until it listens.
+/// How long a client may take to subscribe to the deliver subject.
 const INTEREST_TIMEOUT: Duration = Duration::from_secs(2);
 const CHUNK_BYTES_DEFAULT: i64 = 128 * 1024;
 const CHUNK_BYTES_MAX: i64 = 1024 * 1024;
@@ -29,7 +29,7 @@ const WINDOW_BYTES_DEFAULT: i64 = 8 * 1024 * 1024;
 const WINDOW_BYTES_MAX: i64 = 32 * 1024 * 1024;
 const BYTES_MIN: i64 = 1024;
 
-/// How much is sent at once, and how much of it unconfirmed.
+/// The size of a chunk, and the number of chunks that may be unconfirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Sizes {
     chunk_bytes: usize,
@@ -44,7 +44,7 @@ impl Sizes {
         };
         let chunk = within(request.chunk_size, CHUNK_BYTES_DEFAULT, CHUNK_BYTES_MAX);
         let window = within(request.window_size, WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX);
-        // Both are positive and fit.
+        // Both values are positive and fit in a `usize`.
         Sizes {
             chunk_bytes: chunk as usize,
             window_chunks: (window.max(chunk) / chunk) as usize,
@@ -52,7 +52,7 @@ impl Sizes {
     }
 }
 
-/// Why a backup ended before its end.
+/// Why a backup ended early.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     #[error("no interest")]
@@ -76,7 +76,7 @@ impl Failure {
     }
 }
 
-/// Sends all of a backup, and tells that it began and ended.
+/// Sends a whole backup, and publishes the advisories for its start and end.
 pub async fn send(
     env: Arc<Env>,
     local: Arc<LocalStream>,
@@ -123,7 +123,7 @@ async fn stream_out(
     let window = Arc::new(Window::new(sizes.window_chunks));
     let _listening = Listening::open(bus, &account, &format!("{acks}.>"), window.clone());
     let interest = Interest::watch(bus, &account, &request.deliver_subject);
-    // Who does not listen by then is found out below.
+    // The timeout can be ignored here, because the loop below detects a missing subscriber.
     tokio::time::timeout(INTEREST_TIMEOUT, interest.begins())
         .await
         .ok();
@@ -187,7 +187,7 @@ impl Window {
 
 impl Handler for Window {
     fn deliver(&self, _: &Incoming<'_>) {
-        // A client that confirms more than it got does not get more at once.
+        // Surplus confirmations do not enlarge the window.
         if self.room.available_permits() < self.chunks {
             self.room.add_permits(1);
         }

@@ -1,4 +1,4 @@
-//! Limits the backups that this server sends at the same time. Those that it receives are bounded by memory.
+//! Limits the backups that this server sends at the same time. Restores are limited by memory instead.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! Empties the folders of deleted streams, of replicas that have moved, and of removed servers.
 //!
-//! It compares the archive with the meta state, so it needs no record of its own. Every server does it, since each may have
-//! its own archive. Other clusters may use the same one, so it touches only folders whose owner it knows.
+//! The cleanup compares the archive with the meta state, so it needs no record of its own. Every server runs it,
+//! because each may have its own archive. Other clusters may share the archive, so it touches only folders whose owner
+//! it knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -43,7 +44,7 @@ impl Assignments {
         }
     }
 
-    /// A deletion is final, so even a stale meta state can be trusted on it.
+    /// Whether the folder's stream was deleted. A deletion is final, so even a stale meta state is reliable here.
     fn is_deleted(&self, folder: Folder) -> bool {
         self.groups.contains(&folder.group) && !self.holders.contains_key(&folder.group)
     }
@@ -164,7 +165,7 @@ impl Cleanup {
                     delete_strays(&local.replica, archive).await?;
                 }
             } else if assignments.has_left(folder, here) {
-                // Listed first, because the replica may come back and upload again.
+                // List the objects before confirming the meta state, because the replica may move back and upload new ones.
                 let objects = archive.list(folder).await?;
                 read_index::catch_up(&self.servers)
                     .await

@@ -1,19 +1,19 @@
-//! Finds groups that have been left alone for a while: then is the time for a checkpoint.
+//! Finds the groups that have been idle for a while, which is a good time for a checkpoint.
 
 use std::collections::BTreeMap;
 
 use consensus::GroupId;
 
-/// Looks at a log that has not grown before its group counts as left alone: two seconds.
+/// A group counts as idle after this many checks without growth of its log: two seconds.
 const LOOKS: u32 = 8;
 
-/// The logs that are watched, with their next index and how often that was the same.
+/// The watched logs, each with its next index and the number of checks for which that has not changed.
 #[derive(Default)]
 pub(super) struct Quiet(BTreeMap<GroupId, (u64, u32)>);
 
 impl Quiet {
-    /// Takes the logs that are worth a checkpoint, with their next index. Returns the groups that are left alone
-    /// now, each once until its log grows.
+    /// Takes the logs that are worth a checkpoint, with their next index. Returns the groups that have just become
+    /// idle. A group is not returned again until its log grows.
     pub(super) fn look(&mut self, logs: impl Iterator<Item = (GroupId, u64)>) -> Vec<GroupId> {
         let before = std::mem::take(&mut self.0);
         let seen = logs.map(|(group, next)| {

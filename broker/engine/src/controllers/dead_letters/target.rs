@@ -1,4 +1,4 @@
-//! The leader of a dead-letter stream takes a batch, from this server or from a peer.
+//! Stores a batch of dead letters on the leader of the target stream. The batch comes from this server or from a peer.
 
 use cluster::Registry;
 use jetstream::command::{Action, DeadLetterBatch};
@@ -35,7 +35,7 @@ pub(crate) async fn store(
     Some(DeadLetterReceipt { through, error })
 }
 
-/// The limits of the server and the account, as for a publish.
+/// Checks the limits of the server and the account, as for a publish.
 fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
     let messages = || batch.letters.iter().map(|(_, message)| message);
     let (bytes, needs_memory) = replica.read(|machine| {

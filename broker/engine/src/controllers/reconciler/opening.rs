@@ -16,8 +16,8 @@ use crate::controllers::usage::Quotas;
 use crate::controllers::{responses, supervisor};
 use crate::recovery;
 
-/// Creating a stream takes a core for about this long. While [another account needs it](replicas::turns), the next creation
-/// waits as long again.
+/// Creating a stream takes a core for about this long. While [another account is interactive](replicas::turns), each
+/// creation is followed by a pause of the same length.
 const CREATION_PAUSE: Duration = Duration::from_millis(1);
 
 /// Registers the replica, or marks it as offline. `creation` is the request that its first leader answers.
@@ -28,7 +28,7 @@ pub(super) async fn open(
     creation: Option<ReplyTo>,
 ) {
     let cluster = &api.cluster;
-    // This may have waited for its turn.
+    // The server may have been excluded while this operation was queued.
     if cluster.member.exclusion().is_some() {
         return;
     }

@@ -13,14 +13,15 @@ use tokio::sync::{Semaphore, oneshot};
 
 /// Disk-bound operations that run at the same time. Each may occupy a thread.
 const RUNNING_MAX: usize = 64;
-/// The fewest creations that may run at the same time.
+/// The lower bound of the limit on concurrent creations.
 const CREATIONS_MIN: usize = 2;
 
 /// The resource that an operation mostly waits for.
 #[derive(Clone, Copy)]
 pub(super) enum Bound {
     Disk,
-    /// A new stream, which reads and syncs nothing. A flood of them must leave cores to the other clients.
+    /// Creating a stream, which neither reads nor syncs. The limit leaves cores to other clients during a flood of
+    /// creations.
     Cpu,
 }
 

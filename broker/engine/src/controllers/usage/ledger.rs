@@ -8,7 +8,7 @@ use replicas::replica::Replica;
 
 pub(super) struct StreamUsage {
     account: String,
-    /// Empty unless the replica leads.
+    /// The replica's usage for its account. Empty unless the replica leads.
     led: TierUsage,
     storage: Storage,
     bytes: u64,

@@ -22,7 +22,7 @@ use super::ledger::Ledger;
 /// Intervals of the report, after a change and without one.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
 const INTERVAL_MAX: Duration = Duration::from_secs(15);
-/// Interval of full reports. They correct a peer at which a report that timed out has replaced a newer one.
+/// Interval of full reports. They correct a peer that applied a timed-out report after a newer one.
 const FULL_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -35,7 +35,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// False if this is not the next amendment.
+    /// Applies an amendment. Returns false if its serial number is not the next one.
     pub(super) fn amend(&mut self, serial: u64, changes: &UsageByAccount) -> bool {
         if serial != self.serial + 1 {
             return false;

@@ -1,4 +1,4 @@
-//! The groups of this server, and what waits in its queues.
+//! This server's Raft groups and queue lengths, for monitoring.
 
 use consensus::Group;
 
@@ -9,9 +9,9 @@ const META: &str = "_meta_";
 
 /// One replicated group that this server takes part in.
 pub struct RaftGroup {
-    /// The account its stream belongs to; of the meta group the system account.
+    /// The account of the group's stream; the system account for the meta group.
     pub account: String,
-    /// The name that infos of streams tell, too.
+    /// The group's name, as stream info also shows it.
     pub name: String,
     pub group: Group,
 }
@@ -20,12 +20,12 @@ pub struct RaftGroup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queue {
     pub name: String,
-    /// What waits in it.
+    /// The number of queued items.
     pub pending: usize,
 }
 
 impl Engine {
-    /// Every replicated group of this server; none on a server that stands alone.
+    /// Every replicated group of this server; none on a standalone server.
     pub fn raft_groups(&self) -> Vec<RaftGroup> {
         if !self.env().is_clustered() {
             return Vec::new();
@@ -51,8 +51,8 @@ impl Engine {
         meta.into_iter().chain(of_streams).collect()
     }
 
-    /// What waits for JetStream's API, in the inboxes of the streams that this server leads, and in
-    /// its groups, under nats-server's names where it has such a queue.
+    /// The lengths of the API queue, the inboxes of the streams that this server leads, and the queues of its groups.
+    /// They use nats-server's names where it has a corresponding queue.
     pub fn queues(&self) -> Vec<Queue> {
         let mut queues = vec![Queue {
             name: "JetStream API queue".to_owned(),
