@@ -60,7 +60,7 @@ impl Accounts {
             .is_some_and(|account| covers(&account.imports, subject))
     }
 
-    /// The limits that an account has for all its streams alike; none where it has tiers.
+    /// The account's flat limits. An account with tiers gets the default, unlimited ones.
     pub fn account_limits(&self, name: &str) -> Option<AccountLimits> {
         self.allowance(name).map(|allowance| match allowance {
             Allowance::Flat(limits) => limits,
@@ -74,7 +74,7 @@ impl Accounts {
         accounts.get(name)?.allowance.clone()
     }
 
-    /// Whether an account is known to have no JetStream. One whose JWT has not arrived is not.
+    /// Whether an account is known to have no JetStream. False for an account whose JWT has not arrived yet.
     pub fn is_disabled(&self, name: &str) -> bool {
         let accounts = self.by_name.read();
         accounts.get(name).is_some_and(|it| it.allowance.is_none())

@@ -78,7 +78,7 @@ pub fn domain_leader_elected(servers: &Servers) {
 pub fn server_removed(servers: &Servers, server: String, node: NodeId) {
     let event = ServerEvent {
         server,
-        // A server that is gone cannot be asked for its key any more.
+        // A removed server cannot be asked for its public key, so use its node ID.
         server_id: node.to_string(),
         ..here(servers)
     };
@@ -127,7 +127,7 @@ fn leader(servers: &Servers, local: &LocalStream) -> Option<Leader> {
     })
 }
 
-/// Events count the leader among the replicas, as reports do not.
+/// Adds the leader to the replicas. Advisories list it among them, whereas infos do not.
 fn with_leader(
     servers: &Servers,
     mut replicas: Vec<PeerInfo>,
@@ -144,7 +144,7 @@ fn with_leader(
     replicas
 }
 
-/// The consumers that events of leaders are about.
+/// The consumers that get leader advisories.
 fn consumers(replica: &Replica) -> Vec<String> {
     replica.read(|machine| {
         machine
@@ -181,7 +181,7 @@ fn publish_to_system(env: &Env, event: &Advisory) {
     }
 }
 
-/// A stream may have many consumers: so an event without subscribers is not encoded.
+/// Publishes an advisory only if it has a subscriber. That saves encoding one for each of a stream's many consumers.
 fn publish_if_subscribed(env: &Env, account: &str, event: &Advisory) {
     let bus = &env.bus;
     if bus.has_interest(account, &event.subject()) {

@@ -17,7 +17,7 @@ use crate::placement::{Reason, Refusal, tag_mismatch};
 const FACTS_TIMEOUT: Duration = Duration::from_secs(3);
 const FACTS_POLL: Duration = Duration::from_millis(20);
 
-/// For how long after this server's start a configured server that has not joined is taken to be starting too.
+/// For this long after this server's start, a configured server that has not joined is assumed to be still starting.
 const START_WINDOW: Duration = Duration::from_secs(30);
 
 /// Waits until the founders have reported their facts, and for servers that are still joining if the stream needs them.
@@ -118,7 +118,7 @@ pub fn assign(
     })
 }
 
-/// The servers for a stream's replicas as a client wants them; those in `keep` stay if they still fit.
+/// Chooses the servers for a stream at a client's request. The servers in `keep` stay if they still qualify.
 pub fn place(
     servers: &Servers,
     plan: &Plan<'_>,
@@ -167,7 +167,7 @@ pub fn relocate(
     placed.map_err(ApiError::cluster_no_peers)
 }
 
-/// As [`place`], for a move with tags: on other servers than `leaving`, all of which are there. Added servers must also
+/// As [`place`], for a move with tags. It chooses only online servers other than `leaving`, and added servers must also
 /// match `tags`.
 pub fn place_without(
     servers: &Servers,

@@ -24,7 +24,7 @@ pub struct Candidates {
 }
 
 impl Candidates {
-    /// Takes the plan, so that replicas which are proposed but not applied count towards every limit.
+    /// Uses the plan, so that replicas which are proposed but not applied count towards every limit.
     pub fn new(servers: &Servers, plan: &Plan<'_>) -> Candidates {
         let (env, standing) = (&servers.env, Standing::of(servers));
         let nodes: Vec<NodeId> = servers.meta.read(|meta| {
@@ -37,7 +37,7 @@ impl Candidates {
         let is_abandoned = |node: NodeId, load: &Load| {
             load.replicas.streams == 0 && !standing.is_voter(node) && !servers.is_online(node)
         };
-        // A store takes over the replicas of its namesakes.
+        // A new store takes over the replicas of the stores with the same server name, so their load counts for it.
         let load_of = |node| {
             let namesakes: Vec<NodeId> = servers.meta.read(|meta| meta.namesakes(node).collect());
             let mut load = plan.load(node);
@@ -52,7 +52,8 @@ impl Candidates {
             .collect();
         let group = servers.meta.group();
         let (by_node, free_memory_bytes) = servers.meta.read(|meta| {
-            // If the former store of its name returns before it votes, its replicas are given to that one.
+            // A store that is replacing another counts as offline until it votes. If the former store returned before
+            // that, it would get the new store's replicas.
             let is_contested =
                 |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
             let has_disk = |node| group.as_ref().is_none_or(|group| group.may_lead(node));
@@ -69,7 +70,7 @@ impl Candidates {
         }
     }
 
-    /// Treats a server as one that is being emptied.
+    /// Treats a server as if it were being evacuated.
     pub fn exclude(&mut self, node: NodeId) {
         if let Some(candidate) = self.by_node.get_mut(&node) {
             candidate.evacuating = true;
@@ -98,7 +99,7 @@ impl Candidates {
         Ok(self.reserve(config, keep, chosen))
     }
 
-    /// The same, on online servers only, for a move whose request names its targets.
+    /// Places a stream on online servers only, for a move whose request names its targets.
     pub fn place(
         &mut self,
         config: &StreamConfig,
@@ -120,8 +121,8 @@ impl Candidates {
         Ok(self.reserve(&stream.config, keep, chosen))
     }
 
-    /// Moves one replica out of a zone that the stream's quorum depends on, if that spreads it better and its new
-    /// server has room.
+    /// Moves one replica out of a zone that the stream's quorum depends on, if that improves the spread and the new
+    /// server has space.
     pub fn spread_out(
         &mut self,
         stream: &Assignment,
@@ -209,7 +210,7 @@ impl Candidates {
         chosen
     }
 
-    /// Whether a server can reserve this much more. One that is being removed or replaced is not asked to.
+    /// Whether a server can reserve this many more bytes. Always true for a server that is being removed or replaced.
     pub fn has_space(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
         let candidate = self.by_node.get(&node);
         candidate.is_none_or(|candidate| self.free_bytes(candidate, storage) >= bytes)
@@ -244,12 +245,12 @@ pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) 
         .collect()
 }
 
-/// The tags that a stream asks for.
+/// The tags that a stream's placement requires.
 pub fn required_tags(config: &StreamConfig) -> &[String] {
     config.placement.as_ref().map_or(&[], |it| &it.tags)
 }
 
-/// How many replicas a stream asks for.
+/// A stream's configured replica count.
 pub fn desired_replicas(config: &StreamConfig) -> usize {
     usize::try_from(config.num_replicas).unwrap_or(1).max(1)
 }

@@ -39,7 +39,7 @@ pub fn route(
         })
 }
 
-/// Adds the error that the next dead letter would meet, so that it shows before there is one.
+/// Adds the error that copying the next dead letter would hit, so that the info shows it in advance.
 pub fn check_route(env: &Env, meta: &MetaGroup, origin: &StreamKey, info: &mut DeadLetterInfo) {
     if let Err(error) = route(env, meta, origin, &info.stream) {
         info.error = Some(error);

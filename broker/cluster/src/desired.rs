@@ -41,7 +41,7 @@ pub fn describe(
     })
 }
 
-/// Why a stream stays where it should not be, if it does.
+/// Why a misplaced stream cannot be moved; `None` if it is not misplaced.
 fn waiting(servers: &Servers, stream: &Assignment) -> Option<DesiredStatus> {
     let unique_tag = servers.env.options.unique_tag.as_deref();
     let keep = servers.meta.read(|meta| fitting(meta, unique_tag, stream));

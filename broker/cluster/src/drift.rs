@@ -1,6 +1,6 @@
-//! The one comparison of this server's replicas with the committed meta state.
+//! Compares this server's replicas with the committed meta state.
 //!
-//! The reconciler corrects what it finds, and the health reports and metrics show it.
+//! The reconciler corrects the differences, and the health reports and metrics show them.
 
 use std::collections::BTreeSet;
 

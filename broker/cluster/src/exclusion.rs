@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::Standing;
 use super::{LocalMember, RPC_TIMEOUT, read_index};
 
-/// How often the connected peers are compared with those that were asked.
+/// How often to check whether the set of connected peers has changed since the last query.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the same peers are asked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub async fn run(member: Arc<LocalMember>) {
         }
         match member.exclusion() {
             Some(_) if is_readmitted(&member).await => set(&member, None),
-            // It may hold the only replica of a stream.
+            // A removed server asks to join again, because it may hold the only replica of a stream.
             Some(Exclusion::Removed) => member.notify_formation(Event::JoinsAnew),
             Some(Exclusion::Replaced) | None => {}
         }
@@ -42,7 +42,8 @@ pub async fn run(member: Arc<LocalMember>) {
     }
 }
 
-/// Asks the connected peers once. One that lags may not know of a removal, so any that does is believed.
+/// Asks the connected peers once whether this server is excluded. A lagging peer may not know of a removal, so one
+/// positive response is enough.
 pub async fn check(member: &LocalMember) {
     let env = &member.servers.env;
     let has_joined = member.servers.meta.read(|meta| is_listed(meta, env.node()));
@@ -64,7 +65,8 @@ pub async fn check(member: &LocalMember) {
     }
 }
 
-/// Handles [`rpc::IsExcluded`]. Only a current meta state of the server's own cluster excludes it.
+/// Handles [`rpc::IsExcluded`]. A server is reported as excluded only on the basis of a current meta state of its own
+/// cluster.
 pub async fn decide(
     member: &LocalMember,
     node: NodeId,

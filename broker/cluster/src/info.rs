@@ -20,7 +20,7 @@ fn is_quorum_online(servers: &Servers, group: &Group) -> bool {
     })
 }
 
-/// The servers behind a stream; `None` on a server that stands alone.
+/// The servers behind a stream; `None` on a standalone server.
 pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInfo> {
     let name = servers.cluster_name()?;
     let assignment = local.replica.assignment.read().clone();
@@ -40,7 +40,7 @@ pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInf
         .group()
         .map(Group::members)
         .unwrap_or_default();
-    // A replica may have everything before the group can rely on it, which takes a vote in each voter set.
+    // A replica may have the whole log before the group can rely on it. For that it must be a voter in every voter set.
     let voter_sets = local
         .replica
         .group()
@@ -96,10 +96,9 @@ pub struct MetaCluster {
     pub leader: String,
     /// The leader's id, empty while there is none.
     pub leader_peer: String,
-    /// The other servers, and while there is no leader this one too. How far they are is known only if
-    /// this server leads.
+    /// The other servers, plus this one while there is no leader. Their progress is known only if this server leads.
     pub replicas: Vec<PeerInfo>,
-    /// Servers that take part in it.
+    /// The number of servers in the meta group.
     pub size: usize,
     /// Committed entries that are not applied here yet.
     pub pending: u64,
@@ -108,12 +107,12 @@ pub struct MetaCluster {
     /// The number and bytes of the entries in the local log: those after the last checkpoint, and some
     /// before it.
     pub logged: (u64, u64),
-    /// Names of servers that are being emptied.
+    /// The names of the servers that are being evacuated.
     pub evacuating: Vec<String>,
 }
 
 impl Servers {
-    /// `None` on a server that stands alone.
+    /// The meta group's info; `None` on a standalone server.
     pub fn meta_info(&self, pending_requests: usize) -> Option<MetaCluster> {
         let name = self.cluster_name()?;
         let group = self.meta.group();

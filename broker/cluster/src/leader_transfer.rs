@@ -59,7 +59,7 @@ pub async fn hand_over_meta(servers: &Servers) {
 
 fn log_failure(group: &Group, transfer: Result<NodeId, ChangeError>) {
     match transfer {
-        // The others are shutting down too.
+        // Having no target is not an error: the other servers may be shutting down too.
         Ok(_) | Err(ChangeError::NoTarget) => {}
         Err(error) => tracing::warn!(group = %group.id(), %error, "leadership transfer failed"),
     }
@@ -78,7 +78,7 @@ pub fn successor(
     })
 }
 
-/// The same, even on a server that is being evacuated.
+/// Like [`successor`], but also accepts a server that is being evacuated.
 pub fn any_successor(
     servers: &Servers,
     group: &Group,

@@ -24,7 +24,7 @@ pub struct LocalMember {
     leaderless: Leaderless,
     /// The queue of the bootstrap and join task.
     pub formation: Mutex<Option<mpsc::Sender<Event>>>,
-    /// The cluster's first members, once this server is one.
+    /// The servers that bootstrapped the cluster. Empty until this server is a member.
     pub founders: Mutex<BTreeSet<NodeId>>,
     /// Which cluster the store belongs to.
     pub lineage: watch::Sender<Lineage>,

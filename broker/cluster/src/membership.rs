@@ -26,7 +26,7 @@ use crate::servers::standing::{Standing, final_voters};
 use crate::{LocalMember, Servers};
 
 const RESUME_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a request to remove a running server waits for its replicas to leave: less than clients wait.
+/// How long a request to remove a running server waits for its replicas to leave. This is less than the clients' timeout.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
 const DRAIN_POLL: Duration = Duration::from_millis(50);
 
@@ -47,7 +47,7 @@ impl MembershipChanges {
         }
     }
 
-    /// Completes what this or an earlier leader has begun.
+    /// Completes the membership changes that this or an earlier meta leader has begun.
     pub async fn run(self: Arc<Self>) {
         let mut roles = self.servers.meta.role_changes();
         loop {
@@ -75,7 +75,7 @@ impl MembershipChanges {
         }
         let standing = Standing::of(&self.servers);
         for (node, successor) in self.servers.meta.read(|meta| standing.removals(meta)) {
-            // One that has to wait does not hold up the others.
+            // A removal that has to wait does not block the others.
             match self.continue_removal(node, successor).await {
                 Ok(Removal::Complete) => break,
                 Ok(Removal::Draining) | Err(ChangeError::Away(_)) => {}
@@ -85,7 +85,8 @@ impl MembershipChanges {
         Ok(())
     }
 
-    /// Takes the next step of an admission. The server asks again until it is a voter. `founder` had its name at bootstrap.
+    /// Takes the next step of an admission. The joining server repeats its request until it is a voter. `founder` is
+    /// the node that had this server name at bootstrap.
     pub async fn admit(&self, node: NodeId, name: &str, founder: Option<NodeId>) {
         let Ok(_turn) = self.turn.try_lock() else {
             return;
@@ -111,9 +112,11 @@ impl MembershipChanges {
         if voters.contains(&node) || meta.read(|meta| meta.retiring().contains(&node)) {
             return Ok(());
         }
-        // As a learner it finds the leader, and reports its facts. Without that record, it would be unknown which store it replaces.
+        // As a learner, the server finds the leader and reports its facts. That record shows which store it replaces,
+        // if any.
         group.add_learner(node).await?;
-        // A level 1 server turns JetStream off if it sees another voter with its name, so it cannot wait for that.
+        // Wait for the record before making the server a voter, except at level 1. A level 1 server turns JetStream off
+        // if it sees another voter with its name, so the old voter must be replaced at once.
         let is_recorded = meta.read(|meta| meta.servers().contains_key(&node));
         if !is_recorded && self.servers.env.level.get() > Level::BASE {
             return Ok(());
@@ -125,7 +128,7 @@ impl MembershipChanges {
             let unrecorded = founder.filter(|it| *it != node && !meta.servers().contains_key(it));
             named.map(|(other, _)| *other).chain(unrecorded).collect()
         });
-        // The store that has the name is back after all.
+        // The former store with this name is online again, so it is not replaced.
         if (namesakes.iter()).any(|other| voters.contains(other) && self.servers.is_online(*other))
         {
             return Ok(());
@@ -137,8 +140,9 @@ impl MembershipChanges {
         self.resume().await
     }
 
-    /// Removes a server at an administrator's request. At feature level 3 a running server's replicas may still be leaving
-    /// on return. Below it nothing records the request, which must be repeated until the removal is complete.
+    /// Removes a server at an administrator's request. From feature level 3, the request is recorded, and a running
+    /// server's replicas may still be moving when this returns. Below level 3, the request must be repeated until the
+    /// removal is complete.
     ///
     /// A request for a server that is offline does not wait for its replicas.
     pub async fn remove(&self, node: NodeId) -> Result<(), ChangeError> {
@@ -226,15 +230,16 @@ impl MembershipChanges {
         }
         self.member.keep_out(node);
         let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
-        // Outside the meta group it would learn of no later change, and keep serving the streams that it leads.
+        // Drain the server before removing its vote. Outside the meta group it would learn of no later change, and keep
+        // serving the streams that it leads.
         if successor.is_none() && final_voters(&group).contains(&node) {
             if self.servers.is_online(node) {
-                // It may have been offline when its removal was requested.
+                // Start the evacuation here too, because the server may have been offline when its removal was requested.
                 set_evacuating(&self.servers.meta, node, true).await?;
                 let reassigned = self.reassign_streams(&mut self.servers.meta.plan(), node, None);
                 reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
             }
-            // The evacuation records that it ran, so a lost connection does not cut the drain short.
+            // The evacuation flag records that the server was online, so a lost connection does not cut the drain short.
             let is_draining = self.servers.meta.read(|meta| meta.is_evacuating(node));
             if is_draining && self.servers.meta.plan().load(node).replicas.streams > 0 {
                 return Ok(Removal::Draining);
@@ -297,9 +302,9 @@ impl MembershipChanges {
                 }
                 None => match candidates.relocate(&stream, &staying) {
                     Ok(replicas) => replicas,
-                    // Relocation moves it once that keeps the spread.
+                    // The relocator moves this stream later, once that is possible without reducing its spread.
                     Err(refusal) if refusal.0.contains(&Reason::LessSpread) => continue,
-                    // Relocation adds a replica once a server is eligible.
+                    // The relocator adds the missing replica once a server is eligible.
                     Err(_) if self.servers.is_online(old) && !staying.is_empty() => staying,
                     Err(_) if self.servers.is_online(old) => continue,
                     Err(error) => {

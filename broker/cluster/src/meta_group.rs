@@ -1,8 +1,7 @@
 //! The meta group's replica on this server: the state of `replicas::meta` behind a log.
 //!
-//! Its checkpoint is one small file with a checksum and two copies of everything, so that a flipped bit costs
-//! nothing. The one before is kept, too: where the log still goes back to it, even a lost file costs no more than
-//! a longer replay.
+//! Its checkpoint is one small file with a checksum and two copies of everything, so that a flipped bit costs nothing.
+//! The previous checkpoint is kept too. If the log still reaches back to it, a lost file costs only a longer replay.
 
 mod encoding;
 pub mod plan;
@@ -46,7 +45,7 @@ pub struct MetaGroup {
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
     held: RwLock<Held>,
-    /// A command could not be read, so that nothing after it is applied.
+    /// A command could not be decoded, so no later command is applied.
     has_failed: AtomicBool,
     /// This replica was corrupt, and has been released from the group to join it again.
     pub is_rejoining: AtomicBool,
@@ -72,8 +71,8 @@ pub struct MetaGroup {
 }
 
 impl MetaGroup {
-    /// Opens the checkpoint in `dir`. Changes are reported on the returned channel from then on;
-    /// it needs no bound, since every change was committed and the reader only keeps up with it.
+    /// Opens the checkpoint in `dir`. Later changes are reported on the returned channel. The channel needs no bound,
+    /// because it carries only committed changes and the reconciler keeps up with those.
     pub fn open(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -178,7 +177,7 @@ impl MetaGroup {
         Plan::new(self, underway)
     }
 
-    /// Proposes a change that depends on nothing.
+    /// Proposes a change that does not depend on the planned state.
     pub fn propose(&self, command: &MetaCommand) -> Result<(), ProposeError> {
         self.plan().propose(command)
     }
@@ -270,7 +269,7 @@ impl MetaGroup {
         change(&mut held.state);
         let seal = self.seal.lock().clone();
         if let Some(seal) = seal {
-            // Twice, so that the previous checkpoint is no way back either.
+            // Store it twice, so that the fallback checkpoint also has the change.
             self.store(&seal, &held)?;
             self.store(&seal, &held)?;
         }
@@ -305,8 +304,8 @@ fn previous(file: &Path) -> PathBuf {
     file.with_extension("previous")
 }
 
-/// The newest undamaged checkpoint. Without one the log shows whether there was any: it begins later
-/// then, and this replica gets its state from the others.
+/// Loads the newest intact checkpoint. If there is none although one was written, the log no longer starts at its first
+/// entry, and this replica gets its state from the others.
 fn load(fs: &dyn FileSystem, file: &Path) -> std::io::Result<Option<Checkpoint>> {
     for candidate in [file.to_owned(), previous(file)] {
         if !fs.exists(&candidate)? {
@@ -469,7 +468,7 @@ impl SnapshotWriter for Writer {
 
     fn finish(&mut self, seal: Bytes) -> Result<(), MachineError> {
         let held = encoding::decode_snapshot(&self.received).map_err(MachineError::new)?;
-        // A replica that rejoins may be ahead of the snapshot. Its state never goes back.
+        // A rejoining replica may be ahead of the snapshot. It then keeps its own state, which must never go back.
         let held = match self.group.applied_index() > held.applied {
             true => self.group.held.read().clone(),
             false => held,

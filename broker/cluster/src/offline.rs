@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::meta_group::MetaGroup;
 
-/// Waits before a replica is opened again: doubled from the first to the longest.
+/// The backoff before a replica is reopened. It doubles from this value up to its maximum.
 pub const FIRST_WAIT: Duration = Duration::from_secs(1);
 pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
 /// Replicas of this server that are out of service, by stream.

@@ -3,10 +3,11 @@
 //! A server qualifies when it is online and not evacuated, carries every required tag and none of the excluded ones
 //! (`!tag`), and has room for the stream's `max_bytes`. Among those, the server that shares a zone, and then a node,
 //! with the fewest replicas of the stream wins. Then the fewest replicas, the most free storage and the name decide.
-//! When clients say where a stream is to be, a majority of its replicas is enough for now: the others may be on servers
-//! that are away, if there are no better ones.
+//! For a client's request, only a majority of the chosen servers must be online. The rest may be offline, if there are
+//! no better ones.
 //!
-//! A running replica is not given up for a worse spread as long as the cluster has a server that would keep it.
+//! A running replica is not moved if that worsens the spread, as long as the cluster has a server that would preserve
+//! the spread.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -50,7 +51,7 @@ pub struct Requirements<'a> {
     pub keep: &'a [NodeId],
     /// Servers that hold a replica and are to give it up.
     pub leaving: &'a [NodeId],
-    /// Less than half of the servers may be away, and get their replicas when they are back.
+    /// A minority of the chosen servers may be offline. They get their replicas when they return.
     pub can_wait: bool,
 }
 
@@ -65,7 +66,7 @@ pub enum Reason {
     MaxHaAssets,
     MissingTag(String),
     UnwantedTag(String),
-    /// Only for a move, so it is never sent to another cluster.
+    /// The move would reduce the spread. This occurs only for moves, so it is never sent to another cluster.
     LessSpread,
 }
 
@@ -157,8 +158,8 @@ fn select<'a>(
     (chosen, reasons)
 }
 
-/// Whether a move would end with more overlap than the stream has now, although the cluster could do better: with a
-/// server that is offline or full, or by not moving. Replacing a replica that is down comes before the spread.
+/// Whether a move would spread the replicas worse than now, although that is avoidable: by waiting for a server that is
+/// offline or full, or by not moving. Replacing a replica that is down takes priority over the spread.
 fn reduces_spread(candidates: &[Candidate], required: &Requirements<'_>, after: Overlap) -> bool {
     let holds =
         |c: &&Candidate| required.keep.contains(&c.node) || required.leaving.contains(&c.node);
@@ -186,7 +187,7 @@ fn overlap<'a>(servers: impl IntoIterator<Item = &'a Candidate>) -> Overlap {
     Overlap::of(servers.into_iter().map(|c| Location::of(&c.tags)))
 }
 
-/// Why a server cannot hold a replica, whichever others do.
+/// Why a server cannot hold a replica, regardless of which other servers are chosen.
 fn objection(candidate: &Candidate, required: &Requirements<'_>) -> Option<Reason> {
     let mismatch = tag_mismatch(&candidate.tags, required.tags);
     // A replica that is offline for a while is no reason to build another one.
@@ -246,7 +247,7 @@ pub struct Spread<'a> {
 }
 
 impl<'a> Spread<'a> {
-    /// A stream whose tags ask for one value, such as a zone, is not spread.
+    /// If the stream's tags require one value of the unique tag, such as one zone, its replicas need not differ in that tag.
     pub fn new(unique_tag: Option<&'a str>, required: &[String]) -> Self {
         Spread {
             prefix: unique_tag.filter(|prefix| unique_value(required, prefix).is_none()),
@@ -254,7 +255,7 @@ impl<'a> Spread<'a> {
         }
     }
 
-    /// Takes the value in a server's tags. False if it has none, or that is taken.
+    /// Records a server's value of the unique tag. Returns false if it has none, or another replica already has that value.
     pub fn insert(&mut self, tags: &[String]) -> bool {
         let Some(prefix) = self.prefix else {
             return true;

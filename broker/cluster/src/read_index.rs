@@ -1,6 +1,6 @@
 //! Raft's ReadIndex for the meta state.
 //!
-//! A follower's meta state may lag by any amount. Whatever must not act on an old one waits here first.
+//! A follower's meta state may lag by any amount. Code that must not act on a stale state waits here first.
 
 use std::time::Duration;
 

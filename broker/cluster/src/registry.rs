@@ -33,7 +33,7 @@ impl Open {
     }
 }
 
-/// Counts each replica as a step, for the tests of how cost grows.
+/// Collects replicas, and counts each as a unit of work for the tests that check how cost scales.
 fn visit<'a>(replicas: impl Iterator<Item = &'a Arc<LocalStream>>) -> Vec<Arc<LocalStream>> {
     replicas
         .inspect(|_| subject::work::add(1))
@@ -88,7 +88,7 @@ impl Registry {
             .collect()
     }
 
-    /// Those of them that have work, which stay due until they have none.
+    /// The due replicas for which `has_work` is true. They stay due until it is false.
     pub fn due_while(
         &self,
         duty: Duty,
@@ -121,7 +121,7 @@ impl Registry {
             .collect()
     }
 
-    /// The open replica with the next higher group, or else the lowest.
+    /// The open replica with the next higher group ID, wrapping around to the lowest.
     pub fn after(&self, group: u64) -> Option<(u64, StreamKey)> {
         let by_group = &self.open.read().by_group;
         let (group, local) = by_group.range(group + 1..).chain(by_group).next()?;

@@ -88,7 +88,7 @@ impl Servers {
         self.standalone_name.read().clone()
     }
 
-    /// The store that has this name now.
+    /// The store that currently has this server name.
     pub fn server_named(&self, name: &str) -> Option<NodeId> {
         let standing = standing::Standing::of(self);
         self.meta.read(|meta| {

@@ -18,11 +18,12 @@ const SETTLE_POLL: Duration = Duration::from_millis(10);
 #[derive(Default)]
 pub(super) struct Pending {
     pub(super) claims: BTreeMap<u64, Claim>,
-    /// Counts changes.
+    /// Incremented whenever the claims change.
     pub(super) version: u64,
 }
 
-/// Keeps a claim in this cluster's listing. Once it is dropped, the others free what no stream has.
+/// Keeps a claim in this cluster's listing. Once it is dropped, the other clusters free the claimed name and subjects
+/// unless a stream uses them.
 pub struct Reservation {
     federation: Arc<Federation>,
     id: u64,
@@ -54,7 +55,7 @@ impl Reservation {
 }
 
 impl Federation {
-    /// Syncs with the clusters whose entries stand against a claim, since those may be stale.
+    /// Syncs with the clusters whose directory entries conflict with a claim, because those entries may be stale.
     pub async fn refresh_rivals(&self, claim: &Claim) {
         let objections = self.directory(|directory| claim.objections(directory, ""));
         let rivals = objections.iter().filter_map(|verdict| match verdict {
@@ -64,7 +65,8 @@ impl Federation {
         join_all(rivals).await;
     }
 
-    /// On the meta leader: asks every reachable cluster, so that all of them find the stream as soon as it exists.
+    /// On the meta leader: sends a claim to every reachable cluster, not just a majority, so that all of them can find
+    /// the stream as soon as it exists.
     pub async fn claim(self: &Arc<Self>, claim: &Claim) -> Result<Reservation, Refusal> {
         let elected = self.meta.leader_since();
         let reservation = self.reserve(claim).await?;
@@ -80,14 +82,15 @@ impl Federation {
         };
         let verdicts = join_all(members.into_iter().map(ask)).await;
         rules::tally(self.votes(), &verdicts)?;
-        // Another leader's listing has no such claim, and may have freed it.
+        // The leadership must have lasted throughout. Another leader's listing lacks this claim, so other clusters may
+        // have freed it.
         match self.meta.is_leader() && self.meta.leader_since() == elected {
             true => Ok(reservation),
             false => Err(Refusal::Deposed),
         }
     }
 
-    /// This cluster's own grant.
+    /// Grants a claim in this cluster itself.
     async fn reserve(self: &Arc<Self>, claim: &Claim) -> Result<Reservation, Refusal> {
         let _deciding = self.deciding.lock().await;
         let objections = self.directory(|directory| claim.objections(directory, ""));
@@ -102,10 +105,11 @@ impl Federation {
         Ok(Reservation { federation, id })
     }
 
-    /// On the meta leader: answers another cluster's claim. A grant is durable before it is given.
+    /// On the meta leader: decides another cluster's claim. A grant is made durable before it is returned.
     pub async fn grant(&self, claimant: &str, votes: bool, claim: &Claim) -> Option<Verdict> {
         let _deciding = self.deciding.lock().await;
-        // In this order: a claim ends only after its stream is in the state.
+        // Check the pending claims before the streams. A claim ends only after its stream is in the meta state, so one
+        // of the two checks sees it.
         let is_contended = {
             let pending = self.claims.lock();
             pending.claims.values().any(|own| own.contends_with(claim))

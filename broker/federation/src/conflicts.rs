@@ -30,9 +30,9 @@ fn find(federation: &Federation) -> BTreeMap<StreamKey, Conflict> {
     federation.meta.read(|meta| rules::conflicts(meta, &here))
 }
 
-/// Returns whether nothing is left to do.
+/// Suspends and resumes streams as needed. Returns whether nothing is left to do.
 async fn settle(federation: &Federation) -> bool {
-    // A stale entry suspends nothing.
+    // Refresh the rivals' entries first, so that a stale entry does not suspend a stream.
     let rivals = find(federation).into_iter().filter(|(key, _)| {
         let stream = federation.meta.assignment(key);
         stream.is_some_and(|stream| stream.suspension().is_none())

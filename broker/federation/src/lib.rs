@@ -39,7 +39,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use wire::{Call, Envelope, Heartbeat, Method};
 
-/// The maximum number of other clusters, including extending leafnodes. Each one receives from all the others.
+/// The maximum number of other clusters, including leafnodes that extend the domain. The number is limited because each
+/// cluster receives from all the others.
 pub const MEMBERS_MAX: usize = 64;
 /// A cluster that has been silent for this long is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
@@ -144,7 +145,7 @@ impl Federation {
         self.membership().is_none_or(|membership| membership.votes)
     }
 
-    /// Notes a sign of life. False if there is no space for another cluster.
+    /// Records a heartbeat. Returns false if its cluster is new and the limit on clusters is reached.
     pub fn hear(&self, heartbeat: &mut Heartbeat) -> bool {
         let is_member = self.is_member(&heartbeat.cluster);
         let mut peers = self.peers.lock();
@@ -202,7 +203,7 @@ impl Federation {
         }
     }
 
-    /// The cluster to which requests for a stream go that this one does not serve.
+    /// The cluster that receives the requests for a stream which this cluster does not serve.
     pub fn owner(&self, account: &str, stream: &str) -> Option<String> {
         let holders: Vec<_> = self.directory(|directory| {
             let holders = directory.holders(account, stream);
@@ -280,7 +281,7 @@ impl Federation {
         }
     }
 
-    /// Waits on the meta leader until what it proposed shows in the state.
+    /// On the meta leader: waits until `shows` finds a proposed change in the meta state.
     pub async fn applied(&self, shows: impl Fn(&MetaState) -> bool) -> bool {
         let (meta, deadline) = (&self.meta, Instant::now() + APPLY_TIMEOUT);
         while !meta.read(&shows) {
@@ -305,7 +306,8 @@ impl Federation {
         if env.level.get() < level {
             return false;
         }
-        // A standalone server has not recorded its level. An older release must not open this store from here on.
+        // A standalone server may not have recorded its level. Record it now, because an older release must no longer
+        // open this store.
         if meta.read(MetaState::level) < level {
             meta.propose(&MetaCommand::RaiseLevel { level }).ok();
         }
@@ -336,7 +338,7 @@ struct Replies {
     waiting: Mutex<HashMap<u64, oneshot::Sender<Bytes>>>,
 }
 
-/// The reply is no longer awaited once this is dropped.
+/// Registers a request that awaits its reply, until this is dropped.
 struct Ticket {
     replies: Arc<Replies>,
     number: u64,

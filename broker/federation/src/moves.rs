@@ -1,5 +1,5 @@
-//! The meta leaders' part in a move between clusters. The source records each decision before it tells the target, and
-//! repeats itself until the target confirms. The target only drops a copy whose move is evidently over.
+//! The meta leaders' part in a move between clusters. The source records each decision before it notifies the target,
+//! and retries until the target confirms. The target drops a copy on its own only if the move is evidently over.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ async fn advance(federation: &Federation, stream: &Assignment) {
                 created_ns: stream.created_ns,
             };
             match federation.call(to, activate).await {
-                // Requests have to find the copy before the original is gone.
+                // Sync with the target first, so that requests find the copy before the original is gone.
                 Some(true) if federation.sync(to).await && remove(federation, stream).await => {
                     tracing::info!(account = key.0, stream = key.1, to, "stream move completed");
                 }
@@ -101,8 +101,8 @@ async fn advance(federation: &Federation, stream: &Assignment) {
     }
 }
 
-/// On the target: deletes a copy while another cluster serves the stream and is not moving it. A delayed call can create
-/// one after its move has ended, and no source would ever abort it.
+/// On the target: deletes a copy if another cluster serves the stream and is not moving it. A delayed call can create
+/// such a copy after its move has ended, and no source would ever abort it.
 async fn drop_if_abandoned(federation: &Federation, copy: &Assignment) {
     let serving = || {
         federation.directory(|directory| {
@@ -142,7 +142,8 @@ async fn remove(federation: &Federation, stream: &Assignment) -> bool {
     is_proposed && federation.applied(is_gone).await
 }
 
-/// On the source: records what the stream's leader reports. Only a move that is still copying can end either way.
+/// On the source: commits or cancels a move, as the stream's leader reports. Only a move that is still copying can be
+/// decided.
 pub(super) async fn conclude(
     federation: &Federation,
     key: &StreamKey,
@@ -187,11 +188,11 @@ pub(super) async fn prepare(
     let planned = federation.meta.plan().stream(&account, &name);
     match planned {
         Some(stream) if is_copy(&stream, id) => return Some(Ok(())),
-        // Activated since this was sent.
+        // The copy has been activated since this call was sent.
         Some(stream) if stream.created_ns == created_ns && stream.ownership.is_none() => {
             return None;
         }
-        // Left by an earlier move of this stream, which the source has given up.
+        // This copy is left over from an earlier move of the stream, which the source has cancelled.
         Some(stream) if stream.created_ns == created_ns && stream.is_arriving() => {
             remove(federation, &stream).await.then_some(())?;
         }

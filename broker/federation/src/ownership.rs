@@ -102,8 +102,8 @@ pub async fn abandon(federation: &Federation, stream: &Assignment, reason: &str)
     is_cancelled
 }
 
-/// Refuses to delete or move a stream until its last move is over in both clusters. A source that found the copy
-/// missing would serve its own again.
+/// Refuses to delete or move a stream until its last move has ended in both clusters. A source that found the copy
+/// missing would serve its own stale stream again.
 pub async fn check_settled(federation: &Federation, stream: &Assignment) -> Result<(), ApiError> {
     let source = || {
         federation.directory(|directory| {

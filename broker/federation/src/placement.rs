@@ -1,5 +1,5 @@
-//! Chooses the cluster for a stream whose placement names none: this one if it can hold the stream, else the first
-//! other that says it can.
+//! Chooses the cluster for a stream whose placement names none: this one if it can hold the stream, otherwise the first
+//! other cluster that accepts it.
 
 use cluster::assignment;
 use cluster::candidates::required_tags;
@@ -25,14 +25,15 @@ pub async fn choose(
         .placement
         .as_ref()
         .is_some_and(|it| !it.cluster.is_empty());
-    // MQTT's store takes fewer replicas instead, and stays near its clients.
+    // The MQTT session stream stays near its clients, and uses fewer replicas if necessary.
     if is_pinned || config.name == mqtt::limits::STREAM {
         return Ok(None);
     }
     let Err(mut refusal) = assignment::probe(&federation.servers, config, keep) else {
         return Ok(None);
     };
-    // A restart must not decide for good in which region a stream is.
+    // Stay in this cluster if servers are only offline or still starting. A restart must not permanently decide a
+    // stream's region.
     let has_tags = !required_tags(config).is_empty();
     if refusal.0.contains(&Reason::Offline)
         || !has_tags && (is_standalone || assignment::expects_servers(&federation.servers))
@@ -52,7 +53,7 @@ pub async fn choose(
     Err(ApiError::cluster_no_peers(refusal))
 }
 
-/// The quickest to agree, which is usually the nearest, or else the reasons of all.
+/// The first cluster to accept the stream, which is usually the nearest. The error has the reasons of all clusters.
 async fn probe_others(
     federation: &Federation,
     account: &str,

@@ -23,7 +23,7 @@ pub struct Claim {
     pub account: String,
     pub name: String,
     pub subjects: Vec<String>,
-    /// Of the stream if it exists already, so that it is not its own rival.
+    /// The stream's creation time if it already exists, so that the claim does not conflict with the stream itself.
     pub created_ns: Option<i64>,
 }
 
@@ -31,9 +31,9 @@ pub struct Claim {
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     Granted,
-    /// This cluster has asked for the same.
+    /// The named cluster has claimed the same name or subjects.
     Contended(String),
-    /// A stream of this cluster has it.
+    /// A stream in the named cluster has the name or subjects.
     Taken(String),
 }
 
@@ -165,8 +165,8 @@ pub fn difference(listing: &Listing, theirs: &Digests) -> Difference {
     difference
 }
 
-/// The changes that make `known` agree with its owner. Streams in `granted` were claimed after the owner was asked, so
-/// its answer may be older than what is known of them.
+/// The changes that bring `known` in line with its owner's listing. Streams in `granted` were claimed after the owner
+/// was queried, so the response may be older than their known entries.
 pub fn changes(
     known: &Listing,
     difference: &Difference,
@@ -203,7 +203,7 @@ impl Claim {
         }
     }
 
-    /// The claimant's entry once this is granted.
+    /// The claimant's directory entry once this claim is granted.
     pub fn granted(&self, before: Option<&Entry>) -> Entry {
         let mut entry = before.cloned().unwrap_or_default();
         self.add_to(&mut entry);
@@ -253,7 +253,7 @@ pub fn tally(votes_here: bool, verdicts: &[(bool, Option<Verdict>)]) -> Result<(
     if let Some(Verdict::Taken(holder)) = answers().find(|one| matches!(one, Verdict::Taken(_))) {
         return Err(Refusal::Rival(holder.clone()));
     }
-    // A hub that is itself a leafnode of another domain has only leafnodes around it.
+    // If no cluster votes, all do. That happens when the hub is itself a leafnode of another domain.
     let all_vote = !votes_here && verdicts.iter().all(|(votes, _)| !votes);
     let own = usize::from(votes_here || all_vote);
     let others = || verdicts.iter().filter(|(votes, _)| *votes || all_vote);
@@ -280,8 +280,8 @@ pub struct Conflict {
     pub stream: String,
 }
 
-/// The local streams that share a name or subjects with an older stream elsewhere. Only clusters that did not know of
-/// each other can have made them. Both sides compute the same winner.
+/// The local streams that share a name or subjects with an older stream elsewhere. Such conflicts arise only between
+/// clusters that did not know of each other. Both sides compute the same winner.
 pub fn conflicts(meta: &MetaState, here: &str) -> BTreeMap<StreamKey, Conflict> {
     let mut found = BTreeMap::new();
     for (cluster, member) in meta.directory().members() {
@@ -312,7 +312,7 @@ mod tests;
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Difference {
     pub votes: bool,
-    /// `streams` has all there is in these.
+    /// The buckets whose complete content is in `streams`.
     pub buckets: BTreeSet<u8>,
     pub streams: Listing,
     /// Further buckets differ.

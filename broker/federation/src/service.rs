@@ -23,7 +23,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// Time between two heartbeats without a change, and between two reports of usage that has not changed.
 const HEARTBEAT: Duration = Duration::from_millis(500);
 const USAGE_INTERVAL: Duration = Duration::from_secs(5);
-/// Messages of other clusters that wait, and calls that are answered at the same time. Callers time out on the rest.
+/// The maximum number of queued messages from other clusters, and of calls that are handled concurrently. Any further
+/// callers time out.
 const WAITING_MAX: usize = 1024;
 const CALLS_MAX: usize = 1024;
 
@@ -92,7 +93,7 @@ pub async fn run(federation: Arc<Federation>, host: Arc<dyn Host>) {
         warned: BTreeSet::new(),
     };
     if !initiates && !federation.is_active() {
-        // Either a leafnode makes itself known, or a reload makes this server one.
+        // Stay silent until a leafnode sends a message, or a reload makes this server a leafnode.
         while tokio::time::timeout(USAGE_INTERVAL, messages.recv())
             .await
             .is_err()
@@ -243,7 +244,7 @@ impl Service {
     }
 }
 
-/// `None` leaves the caller to try again, perhaps with the next leader.
+/// Handles a call. With `None`, no response is sent and the caller retries, perhaps with the next leader.
 async fn respond(
     federation: &Arc<Federation>,
     host: &dyn Host,

@@ -20,7 +20,7 @@ pub(super) struct State {
     last: tokio::sync::Mutex<Option<Instant>>,
     /// The claims granted since the cluster was last asked.
     pub(super) granted: Mutex<BTreeSet<StreamKey>>,
-    /// The digest of its entries in the directory, with the applied index at which it was computed.
+    /// The digest of the cluster's entries in the directory, with the applied index at which it was computed.
     digest: Mutex<Option<(u64, u64)>>,
 }
 
@@ -40,7 +40,7 @@ impl Federation {
     /// This cluster's own listing.
     pub fn listing(&self) -> Arc<Listing> {
         let (meta, mut cached) = (&self.meta, self.listing.lock());
-        // Locked throughout: a claim that ends meanwhile would be in neither.
+        // Hold the lock throughout. A claim that ended in between would be missing from both the streams and the claims.
         let pending = self.claims.lock();
         let version = (meta.applied_index(), pending.version);
         if let Some(cached) = cached.as_ref().filter(|cached| cached.version == version) {
@@ -89,7 +89,8 @@ impl Federation {
             && self.sync_state(&heartbeat.cluster).last.try_lock().is_ok()
     }
 
-    /// On the meta leader: makes a cluster's entries at least as new as this call. False if that failed.
+    /// On the meta leader: updates a cluster's entries to a state no older than the start of this call. Returns false
+    /// on failure.
     pub async fn sync(&self, cluster: &str) -> bool {
         if !self.is_reachable(cluster) {
             return false;
@@ -145,7 +146,7 @@ impl Federation {
         let call = Pull(digests.unwrap_or_default());
         let difference: Difference = self.call(cluster, call).await?;
         let _deciding = self.deciding.lock().await;
-        // Another leader's grants are not in `granted`.
+        // Discard the result after a leader change, because another leader's grants are not in `granted`.
         if self.meta.leader_since() != elected {
             return None;
         }

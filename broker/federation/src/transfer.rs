@@ -42,7 +42,7 @@ async fn changed(replica: &Replica, known: &Option<Ownership>) {
     }
 }
 
-/// Runs beside a leader that serves, and returns when it has to stop: true if the stream is to be frozen.
+/// Runs beside a serving leader, and returns when that leader must stop serving. Returns true if the stream must be frozen.
 pub async fn until_suspended(federation: &Federation, local: &Arc<LocalStream>) -> bool {
     loop {
         let now = ownership(&local.replica);
@@ -63,7 +63,7 @@ pub async fn until_suspended(federation: &Federation, local: &Arc<LocalStream>) 
     }
 }
 
-/// On a leader that does not serve: returns once it may.
+/// On a leader that is not serving: waits until it may serve.
 pub async fn until_servable(federation: &Federation, local: &Arc<LocalStream>, freezes: bool) {
     while freezes
         && local
@@ -107,7 +107,8 @@ pub async fn until_servable(federation: &Federation, local: &Arc<LocalStream>, f
     }
 }
 
-/// This server may not know of the move yet, so it queries the meta leader first.
+/// Unfreezes the stream if it stays in this cluster. This server may not know of the move yet, so it catches up with
+/// the meta leader first.
 async fn thaw(federation: &Federation, replica: &Replica) {
     while !read_index::catch_up(&federation.servers).await {
         tokio::time::sleep(RETRY).await;

@@ -39,7 +39,7 @@ pub fn reply_prefix(start_id: u64) -> String {
     format!("$JS.FED.REPLY.{start_id:016x}.")
 }
 
-/// From each meta leader to all servers.
+/// The heartbeat that each meta leader sends to all servers.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Heartbeat {
     pub cluster: String,
@@ -47,7 +47,7 @@ pub struct Heartbeat {
     pub votes: bool,
     /// The digest of the cluster's whole listing.
     pub digest: u64,
-    /// By account; mostly left out while it does not change.
+    /// The usage by account. Most heartbeats omit it while it does not change.
     pub usage: Option<BTreeMap<String, TierUsage>>,
 }
 
@@ -88,7 +88,7 @@ pub struct Forget {
 /// Within one cluster: updates the listings of all members. True if all answered.
 pub struct Refresh;
 
-/// From the source of a move: serves the copy. False if there is none.
+/// From the source of a move: makes the target serve the copy. False if there is no copy.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Activate {
     pub key: StreamKey,

@@ -29,7 +29,7 @@ const RETRY: Duration = Duration::from_millis(50);
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 /// A writer without work ends after this.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Least time between two warnings about one stream.
+/// The minimum time between two warnings about one stream.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// This server's writers, one for each stream that it has recently written to.
@@ -39,9 +39,9 @@ pub struct Capture {
     servers: Arc<Servers>,
     registry: Arc<Registry>,
     tasks: Arc<Tasks>,
-    /// By group. The connections limit how much they queue.
+    /// The queued writes, by group. The connections limit how much they queue.
     queues: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Write>>>,
-    /// Set once the meta state has been current.
+    /// Set once the meta state has caught up for the first time.
     caught_up: OnceCell<()>,
 }
 
@@ -75,7 +75,7 @@ impl Capture {
 
     /// The stream that captures a subject, if there is one.
     pub fn stream_for(&self, account: &str, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
-        // A connection can be older than the engine.
+        // A connection can be older than the engine, so it may ask before the meta state has caught up.
         if !self.caught_up.initialized() {
             return Err(Unavailable);
         }
@@ -145,7 +145,7 @@ impl Writer {
             }
             if let Err(reason) = self.commit(batch).await {
                 self.warn(reason);
-                // Queued messages would overtake those that the clients are going to resend.
+                // Fail the queued writes too, because they would overtake the failed ones that the clients will resend.
                 while queue.try_recv().is_ok() {}
             }
         }
@@ -190,7 +190,8 @@ impl Writer {
         }
     }
 
-    /// Offers the request to the stream's servers until its leader answers. No outcomes if none does.
+    /// Offers the request to the stream's servers until its leader responds. The list of outcomes is empty if no leader
+    /// does.
     async fn send(
         &mut self,
         request: &StoreCaptured,

@@ -31,7 +31,7 @@ use self::rounds::{Computed, Rounds};
 /// Pause before a store whose journal failed starts over.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 const MAX_RESTART_PAUSE: Duration = Duration::from_secs(30);
-/// Least time between two warnings about an account's limits.
+/// The minimum time between two warnings about an account's limits.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// Further requests for a list of sessions are refused.
 const MAX_QUEUED_LISTINGS: usize = 4;
@@ -74,7 +74,7 @@ impl Stores {
     /// Runs the store of a stream for one leadership, and never returns. Does nothing for other streams.
     pub async fn run(&self, tasks: &Tasks, replica: &Arc<Replica>, role_count: u64) {
         let (account, stream) = replica.key();
-        // A mirror of that name, or a user's own stream, is left alone.
+        // A mirror or a user's own stream that happens to have this name is not a session store.
         let is_journal = || replica.config().subjects.iter().any(|it| it == STATE);
         if stream != STREAM || !is_journal() {
             return std::future::pending().await;
@@ -84,7 +84,7 @@ impl Stores {
             // Boxed, so that the supervisors of other streams need no space for it.
             let Err(error) = Box::pin(self.serve(tasks, replica, role_count)).await;
             sleep(pause).await;
-            // Logged after the pause, because the end of the leadership is no failure and also ends this task.
+            // Log only after the pause. If the error came from losing the leadership, this task is cancelled before then.
             tracing::error!(account, %error, "MQTT session store failed; restarting it");
             pause = MAX_RESTART_PAUSE.min(pause * 2);
         }
@@ -152,7 +152,7 @@ impl Stores {
             if let Some(rule) = round.violation {
                 return Err(Failure::Invariant(rule));
             }
-            // One record at a time: a second could be stored although the first was refused.
+            // Append one record at a time. Otherwise a second record could be stored although the first was refused.
             journal.append(&mut round).await?;
             warner.check(&port.account, &stats);
             let before = registration.handle.stats.lock().replace(stats);
@@ -217,11 +217,11 @@ impl Warner {
     }
 }
 
-/// A store's presence on the bus, until this is dropped.
+/// A store's subscriptions on the bus, which end when this is dropped.
 struct Port<'a> {
     replica: &'a Replica,
     account: String,
-    /// The reply subject of its frames, which no client can use.
+    /// The reply subject of the store's frames. No client can use it.
     sender: Bytes,
     queue: StoreQueue,
     messages: Arc<dyn Handler>,
@@ -266,7 +266,7 @@ impl<'a> Port<'a> {
         }
     }
 
-    /// Returns the edges that are congested.
+    /// Sends a round's output. Returns the edges that are congested.
     fn send(&mut self, round: Round) -> Vec<u64> {
         let env = &self.replica.env;
         for (filter, is_subscribed) in round.interest {

@@ -17,7 +17,7 @@ impl LocalMember {
         }
     }
 
-    /// Explains each store of another cluster that this server has met.
+    /// A description of each server that this one has met whose store belongs to another cluster.
     pub fn cluster_conflicts(&self) -> Vec<String> {
         self.explain_foreign_stores(|_, _| true)
     }

@@ -1,7 +1,7 @@
 //! Detects that JetStream has had no meta leader for some time.
 //!
-//! Every server of a cluster gets every API request, and the leader concerned answers. A server that
-//! cannot serve may not answer in its place: clients take the first answer that comes.
+//! Every server of a cluster gets every API request, and the responsible leader responds. A server that cannot serve
+//! must not be quick to send an error, because clients accept the first response.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::LocalMember;
 /// How long there must be no leader before clients get an error. nats-server waits as long.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
-/// Since when no leader is known.
+/// The time since which no leader has been known.
 #[derive(Default)]
 pub struct Leaderless(Mutex<Option<Instant>>);
 
@@ -40,7 +40,7 @@ impl LocalMember {
     pub fn look_for_leader(&self, is_member: bool) {
         let is_led = match self.is_ready() {
             true => self.has_meta_leader(),
-            // Its own replica is not open yet; those it is connected to have theirs.
+            // This server's meta replica is not open yet. Assume that there is a leader if it is connected to other members.
             false => is_member && !self.servers.connected().is_empty(),
         };
         self.leaderless.note(is_led);
@@ -55,7 +55,8 @@ impl LocalMember {
     /// Whether to tell clients that JetStream is not available.
     pub fn is_unavailable(&self) -> bool {
         match self.servers.env.is_clustered() {
-            // A leader may have been elected since the last look, and health reports show that at once.
+            // A leader may have been elected since the last periodic check, and health reports would already show it.
+            // So check again.
             true => {
                 self.leaderless.lasts() && !(self.is_ready() && self.has_meta_leader())
                     || self.suspension().is_some()

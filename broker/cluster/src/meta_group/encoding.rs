@@ -14,14 +14,14 @@ use storage::format::Format;
 const CHECKPOINT: Format = Format::new("meta checkpoint", Level::NEWEST.0);
 const SNAPSHOT: Format = Format::new("meta snapshot", Level::NEWEST.0);
 
-/// The state and the log index that it reflects; also a version 1 snapshot.
+/// The state and the log index that it reflects. This is also the format of a version 1 snapshot.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Held {
     pub applied: u64,
     pub state: MetaState,
 }
 
-/// The content of a checkpoint; also its version 1.
+/// The content of a checkpoint. This is also its version 1 format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Checkpoint {
     pub seal: Vec<u8>,
@@ -32,7 +32,8 @@ pub(super) struct Checkpoint {
 #[derive(Serialize, Deserialize)]
 struct Versioned<'a> {
     version: Level,
-    /// The level 1 release expects an array under this key, and quotes the text in its error.
+    /// An explanation for administrators. The level 1 release expects an array under this key, so it fails and quotes
+    /// this text in its error.
     #[serde(rename = "seal")]
     notice: String,
     /// Empty in snapshots, whose seal travels separately.
@@ -79,7 +80,7 @@ pub(super) fn decode_snapshot(bytes: &[u8]) -> io::Result<Held> {
     Ok(held)
 }
 
-/// `None` for version 1.
+/// Decodes version 2 and later. Returns `None` for version 1.
 fn decode_versioned(format: Format, bytes: &[u8]) -> io::Result<Option<Checkpoint>> {
     let version = json_version(bytes);
     format.check(version)?;

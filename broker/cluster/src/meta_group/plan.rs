@@ -25,7 +25,7 @@ pub struct Underway(BTreeMap<String, BTreeMap<String, Changes>>);
 type Changes = VecDeque<Option<Assignment>>;
 
 impl Underway {
-    /// A command was applied, or will never be.
+    /// Removes a command from the pending proposals, because it was applied or never will be.
     pub fn settle(&mut self, command: &MetaCommand) {
         if self.0.is_empty() {
             return;
@@ -44,7 +44,7 @@ impl Underway {
         }
     }
 
-    /// On a role change, each pending proposal has been applied or never will be.
+    /// Clears the pending proposals on a role change. Each has been applied by then, or never will be.
     pub fn clear(&mut self) {
         self.0.clear();
     }
@@ -94,8 +94,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The account's streams that matter for whether a configuration is allowed: those that take messages of its subjects,
-    /// those that it copies, directly or through others, and the stream itself.
+    /// The account's streams that are needed to validate a configuration: those with overlapping subjects, those that
+    /// it copies directly or indirectly, and the stream itself.
     pub fn neighbours(&self, account: &str, config: &StreamConfig) -> Vec<StreamSubjects> {
         let origins = |stream: &StreamSubjects| {
             let origins = stream.origins.iter().map(|origin| origin.name.clone());
@@ -118,7 +118,7 @@ impl<'a> Plan<'a> {
         neighbours
     }
 
-    /// A stream of this cluster, or else of another.
+    /// Looks up a stream in this cluster, or else in another.
     fn neighbour(&self, account: &str, name: &str) -> Option<StreamSubjects> {
         let local = self.stream(account, name);
         local
@@ -148,7 +148,7 @@ impl<'a> Plan<'a> {
         self.underway.latest(account, name).is_some()
     }
 
-    /// The names of this cluster's streams that take messages of a configuration's subjects now, or will.
+    /// The names of this cluster's existing and planned streams whose subjects overlap those of a configuration.
     pub fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
         let subjects = match config.subjects.as_slice() {
             // A stream without subjects gets its name as its only subject.
@@ -191,7 +191,7 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// The streams of an account that are about to change, as they will be.
+    /// The account's streams with pending proposals, in their planned state.
     fn planned_of(&self, account: &str) -> impl Iterator<Item = (&String, Option<&Assignment>)> {
         let changed = self.underway.0.get(account).into_iter().flatten();
         changed.filter_map(|(name, changes)| Some((name, changes.back()?.as_ref())))
@@ -273,7 +273,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// The stream after a command.
+    /// The key and the planned state of the stream that a command changes.
     fn planned(&self, command: &MetaCommand) -> Option<(StreamKey, Option<Assignment>)> {
         let key = command.stream()?;
         let before = self.stream(&key.0, &key.1);

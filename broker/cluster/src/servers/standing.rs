@@ -12,7 +12,7 @@ pub(crate) fn final_voters(group: &Group) -> BTreeSet<NodeId> {
     group.voter_sets().pop().unwrap_or_default()
 }
 
-/// Which of the listed servers count.
+/// The voters and the online servers, from which full membership is derived.
 pub struct Standing {
     voters: BTreeSet<NodeId>,
     online: BTreeSet<NodeId>,
@@ -32,7 +32,7 @@ impl Standing {
         self.voters.contains(&node)
     }
 
-    /// The server that has taken this one's name, or is being admitted under it.
+    /// The store that has taken over the server name of `node`, or is being admitted under it.
     pub fn successor(&self, meta: &MetaState, node: NodeId) -> Option<NodeId> {
         let rank = |node: NodeId| (self.online.contains(&node), self.is_voter(node));
         let namesakes = meta.namesakes(node);

@@ -20,7 +20,7 @@ use crate::wire::{Conclude, transfer_subject};
 /// How long the target may take to apply a part, and those before it.
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The stream is frozen after a pass that had at most a window to send, or after this many.
+/// The stream is frozen after a pass that sent at most one window of parts, or at the latest after this many passes.
 const PASSES_MAX: usize = 16;
 /// How long a frozen stream waits for a target that makes no progress, before it cancels the move and serves again.
 const FROZEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ enum Failure {
 
 /// Returns once the copy is close behind the stream.
 pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, departure: &Departure) {
-    // Without a log, the messages that an earlier run of this server sent are gone.
+    // A stream without a log cannot resume a copy after a restart, because it has lost the messages that it sent before.
     let mut resumes = local.replica.group().is_some();
     loop {
         let attempt = async {
@@ -61,7 +61,7 @@ pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, depar
     }
 }
 
-/// Completes the copy of a frozen stream, and has the move committed or cancelled. Never ends.
+/// Completes the copy of a frozen stream, and asks the meta leader to commit or cancel the move. Never returns.
 pub(super) async fn cut_over(federation: &Federation, local: &LocalStream, departure: &Departure) {
     let deadline = Instant::now() + FROZEN_TIMEOUT;
     let failure = loop {
@@ -136,7 +136,7 @@ struct Session<'a> {
     replica: &'a LocalStream,
     subject: String,
     id: u64,
-    /// Of the next part.
+    /// The number of the next part.
     number: u64,
     timeout: Duration,
     unconfirmed: VecDeque<BoxFuture<'static, Option<Reply>>>,
@@ -200,7 +200,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Sends the messages that the copy lacks, at least up to the one that is the last now. Nothing may be unconfirmed.
+    /// Sends the messages that the copy lacks, at least up to the current last one. All earlier parts must be confirmed.
     async fn send_messages(&mut self) -> Result<(), Failure> {
         let local = self.replica;
         let state = local.replica.read(|machine| machine.store().state());

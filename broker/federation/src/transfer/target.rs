@@ -16,7 +16,7 @@ use crate::Federation;
 use crate::service::Mailbox;
 use crate::wire::{json, transfer_subject};
 
-/// Never ends.
+/// Receives the parts of the move `id`. Never returns.
 pub(super) async fn run(federation: &Federation, replica: &Replica, id: u64) {
     // A standalone server opens its streams before it has a system account.
     while federation.membership().is_none() {

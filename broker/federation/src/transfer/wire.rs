@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// Parts that the source sends before it waits for a reply.
 pub const WINDOW: usize = 8;
 
-/// Parts are numbered within a session. Number 0 opens it, and any failure ends it, so none is ever skipped.
+/// Parts are numbered within a session. Part 0 opens the session, and any failure ends it, so no part is ever skipped.
 pub struct Part {
     pub session: u64,
     pub number: u64,
@@ -27,7 +27,7 @@ pub enum Reply {
     Refused(String),
 }
 
-/// How far the copy is.
+/// The progress of the copy.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Progress {
     pub has_begun: bool,

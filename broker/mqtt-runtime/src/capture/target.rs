@@ -1,4 +1,5 @@
-//! A stream's leader takes a batch, from this server or from a peer. It passes through the inbox like any publish.
+//! Stores a batch of MQTT publishes on the stream's leader. The batch comes from this server or a peer, and passes
+//! through the inbox like any publish.
 
 use std::sync::Arc;
 
@@ -53,7 +54,7 @@ fn enqueue(
     Some(decisions.collect())
 }
 
-/// Sends nothing if the message should be sent again.
+/// Passes a message's outcome to its writer. It drops the sender without an outcome if the message should be retried.
 #[derive(Debug)]
 struct Observer(Mutex<Option<oneshot::Sender<Result<(), String>>>>);
 

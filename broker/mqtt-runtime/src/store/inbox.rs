@@ -13,20 +13,21 @@ use replicas::bus::{Handler, Incoming};
 use tokio::sync::Notify;
 use wire::mqtt::{EDGE, Marks, STORE, StoreQueue, is_for_store, link_rules};
 
-/// Beyond this, frames are dropped, and their edges send them again.
+/// Above this many queued bytes, frames are dropped, and their edges send them again.
 const MAX_BYTES: usize = 64 << 20;
-/// Beyond this, messages from NATS are refused. The rest is left to the edges.
+/// Above this many queued bytes, messages from NATS are refused. The remaining capacity is reserved for the edges' frames.
 const MAX_BYTES_FOR_MESSAGES: usize = MAX_BYTES / 2;
-/// Beyond this, their publishers wait.
+/// Above this many queued bytes, NATS publishers must wait.
 const WINDOW_BYTES: u64 = MAX_BYTES_FOR_MESSAGES as u64 / 4;
-/// Edges whose frames are partly here. With more, or with more bytes of them than the above, all those frames are dropped.
+/// The maximum number of edges with a partly received frame. If it is reached, or these frames exceed `MAX_BYTES`, all
+/// of them are dropped.
 const MAX_INCOMPLETE_FRAMES: usize = 256;
 
 pub(super) struct Inbox {
     waiting: Mutex<Waiting>,
-    /// For the inputs that wait, and those that were taken last.
+    /// Accounts for the memory of the queued inputs, and of those that were taken last.
     queue: Arc<Queue>,
-    /// For incomplete frames.
+    /// Accounts for the memory of incomplete frames.
     pieces: Holding,
     filled: Notify,
 }
@@ -36,7 +37,8 @@ struct Waiting {
     inputs: VecDeque<Input>,
     bytes: usize,
     refused: u64,
-    /// By reply subject and links, so that a peer cannot add to a frame that has more permissions.
+    /// Incomplete frames, by reply subject and access. So a peer cannot append to a frame that has more permissions
+    /// than its own.
     incomplete: BTreeMap<(Vec<u8>, Access), Assembler>,
 }
 
@@ -50,7 +52,7 @@ impl Inbox {
         }
     }
 
-    /// Moves everything into an empty queue. Returns how many messages were refused since the last call.
+    /// Moves all inputs into `inputs`, which must be empty. Returns how many messages were refused since the last call.
     pub fn take(&self, inputs: &mut VecDeque<Input>) -> u64 {
         let mut waiting = self.waiting.lock();
         *inputs = std::mem::take(&mut waiting.inputs);
@@ -58,7 +60,7 @@ impl Inbox {
         std::mem::take(&mut waiting.refused)
     }
 
-    /// Waits for an input. Those that were taken last no longer count, so that their publishers resume.
+    /// Waits for an input. It first releases the memory of the inputs that were taken last, so that their publishers resume.
     pub async fn filled(&self) {
         {
             let waiting = self.waiting.lock();
@@ -71,7 +73,8 @@ impl Inbox {
 
     fn add(&self, input: Input, max_bytes: usize) -> bool {
         let mut waiting = self.waiting.lock();
-        // One input always fits, so that the store works while publishes hold all of the memory.
+        // An input is always accepted into an empty inbox, so that the store makes progress even while publishes hold
+        // all of the memory.
         if waiting.inputs.is_empty() {
             self.queue.push(input.size() as u64);
         } else if waiting.bytes >= max_bytes || !self.queue.try_push(input.size() as u64) {
@@ -94,7 +97,7 @@ pub(super) struct Frames {
 
 impl Handler for Frames {
     fn deliver(&self, message: &Incoming<'_>) {
-        // No client can name such a reply subject, or have the server name it.
+        // The reply subject authenticates the edge: no client can use this prefix, or make the server use it.
         let Some(edge) = message.reply.filter(|it| it.starts_with(EDGE.as_bytes())) else {
             return;
         };
@@ -143,7 +146,7 @@ pub(super) struct Retained(pub Arc<Inbox>);
 
 impl Handler for Retained {
     fn deliver(&self, message: &Incoming<'_>) {
-        // No client can name such a reply subject, or have the server name it.
+        // The reply subject authenticates the store: no client can use this prefix, or make the server use it.
         if !message
             .reply
             .is_some_and(|it| it.starts_with(STORE.as_bytes()))
@@ -161,7 +164,7 @@ impl Handler for Retained {
     }
 }
 
-/// Takes the stored messages that do not come from the store's own devices.
+/// Receives the messages to store that do not come from the store's own devices.
 pub(super) struct Messages {
     pub inbox: Arc<Inbox>,
     pub queue: StoreQueue,
@@ -173,7 +176,7 @@ impl Handler for Messages {
     }
 
     fn deliver(&self, incoming: &Incoming<'_>) {
-        // nats-server and older releases pass on whatever matches.
+        // Filter again here, because nats-server and older releases forward every message that matches the subscription.
         let queue = self.queue.name().as_bytes();
         if !is_for_store(queue, incoming.subject, incoming.headers) {
             return;

@@ -97,8 +97,8 @@ impl<'a> Journal<'a> {
         }
     }
 
-    /// Takes the round's record, and returns when it is durable on a quorum. Quotas do not apply: a full store must still be
-    /// able to drain.
+    /// Appends the round's record, and returns when it is durable on a quorum. Quotas do not apply, because a full
+    /// store must still be able to drain.
     pub async fn append(&mut self, round: &mut Round) -> Result<(), Failure> {
         if round.record.is_empty() {
             return Ok(());

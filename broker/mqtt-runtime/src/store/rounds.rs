@@ -18,14 +18,14 @@ use super::ListingRequest;
 use super::inbox::Inbox;
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
-/// Listing more sessions would hold up the worker's other tasks.
+/// With more sessions than this, a listing would block the worker's other tasks.
 const MANY_SESSIONS: u64 = 10_000;
 
 /// A round to commit and send.
 pub(super) struct Computed {
     pub round: Round,
     pub stats: Stats,
-    /// Takes the congested edges, once the round is sent. The next round stays open until then.
+    /// Receives the congested edges once the round is sent. Until then, the next round keeps collecting inputs.
     pub sent: oneshot::Sender<Vec<u64>>,
 }
 
@@ -79,7 +79,7 @@ impl Rounds {
             self.memory.set(stats.state_bytes);
             let (sent, congested) = oneshot::channel();
             rounds.send(Computed { round, stats, sent }).await.ok()?;
-            // First, so that the commit does not wake an idle store.
+            // Wait for work before waiting for the commit, so that the commit does not wake an idle store.
             self.until_work().await;
             let congested = tokio::select! {
                 biased;
@@ -91,7 +91,7 @@ impl Rounds {
     }
 
     async fn until_work(&mut self) {
-        // A busy store answers one for each round.
+        // A busy store handles one listing request in each round.
         if let Ok(request) = self.listings.try_recv() {
             self.list(request);
         }
@@ -117,7 +117,7 @@ impl Rounds {
             if self.inputs.is_empty() {
                 self.inbox.filled().await;
             }
-            // The tasks that commit may be queued behind this one.
+            // Yield, because the tasks that commit the round may be queued behind this one.
             tokio::task::yield_now().await;
             self.take_inputs();
             self.store.prepare(&mut self.inputs, now_ms(&self.replica));
