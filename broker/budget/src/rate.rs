@@ -71,7 +71,7 @@ struct Buckets {
 }
 
 impl Buckets {
-    /// The buckets that a message takes from, each with the time in which it regains that.
+    /// The buckets that a message takes tokens from, each with the time to refill the tokens taken.
     fn charged(&mut self, cost: Cost) -> impl Iterator<Item = (&mut Duration, Duration)> {
         let amounts = [
             (1, self.rates.messages),

@@ -222,9 +222,9 @@ impl Replica {
             return;
         }
         let ready = async {
-            // All do this now, so that they have votes to give when the first of them stands.
+            // Every follower expires its lease now, so that it can vote for the first candidate.
             self.expire_lease(followed).await;
-            // Who cannot win would only use up the next term, and with it the vote that another one needs.
+            // A follower that is behind goes last. It cannot win, and would use up a term and a vote that another needs.
             let turn = match self.is_behind(&voters).await {
                 true => voters.len() as u32,
                 false => turn as u32,
