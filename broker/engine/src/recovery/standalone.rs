@@ -48,7 +48,8 @@ pub(crate) fn revoke_permit(env: &Env) {
 
 /// Converts a replicated group to a local one. The machine must be reopened afterwards.
 ///
-/// # Errors Fails if the conversion fails, or if there is no [`permit`].
+/// # Errors
+/// Fails if the conversion fails, or if there is no [`permit`].
 pub(crate) async fn convert_group(
     env: &Env,
     group: GroupId,

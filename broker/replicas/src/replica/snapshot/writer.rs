@@ -345,7 +345,8 @@ impl Writer {
     /// This replica's copy of a message that the sender cannot read. It may be the only copy, and its store is about to
     /// be replaced.
     ///
-    /// # Errors The message is archived. By the time the sender retries, it has been downloaded or is known to be lost.
+    /// # Errors
+    /// The message is archived. By the time the sender retries, it has been downloaded or is known to be lost.
     fn own_copy(&self, damaged: &DamagedMessage) -> Result<Option<StoredMessage>, MachineError> {
         let own = match self
             .replica
