@@ -30,8 +30,8 @@ use parking_lot::Mutex;
 use storage::fs::{FileSystem, OpenMode};
 
 use crate::index::{Block, Index, Located};
-use crate::store::{NewMessage, Records, Store, Totals};
-use crate::{Compression, DamagedMessage, Erase, Error, Place, StoredMessage};
+use crate::store::{NewMessage, Records, Store};
+use crate::{Compression, DamagedMessage, Erase, Error, StoredMessage};
 
 use backlog::SegmentWriter;
 use reader::Reader;
@@ -47,6 +47,7 @@ mod checkpoint;
 mod codec;
 mod frames;
 mod live_runs;
+mod maintenance;
 mod manifest;
 mod new_file;
 mod open;
@@ -67,11 +68,12 @@ mod times;
 mod tests;
 
 pub use archive::{
-    Assembly, Download, Downloaded, ObjectWriter, Reference, SegmentCopy, Upload, Uploaded,
-    Uploading, object_seqs,
+    Archival, Assembly, Download, Downloaded, ObjectWriter, Place, Reference, SegmentCopy, Upload,
+    Uploaded, Uploading, object_seqs,
 };
 pub use backlog::Backlog;
 pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
+pub(crate) use maintenance::Maintenance;
 pub use new_file::NewFile;
 pub use open::Orphans;
 pub use reader::ReadCache;
@@ -369,10 +371,6 @@ impl Records for FileRecords {
         self.defers_writes = is_on;
     }
 
-    fn backlog(&self) -> Option<&Arc<Backlog>> {
-        (self.backlog.bytes() >= self.options.write_size_bytes).then_some(&self.backlog)
-    }
-
     fn write(&mut self, block: &mut Block<Segment>, message: NewMessage<'_>) {
         let time_ns = message.time_ns;
         if self.write_borrowing(block, message).is_none() {
@@ -505,31 +503,6 @@ impl Records for FileRecords {
         }
     }
 
-    fn plan_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {
-        self.find_rewrites(index)
-    }
-
-    fn rewritten(&mut self, index: &mut Index<Segment>, done: Rewritten) {
-        self.replace_sources(index, done);
-    }
-
-    fn begin_checkpoint(
-        &mut self,
-        index: &mut Index<Segment>,
-        totals: Totals,
-        seal: Bytes,
-    ) -> Result<Checkpoint, Error> {
-        self.write_for_checkpoint(index, totals, seal)
-    }
-
-    fn end_checkpoint(
-        &mut self,
-        index: &mut Index<Segment>,
-        done: Checkpointed,
-    ) -> Result<(), Error> {
-        self.note_checkpoint(index, done)
-    }
-
     fn reclaimable_bytes(&self, index: &Index<Segment>) -> u64 {
         self.doomed_bytes.iter().sum::<u64>() + rewrite::sparse_bytes(index)
     }
@@ -555,22 +528,6 @@ impl Records for FileRecords {
             last.inspect(|writer| writer.close());
             self.tail.shrink();
         }
-    }
-
-    fn repack(&self, index: &Index<Segment>, compression: Compression) -> Option<Repack> {
-        self.next_repack(index, compression)
-    }
-
-    fn name_file(&self, index: &Index<Segment>, file: &mut NewFile) -> Result<(), Error> {
-        Ok(self.rename_new(file, index.peek_block_id())?)
-    }
-
-    fn repacked(&mut self, index: &mut Index<Segment>, done: Repacked) -> Result<bool, Error> {
-        self.take_over(index, done)
-    }
-
-    fn pending_indexes(&self, index: &Index<Segment>) -> PendingIndexes {
-        self.estimate_indexes(index)
     }
 
     fn is_full(&self) -> bool {

@@ -10,8 +10,14 @@
 //! owner applies the log after that point again.
 //!
 //! Start at [`MessageStore`], then `index.rs`, which both stores share.
+//!
+//! Each layer uses only those before it:
+//!
+//! 1. Plain types, such as `message` and `error`, and then `index`.
+//! 2. `store`: an index together with some way to keep records.
+//! 3. `file`: records in segment files, with the jobs that maintain and archive them.
+//! 4. `message_store`: the public trait, which hands out those jobs, and `memory`, which has none to do.
 
-mod archival;
 mod cold;
 mod error;
 mod file;
@@ -27,14 +33,14 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use archival::{Archival, Place};
 pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use error::Error;
 pub use file::NewFile;
 pub use file::{
-    Assembly, Backlog, Checkpoint, Checkpointed, Download, Downloaded, FileOptions, FileStore,
-    ObjectWriter, Orphans, PendingIndexes, ReadCache, Reference, Repack, Repacked, Rewrite,
-    Rewritten, SegmentCopy, Upload, Uploaded, Uploading, is_repacked, object_seqs,
+    Archival, Assembly, Backlog, Checkpoint, Checkpointed, Download, Downloaded, FileOptions,
+    FileStore, ObjectWriter, Orphans, PendingIndexes, Place, ReadCache, Reference, Repack,
+    Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
+    object_seqs,
 };
 pub use filters::Filters;
 pub use index::SeqList;

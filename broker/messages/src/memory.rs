@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use crate::file::Maintenance;
 use crate::index::{Block, Index, Located};
 use crate::store::{NewMessage, Records, Store, Totals};
 use crate::{Archival, Checkpoint, Checkpointed, Erase, Error, StoredMessage};
@@ -123,6 +124,12 @@ impl Records for MemoryRecords {
 
     fn drop_block(&mut self, _: Block<Self::Data>) {}
 
+    fn repair(&mut self, found: Located, _: &StoredMessage) -> Result<(), Error> {
+        Err(Error::NotDamaged { seq: found.seq })
+    }
+}
+
+impl Maintenance for MemoryRecords {
     fn begin_checkpoint(
         &mut self,
         _: &mut Index<Self::Data>,
@@ -138,9 +145,5 @@ impl Records for MemoryRecords {
         done: Checkpointed,
     ) -> Result<(), Error> {
         done.outcome
-    }
-
-    fn repair(&mut self, found: Located, _: &StoredMessage) -> Result<(), Error> {
-        Err(Error::NotDamaged { seq: found.seq })
     }
 }

@@ -11,6 +11,8 @@ use crate::{
     State, StoredMessage,
 };
 
+mod for_store;
+
 /// The messages of one stream.
 ///
 /// Queries take `&self` and may run at the same time; changes take `&mut self`. Every change is

@@ -8,13 +8,14 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use crate::index::Block;
-use crate::{Archival, Compression, Error, MessageStore, Place};
+use crate::{Compression, Error};
 
 use super::segment::{Segment, SegmentName};
 use super::{FileRecords, FileStore};
 
 pub use assembly::Assembly;
 pub use download::{Download, Downloaded, SegmentCopy};
+pub use interface::{Archival, Place};
 pub use reference::Reference;
 pub(super) use remains::Remains;
 pub use shared::{ObjectWriter, object_seqs};
@@ -22,6 +23,7 @@ pub use upload::{Upload, Uploaded, Uploading};
 
 mod assembly;
 mod download;
+mod interface;
 mod reference;
 mod remains;
 mod shared;
@@ -150,7 +152,7 @@ impl Archival for FileStore {
             return Ok(false);
         };
         for message in lost {
-            match self.repair(message) {
+            match self.repair_message(message) {
                 // Removed, or repaired with a replica's copy in the meantime.
                 Ok(()) | Err(Error::NotDamaged { .. }) => {}
                 Err(error) => return Err(error),

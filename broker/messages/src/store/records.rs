@@ -1,14 +1,9 @@
 //! The part of a store that keeps the bytes of its messages.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::index::{Block, Index, Located};
-use crate::{
-    Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error, PendingIndexes,
-    Repack, Repacked, Rewrite, Rewritten, StoredMessage,
-};
+use crate::{DamagedMessage, Erase, Error, StoredMessage};
 
 /// What a store knows apart from its index.
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,10 +60,6 @@ pub trait Records: Send + Sync {
 
     fn defer_writes(&mut self, _is_on: bool) {}
 
-    fn backlog(&self) -> Option<&Arc<Backlog>> {
-        None
-    }
-
     /// Keeps a message that the index just added to the end of this block.
     fn write(&mut self, block: &mut Block<Self::Data>, message: NewMessage<'_>);
 
@@ -104,25 +95,6 @@ pub trait Records: Send + Sync {
     /// Lets go of a block and all in it.
     fn drop_block(&mut self, block: Block<Self::Data>);
 
-    fn plan_rewrites(&mut self, _index: &mut Index<Self::Data>) -> Vec<Rewrite> {
-        Vec::new()
-    }
-
-    fn rewritten(&mut self, _index: &mut Index<Self::Data>, _done: Rewritten) {}
-
-    fn begin_checkpoint(
-        &mut self,
-        index: &mut Index<Self::Data>,
-        totals: Totals,
-        seal: Bytes,
-    ) -> Result<Checkpoint, Error>;
-
-    fn end_checkpoint(
-        &mut self,
-        index: &mut Index<Self::Data>,
-        done: Checkpointed,
-    ) -> Result<(), Error>;
-
     fn relax(&mut self, _index: &Index<Self::Data>) {}
 
     fn fail_index(&self, _error: &Error) {}
@@ -138,30 +110,6 @@ pub trait Records: Send + Sync {
 
     fn reclaimable_bytes(&self, _index: &Index<Self::Data>) -> u64 {
         0
-    }
-
-    fn repack(&self, _index: &Index<Self::Data>, _compression: Compression) -> Option<Repack> {
-        None
-    }
-
-    fn name_file(
-        &self,
-        _index: &Index<Self::Data>,
-        _file: &mut crate::NewFile,
-    ) -> Result<(), Error> {
-        Ok(())
-    }
-
-    fn repacked(
-        &mut self,
-        _index: &mut Index<Self::Data>,
-        _repacked: Repacked,
-    ) -> Result<bool, Error> {
-        Ok(false)
-    }
-
-    fn pending_indexes(&self, _index: &Index<Self::Data>) -> PendingIndexes {
-        PendingIndexes::default()
     }
 
     fn is_full(&self) -> bool {

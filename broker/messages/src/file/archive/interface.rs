@@ -1,4 +1,4 @@
-//! Segments whose content is kept in object storage.
+//! The archive as a store's owner sees it.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
