@@ -105,7 +105,8 @@ impl Folder {
         let Some(key_file) = read_file(&key_path, FILE_BYTES_MAX)? else {
             return Ok(content);
         };
-        let context = format!("{}{}", self.scope, self.name);
+        // A consumer's name is `STREAM/CONSUMER` for its checksum, and `STREAM.CONSUMER` for its key.
+        let context = format!("{}{}", self.scope, self.name.replace('/', "."));
         let key = self.keys.unlock(&context, &key_file).at(&key_path)?;
         key.open(&content).at(path)
     }
