@@ -17,6 +17,7 @@ pub mod leaf;
 pub mod log;
 pub mod mapping;
 pub mod mqtt;
+pub mod nats_store;
 pub mod peer_frames;
 pub mod peer_hello;
 pub mod peer_rpc;
@@ -36,7 +37,7 @@ pub mod upgrade;
 pub type Check = fn(&[u8]);
 
 /// Every target by the name of its program and of its folder in `corpus/`.
-pub const TARGETS: [(&str, Check); 23] = [
+pub const TARGETS: [(&str, Check); 24] = [
     ("api", api::check),
     ("backup", backup::check),
     ("client", client::check),
@@ -47,6 +48,7 @@ pub const TARGETS: [(&str, Check); 23] = [
     ("log", log::check),
     ("mapping", mapping::check),
     ("mqtt", mqtt::check),
+    ("nats_store", nats_store::check),
     ("peer_frames", peer_frames::check),
     ("peer_hello", peer_hello::check),
     ("peer_rpc", peer_rpc::check),
