@@ -119,8 +119,10 @@ impl Target {
         };
         Ok(Target {
             uri: format!("{scheme}://{host}{path}").parse()?,
-            authorization: user
-                .map(|user| format!("Basic {}", STANDARD.encode(percent_decode(user)))),
+            authorization: user.map(|user| {
+                let user: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
+                format!("Basic {}", STANDARD.encode(user))
+            }),
         })
     }
 
@@ -166,25 +168,6 @@ fn redacted(url: &str) -> String {
         Some(format!("{scheme}://{name}:xxxxx@{rest}"))
     });
     password.unwrap_or_else(|| url.to_owned())
-}
-
-/// Decodes percent escapes such as `%40`.
-fn percent_decode(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let escaped = match (first, after.split_first_chunk::<2>()) {
-            (b'%', Some((hex, after))) => std::str::from_utf8(hex)
-                .ok()
-                .and_then(|hex| u8::from_str_radix(hex, 16).ok())
-                .map(|byte| (byte, after)),
-            _ => None,
-        };
-        let (byte, left) = escaped.unwrap_or((*first, after));
-        bytes.push(byte);
-        rest = left;
-    }
-    bytes
 }
 
 #[cfg(test)]
