@@ -7,7 +7,7 @@ mod expiry;
 mod pins;
 mod reasons;
 mod self_signed_ca;
-mod verifiers;
+pub mod verifiers;
 
 use std::sync::Arc;
 

@@ -33,22 +33,32 @@ struct HookedClientVerifier {
 struct HookedServerVerifier {
     verifier: Arc<dyn ServerCertVerifier>,
     hook: VerifyHook,
-    /// Names accepted in the certificate of a server that is dialled by IP address.
-    fallback_names: Vec<ServerName<'static>>,
+    names: Names,
 }
 
-impl HookedServerVerifier {
+/// The names that a server's certificate is verified against.
+enum Names {
+    /// The dialled one and, if that is an IP address, these.
+    DialledOr(Vec<ServerName<'static>>),
+    Only(ServerName<'static>),
+}
+
+impl Names {
     /// The name to verify the certificate against.
-    fn expected_name<'a>(
+    fn expected<'a>(
         &'a self,
         certificate: &CertificateDer<'_>,
         dialled: &'a ServerName<'a>,
     ) -> &'a ServerName<'a> {
+        let fallbacks = match self {
+            Names::Only(name) => return name,
+            Names::DialledOr(fallbacks) => fallbacks,
+        };
         let is_address = matches!(dialled, ServerName::IpAddress(_));
         if !is_address || matches_name(certificate, dialled) {
             return dialled;
         }
-        let mut candidates = self.fallback_names.iter();
+        let mut candidates = fallbacks.iter();
         candidates
             .find(|name| matches_name(certificate, name))
             .unwrap_or(dialled)
@@ -97,7 +107,7 @@ pub fn server_with_hook(
     Arc::new(HookedServerVerifier {
         verifier,
         hook,
-        fallback_names: Vec::new(),
+        names: Names::DialledOr(Vec::new()),
     })
 }
 
@@ -109,7 +119,19 @@ pub fn server_with_fallback_names(
     Arc::new(HookedServerVerifier {
         verifier,
         hook: Box::new(|result, _| result),
-        fallback_names,
+        names: Names::DialledOr(fallback_names),
+    })
+}
+
+/// Verifies the certificate against `name` instead of the host that was dialled.
+pub fn server_with_name(
+    verifier: Arc<dyn ServerCertVerifier>,
+    name: ServerName<'static>,
+) -> Arc<dyn ServerCertVerifier> {
+    Arc::new(HookedServerVerifier {
+        verifier,
+        hook: Box::new(|result, _| result),
+        names: Names::Only(name),
     })
 }
 
@@ -191,7 +213,7 @@ impl ServerCertVerifier for HookedServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let server_name = self.expected_name(end_entity, server_name);
+        let server_name = self.names.expected(end_entity, server_name);
         let result = self.verifier.verify_server_cert(
             end_entity,
             intermediates,

@@ -20,7 +20,6 @@ use identity::nkey::KeyPair;
 
 use super::{Broker, Caller, RequestError, own_user};
 use crate::environment::Environment;
-use known::KnownServers;
 use pool::{Failure, Pool};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -275,7 +274,7 @@ fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
         return Err("ca.crt contains no certificate".to_owned());
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let verifier = KnownServers::new(
+    let verifier = known::verifier(
         roots,
         certificates(&tls.presented)?,
         tls.server_name.clone(),
@@ -285,7 +284,7 @@ fn client_config(tls: &Tls) -> Result<ClientConfig, String> {
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier));
+        .with_custom_certificate_verifier(verifier);
     let Some((certificate, key)) = &tls.identity else {
         return Ok(builder.with_no_client_auth());
     };

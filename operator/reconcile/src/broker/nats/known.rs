@@ -3,99 +3,41 @@
 use std::sync::Arc;
 
 use async_nats::rustls::client::WebPkiServerVerifier;
-use async_nats::rustls::client::danger::{
-    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
-};
+use async_nats::rustls::client::danger::ServerCertVerifier;
 use async_nats::rustls::crypto::CryptoProvider;
-use async_nats::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use async_nats::rustls::{
-    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use async_nats::rustls::pki_types::{CertificateDer, ServerName};
+use async_nats::rustls::{CertificateError, Error, RootCertStore};
+use pki::tls::verifiers::{self, VerifyHook};
 
-/// Verifies certificates as usual, but ignores the expiry of those in `known`.
-#[derive(Debug)]
-pub(super) struct KnownServers {
-    verifier: Arc<WebPkiServerVerifier>,
+/// Verifies certificates as usual, but ignores the expiry of those in `known`. A `name` replaces the host that was dialed.
+pub(super) fn verifier(
+    authorities: RootCertStore,
     known: Vec<CertificateDer<'static>>,
-    /// The name to verify instead of the host that was dialed.
-    name: Option<ServerName<'static>>,
-}
-
-impl KnownServers {
-    pub(super) fn new(
-        authorities: RootCertStore,
-        known: Vec<CertificateDer<'static>>,
-        name: Option<String>,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<KnownServers, String> {
-        let authorities = Arc::new(authorities);
-        let verifier =
-            WebPkiServerVerifier::builder_with_provider(authorities, Arc::clone(provider)).build();
-        Ok(KnownServers {
-            verifier: verifier.map_err(|error| error.to_string())?,
-            known,
-            name: name
-                .map(ServerName::try_from)
-                .transpose()
-                .map_err(|error| error.to_string())?,
-        })
-    }
-}
-
-impl ServerCertVerifier for KnownServers {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let verified = self.verifier.verify_server_cert(
-            end_entity,
-            intermediates,
-            self.name.as_ref().unwrap_or(server_name),
-            ocsp_response,
-            now,
-        );
-        match verified {
-            Err(Error::InvalidCertificate(
-                CertificateError::Expired | CertificateError::ExpiredContext { .. },
-            )) if self.known.iter().any(|known| known == end_entity) => {
-                Ok(ServerCertVerified::assertion())
-            }
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier
-            .verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier
-            .verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
-    }
+    name: Option<String>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Arc<dyn ServerCertVerifier>, String> {
+    let usual =
+        WebPkiServerVerifier::builder_with_provider(authorities.into(), Arc::clone(provider))
+            .build()
+            .map_err(|error| error.to_string())?;
+    let hook: VerifyHook = Box::new(move |result, peer| match result {
+        Err(Error::InvalidCertificate(
+            CertificateError::Expired | CertificateError::ExpiredContext { .. },
+        )) if known.iter().any(|known| known == peer.certificate) => Ok(()),
+        result => result,
+    });
+    let verifier = verifiers::server_with_hook(usual, hook);
+    let Some(name) = name else {
+        return Ok(verifier);
+    };
+    let name = ServerName::try_from(name).map_err(|error| error.to_string())?;
+    Ok(verifiers::server_with_name(verifier, name))
 }
 
 #[cfg(test)]
 mod tests {
     use async_nats::rustls::crypto::aws_lc_rs;
+    use async_nats::rustls::pki_types::UnixTime;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
     use super::*;
@@ -118,8 +60,8 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add(root.der().clone()).expect("an authority");
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let known = KnownServers::new(roots.clone(), vec![ended.clone()], None, &provider)
-            .expect("a verifier");
+        let known =
+            verifier(roots.clone(), vec![ended.clone()], None, &provider).expect("a verifier");
         let accepts = |certificate: &CertificateDer<'_>, name: &'static str| {
             let name = ServerName::try_from(name).expect("a name");
             let verified = known.verify_server_cert(certificate, &[], &name, &[], UnixTime::now());
@@ -130,8 +72,7 @@ mod tests {
 
         let forwarded = ServerName::try_from("127.0.0.1").expect("an address");
         for (name, is_valid) in [("shop", true), ("other", false)] {
-            let named =
-                KnownServers::new(roots.clone(), Vec::new(), Some(name.to_owned()), &provider);
+            let named = verifier(roots.clone(), Vec::new(), Some(name.to_owned()), &provider);
             let verified = named.expect("a verifier").verify_server_cert(
                 &valid,
                 &[],
