@@ -1,7 +1,5 @@
 //! A backup as it arrives: compression, archive, and what the entries say of a stream.
 
-use std::io::Write;
-
 use jetstream::StreamConfig;
 use jetstream::consumer::CreateLimits;
 use jetstream::snapshot::Restoring;
@@ -12,9 +10,7 @@ const ENTRY_BYTES_MAX: u64 = 2000;
 pub fn check(input: &[u8]) {
     check_backup(input);
     // The same bytes inside a compression that is whole.
-    let mut packed = snap::write::FrameEncoder::new(Vec::new());
-    packed.write_all(input).expect("a vector takes all");
-    check_backup(&packed.into_inner().expect("a vector takes all"));
+    check_backup(&wire::route::s2::snappy_stream(input));
 }
 
 fn check_backup(bytes: &[u8]) {

@@ -1,37 +1,23 @@
-//! S2 streams: Snappy's framing with larger blocks and one more kind of copy.
-//!
-//! A stream is a sequence of chunks: a byte for the kind, three for the length, then the content. What is
-//! written here are blocks of Snappy, which S2 contains.
-
-mod block;
+//! Writes and reads an S2 stream piece by piece. [`wire::route::s2`] defines its chunks.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use wire::route::s2::{IDENTIFIER, checksum};
+use wire::route::block;
+use wire::route::compression::Level;
+use wire::route::s2::{
+    self, CONTENT_BYTES_MAX, Corruption, HEAD_BYTES, IDENTIFIER, Kind, SNAPPY_CONTENT_BYTES,
+    SNAPPY_IDENTIFIER,
+};
 
 use crate::error::Error;
 
-/// An empty chunk that readers pass over. Between other chunks, it keeps a slow transfer from timing out.
+/// An empty chunk that readers skip. Between other chunks, it keeps a slow transfer from timing out.
 pub const PADDING: &[u8] = b"\xfe\x00\x00\x00";
-const SNAPPY_IDENTIFIER: &[u8] = b"\xff\x06\x00\x00sNaPpY";
-const COMPRESSED: u8 = 0x00;
-const UNCOMPRESSED: u8 = 0x01;
-const IDENTIFIER_KIND: u8 = 0xff;
-/// Chunks of this kind and above may be passed over by who does not know them.
-const FIRST_SKIPPABLE: u8 = 0x80;
-
-/// Bytes in one block that is written.
-const WRITE_BLOCK_BYTES: usize = 64 * 1024;
-/// Most bytes in one block that is read, uncompressed: S2's own limit.
-const READ_BLOCK_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Most bytes of a chunk of data: a block that compression made longer, and its checksum.
-const CHUNK_BYTES_MAX: usize = READ_BLOCK_BYTES_MAX + READ_BLOCK_BYTES_MAX / 6 + 64;
-const HEAD_BYTES: usize = 4;
-const CHECKSUM_BYTES: usize = 4;
+/// The longest data chunk: a block that compression made longer, and its checksum.
+const CHUNK_BYTES_MAX: usize = CONTENT_BYTES_MAX + CONTENT_BYTES_MAX / 6 + 64;
 
 /// Compresses what it is given.
 pub(crate) struct Compressor {
-    /// Without one, the chunks are stored uncompressed.
-    encoder: Option<snap::raw::Encoder>,
+    is_compressing: bool,
     waiting: BytesMut,
     out: BytesMut,
 }
@@ -39,14 +25,14 @@ pub(crate) struct Compressor {
 impl Compressor {
     pub(crate) fn new() -> Self {
         Compressor {
-            encoder: Some(snap::raw::Encoder::new()),
+            is_compressing: true,
             waiting: BytesMut::new(),
             out: BytesMut::from(IDENTIFIER),
         }
     }
 
     pub(crate) fn disable_compression(&mut self) {
-        self.encoder = None;
+        self.is_compressing = false;
     }
 
     pub(crate) fn reserve(&mut self, bytes: usize) {
@@ -54,8 +40,8 @@ impl Compressor {
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) {
-        while self.waiting.len() + bytes.len() >= WRITE_BLOCK_BYTES {
-            let (now, later) = bytes.split_at(WRITE_BLOCK_BYTES - self.waiting.len());
+        while self.waiting.len() + bytes.len() >= SNAPPY_CONTENT_BYTES {
+            let (now, later) = bytes.split_at(SNAPPY_CONTENT_BYTES - self.waiting.len());
             self.waiting.extend_from_slice(now);
             self.flush();
             bytes = later;
@@ -68,19 +54,12 @@ impl Compressor {
         if self.waiting.is_empty() {
             return;
         }
-        let block = self.waiting.split();
-        let encoder = self.encoder.as_mut();
-        let packed = encoder.and_then(|encoder| encoder.compress_vec(&block).ok());
-        let packed = packed.filter(|packed| packed.len() < block.len());
-        let (kind, content) = match &packed {
-            Some(packed) => (COMPRESSED, &packed[..]),
-            None => (UNCOMPRESSED, &block[..]),
-        };
-        self.out.put_u8(kind);
-        self.out
-            .put_uint_le((content.len() + CHECKSUM_BYTES) as u64, 3);
-        self.out.put_u32_le(checksum(&block));
-        self.out.put_slice(content);
+        if self.is_compressing {
+            s2::pack_as_snappy(&self.waiting, &mut self.out);
+        } else {
+            s2::pack(&self.waiting, Level::Uncompressed, &mut self.out);
+        }
+        self.waiting.clear();
     }
 
     /// Adds a chunk of another stream as it is.
@@ -128,11 +107,10 @@ impl Decompressor {
             self.input.advance(skipped);
             self.skipping -= skipped;
             self.check_beginning()?;
-            let Some(&[kind, a, b, c]) = self.input.first_chunk::<HEAD_BYTES>() else {
+            let Some((kind, length)) = s2::read_head(&self.input) else {
                 return Ok(None);
             };
-            let length = u32::from_le_bytes([a, b, c, 0]) as usize;
-            if (FIRST_SKIPPABLE..IDENTIFIER_KIND).contains(&kind) {
+            if kind == Kind::Skippable {
                 self.skipping = HEAD_BYTES + length;
                 continue;
             }
@@ -144,12 +122,12 @@ impl Decompressor {
             }
             let chunk = self.input.split_to(HEAD_BYTES + length);
             match kind {
-                IDENTIFIER_KIND if chunk == IDENTIFIER || chunk == SNAPPY_IDENTIFIER => {
+                Kind::Identifier if chunk == IDENTIFIER || chunk == SNAPPY_IDENTIFIER => {
                     self.has_begun = true;
                 }
-                IDENTIFIER_KIND => return Err(Error::NotCompressed),
-                COMPRESSED | UNCOMPRESSED => {
-                    let content = data(kind, &chunk[HEAD_BYTES..])?;
+                Kind::Identifier => return Err(Error::NotCompressed),
+                Kind::Data { is_compressed } => {
+                    let content = data(&chunk[HEAD_BYTES..], is_compressed)?;
                     return Ok(Some(Block { chunk, content }));
                 }
                 _ => return Err(Error::Damaged("unknown chunk type")),
@@ -199,21 +177,18 @@ pub fn decompress(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
 
 /// Reads one block without the framing of a stream, if it has no more than so many bytes.
 pub fn decompress_block(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
-    block::decode(bytes, bytes_max)
+    let mut content = Vec::new();
+    block::decompress(bytes, bytes_max, &mut content).map_err(|_| Error::Damaged("block"))?;
+    Ok(content)
 }
 
-fn data(kind: u8, chunk: &[u8]) -> Result<Vec<u8>, Error> {
-    let (expected, content) = chunk
-        .split_first_chunk::<CHECKSUM_BYTES>()
-        .ok_or(Error::Damaged("invalid chunk length"))?;
-    let block = match kind {
-        COMPRESSED => block::decode(content, READ_BLOCK_BYTES_MAX)?,
-        _ if content.len() <= READ_BLOCK_BYTES_MAX => content.to_vec(),
-        _ => return Err(Error::Damaged("invalid chunk length")),
-    };
-    match checksum(&block) == u32::from_le_bytes(*expected) {
-        true => Ok(block),
-        false => Err(Error::Damaged("checksum")),
+fn data(body: &[u8], is_compressed: bool) -> Result<Vec<u8>, Error> {
+    let mut content = Vec::new();
+    match s2::read_data(body, is_compressed, CONTENT_BYTES_MAX, &mut content) {
+        Ok(()) => Ok(content),
+        Err(Corruption::Length) => Err(Error::Damaged("invalid chunk length")),
+        Err(Corruption::Block) => Err(Error::Damaged("block")),
+        Err(Corruption::Checksum) => Err(Error::Damaged("checksum")),
     }
 }
 
@@ -285,6 +260,47 @@ mod tests {
         let mut stream = IDENTIFIER.to_vec();
         stream.extend(b"\x02\x00\x00\x00");
         assert!(decompress_pieces(&stream, 64).is_err());
+    }
+
+    fn text(input: &[u8]) -> Result<String, Error> {
+        decompress_block(input, 1000).map(|out| String::from_utf8(out).unwrap())
+    }
+
+    #[test]
+    fn copies_may_overlap_and_repeat_the_last_offset() {
+        // "ab", a copy of 6 from 2 back, "c", then 4 and 12 from 2 back again.
+        assert_eq!(text(b"\x08\x04ab\x09\x02"), Ok("abababab".to_owned()));
+        assert_eq!(
+            text(b"\x0d\x04ab\x09\x02\x00c\x01\x00"),
+            Ok("ababababcbcbc".to_owned())
+        );
+        assert_eq!(
+            text(b"\x15\x04ab\x09\x02\x00c\x15\x00\x04"),
+            Ok("ababababcbcbcbcbcbcbc".to_owned())
+        );
+    }
+
+    #[test]
+    fn a_block_above_the_limit_is_refused() {
+        let block = b"\x08\x04ab\x09\x02";
+        assert_eq!(decompress_block(block, 8).map(|out| out.len()), Ok(8));
+        assert_eq!(decompress_block(block, 7), Err(Error::Damaged("block")));
+    }
+
+    #[test]
+    fn a_block_that_is_not_what_it_says_is_refused() {
+        for block in [
+            &b""[..],
+            b"\x02\x00a",
+            b"\x01\x04ab",
+            b"\x04\x01\x00",
+            b"\x08\x04ab\x09\x03",
+            b"\x06\x04ab\x09\x02",
+            b"\xff\xff\xff\xff\xff\x01",
+            b"\x04\xfc\xff\xff\xff\xff",
+        ] {
+            assert!(text(block).is_err(), "{block:?}");
+        }
     }
 
     proptest! {

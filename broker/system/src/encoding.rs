@@ -4,8 +4,8 @@ use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use snap::write::FrameEncoder;
 use wire::headers::Builder;
+use wire::route::s2;
 
 /// The header that lists the encodings a requester accepts.
 pub const ACCEPT_ENCODING: &str = "Accept-Encoding";
@@ -18,7 +18,7 @@ pub fn encode_payload(payload: Vec<u8>, accepted: Option<&str>) -> (Vec<u8>, Vec
         return (Vec::new(), payload);
     };
     let (name, compressed) = if accepted.contains("snappy") || accepted.contains("s2") {
-        ("snappy", snappy(&payload))
+        ("snappy", Some(s2::snappy_stream(&payload)))
     } else if accepted.contains("gzip") {
         ("gzip", gzip(&payload))
     } else {
@@ -32,12 +32,6 @@ pub fn encode_payload(payload: Vec<u8>, accepted: Option<&str>) -> (Vec<u8>, Vec
 
 fn header(encoding: &str) -> Vec<u8> {
     Builder::new().add(CONTENT_ENCODING, encoding).build()
-}
-
-fn snappy(payload: &[u8]) -> Option<Vec<u8>> {
-    let mut encoder = FrameEncoder::new(Vec::new());
-    encoder.write_all(payload).ok()?;
-    encoder.into_inner().ok()
 }
 
 fn gzip(payload: &[u8]) -> Option<Vec<u8>> {
@@ -68,8 +62,8 @@ mod tests {
         let (encoding, compressed) = encode(Some("gzip, Snappy"));
         assert_eq!(encoding.as_deref(), Some(&b"snappy"[..]));
         let mut decoded = Vec::new();
-        let mut decoder = snap::read::FrameDecoder::new(&compressed[..]);
-        decoder.read_to_end(&mut decoded).unwrap();
+        let chunk = compressed.strip_prefix(s2::SNAPPY_IDENTIFIER).unwrap();
+        s2::unpack(chunk, usize::MAX, &mut decoded).unwrap();
         assert_eq!(decoded, text);
         let (encoding, compressed) = encode(Some("gzip"));
         assert_eq!(encoding.as_deref(), Some(&b"gzip"[..]));

@@ -14,6 +14,8 @@ const READ_CONTENT_BYTES_MAX: usize = 1024 * 1024;
 const HEAD_BYTES: usize = 8;
 /// Content that is not worth the attempt, in bytes.
 const COMPRESSED_BYTES_MIN: usize = 64;
+/// A compressed block begins with the size of its content, a varint of at most 32 bits.
+const LENGTH_BYTES_MAX: usize = 5;
 
 const PLAIN: u8 = 0;
 const COMPRESSED: u8 = 1;
@@ -40,13 +42,16 @@ pub(super) fn compress(content: &[u8], level: Level) -> Option<Vec<u8>> {
     (compressed.len() < content.len()).then_some(compressed)
 }
 
-pub(super) fn decompress(
-    packed: &[u8],
-    bytes_max: usize,
-    out: &mut Vec<u8>,
-) -> Result<(), Damaged> {
-    let (size, _) = minlz::s2::decode_len(packed).map_err(|_| Damaged)?;
-    if size > bytes_max {
+/// As [`compress`], without what S2 adds to Snappy.
+pub(super) fn compress_as_snappy(content: &[u8]) -> Option<Vec<u8>> {
+    let compressed = ENCODER.with_borrow_mut(|encoder| encoder.encode_snappy(content));
+    (compressed.len() < content.len()).then_some(compressed)
+}
+
+/// Appends the content of one S2 block, without any framing, to `out`.
+pub fn decompress(packed: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> Result<(), Damaged> {
+    let (size, length_bytes) = minlz::s2::decode_len(packed).map_err(|_| Damaged)?;
+    if size > bytes_max || length_bytes > LENGTH_BYTES_MAX {
         return Err(Damaged);
     }
     let start = out.len();

@@ -1,22 +1,48 @@
-//! The S2 stream format, in which nats-server compresses leafnode links.
+//! The S2 stream format, in which nats-server compresses leafnode links and backups. It extends Snappy's framing.
 //!
 //! A chunk is `kind: u8, length: u24` (little endian) and `length` bytes. Those of a data chunk begin with the masked
 //! CRC-32C of its content. The first chunk names the format.
+
+use bytes::BufMut;
 
 use super::block::{self, CONTENT_BYTES, Damaged};
 use super::compression::Level;
 
 /// The chunk that a stream begins with.
 pub const IDENTIFIER: &[u8] = b"\xff\x06\x00\x00S2sTwO";
-/// The largest block that the format allows.
-const READ_CONTENT_BYTES_MAX: usize = 4 * 1024 * 1024;
-const HEAD_BYTES: usize = 4;
+/// The chunk that a stream in Snappy's format begins with.
+pub const SNAPPY_IDENTIFIER: &[u8] = b"\xff\x06\x00\x00sNaPpY";
+/// The most content that Snappy allows in a chunk.
+pub const SNAPPY_CONTENT_BYTES: usize = 64 * 1024;
+/// The most content that S2 allows in a chunk.
+pub const CONTENT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The kind and the length.
+pub const HEAD_BYTES: usize = 4;
 const CHECKSUM_BYTES: usize = 4;
 
 const COMPRESSED: u8 = 0x00;
 const PLAIN: u8 = 0x01;
-/// This kind and all above it carry no content.
-const FIRST_SKIPPABLE: u8 = 0x80;
+
+/// The kind of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Data {
+        is_compressed: bool,
+    },
+    /// A reader must refuse it.
+    Reserved,
+    /// It carries no content.
+    Skippable,
+    Identifier,
+}
+
+/// Why a data chunk cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Corruption {
+    Length,
+    Block,
+    Checksum,
+}
 
 /// CRC-32C, rotated and shifted as Snappy's framing defines it.
 pub fn checksum(content: &[u8]) -> u32 {
@@ -26,19 +52,71 @@ pub fn checksum(content: &[u8]) -> u32 {
 }
 
 /// Appends one chunk with the beginning of `bytes` to `out`. Returns how many of them are in it.
-pub fn pack(bytes: &[u8], level: Level, out: &mut Vec<u8>) -> usize {
+pub fn pack(bytes: &[u8], level: Level, out: &mut impl BufMut) -> usize {
     let content = bytes.get(..CONTENT_BYTES).unwrap_or(bytes);
-    let compressed = block::compress(content, level);
+    write_data(content, block::compress(content, level), out);
+    content.len()
+}
+
+/// Appends all of `bytes` to `out`, in chunks that readers of Snappy understand too.
+pub fn pack_as_snappy(bytes: &[u8], out: &mut impl BufMut) {
+    for content in bytes.chunks(SNAPPY_CONTENT_BYTES) {
+        write_data(content, block::compress_as_snappy(content), out);
+    }
+}
+
+/// A whole stream in Snappy's format.
+pub fn snappy_stream(bytes: &[u8]) -> Vec<u8> {
+    let mut stream = SNAPPY_IDENTIFIER.to_vec();
+    pack_as_snappy(bytes, &mut stream);
+    stream
+}
+
+fn write_data(content: &[u8], compressed: Option<Vec<u8>>, out: &mut impl BufMut) {
     let (kind, packed) = match &compressed {
         Some(compressed) => (COMPRESSED, compressed.as_slice()),
         None => (PLAIN, content),
     };
     let [low, middle, high, ..] = ((CHECKSUM_BYTES + packed.len()) as u32).to_le_bytes();
-    out.reserve(HEAD_BYTES + CHECKSUM_BYTES + packed.len());
-    out.extend_from_slice(&[kind, low, middle, high]);
-    out.extend_from_slice(&checksum(content).to_le_bytes());
-    out.extend_from_slice(packed);
-    content.len()
+    out.put_slice(&[kind, low, middle, high]);
+    out.put_u32_le(checksum(content));
+    out.put_slice(packed);
+}
+
+/// The kind of the chunk at the start of `bytes`, and the length of the body that follows its head.
+pub fn read_head(bytes: &[u8]) -> Option<(Kind, usize)> {
+    let &[kind, low, middle, high] = bytes.first_chunk::<HEAD_BYTES>()?;
+    let kind = match kind {
+        COMPRESSED | PLAIN => Kind::Data {
+            is_compressed: kind == COMPRESSED,
+        },
+        0x02..=0x7f => Kind::Reserved,
+        0x80..=0xfe => Kind::Skippable,
+        0xff => Kind::Identifier,
+    };
+    Some((kind, u32::from_le_bytes([low, middle, high, 0]) as usize))
+}
+
+/// Appends the content of a data chunk's body to `out`.
+pub fn read_data(
+    body: &[u8],
+    is_compressed: bool,
+    content_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), Corruption> {
+    let (expected, packed) = body
+        .split_first_chunk::<CHECKSUM_BYTES>()
+        .ok_or(Corruption::Length)?;
+    let start = out.len();
+    match is_compressed {
+        true => block::decompress(packed, content_max, out).map_err(|_| Corruption::Block)?,
+        false if packed.len() <= content_max => out.extend_from_slice(packed),
+        false => return Err(Corruption::Length),
+    }
+    match checksum(out.get(start..).unwrap_or_default()) == u32::from_le_bytes(*expected) {
+        true => Ok(()),
+        false => Err(Corruption::Checksum),
+    }
 }
 
 /// Appends the content of the chunk at the start of `bytes` to `out`. Returns how many bytes the chunk has, or `None` if
@@ -48,27 +126,18 @@ pub fn unpack(
     content_max: usize,
     out: &mut Vec<u8>,
 ) -> Result<Option<usize>, Damaged> {
-    let Some((&[kind, low, middle, high], rest)) = bytes.split_first_chunk::<HEAD_BYTES>() else {
+    let Some((kind, length)) = read_head(bytes) else {
         return Ok(None);
     };
-    let content_max = content_max.min(READ_CONTENT_BYTES_MAX);
-    let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
-    if length > CHECKSUM_BYTES + content_max || (PLAIN + 1..FIRST_SKIPPABLE).contains(&kind) {
+    let content_max = content_max.min(CONTENT_BYTES_MAX);
+    if length > CHECKSUM_BYTES + content_max || kind == Kind::Reserved {
         return Err(Damaged);
     }
-    let Some(body) = rest.get(..length) else {
+    let Some(body) = bytes.get(HEAD_BYTES..HEAD_BYTES + length) else {
         return Ok(None);
     };
-    if kind < FIRST_SKIPPABLE {
-        let (expected, packed) = body.split_first_chunk::<CHECKSUM_BYTES>().ok_or(Damaged)?;
-        let start = out.len();
-        match kind {
-            PLAIN => out.extend_from_slice(packed),
-            _ => block::decompress(packed, content_max, out)?,
-        }
-        if checksum(out.get(start..).unwrap_or_default()) != u32::from_le_bytes(*expected) {
-            return Err(Damaged);
-        }
+    if let Kind::Data { is_compressed } = kind {
+        read_data(body, is_compressed, content_max, out).map_err(|_| Damaged)?;
     }
     Ok(Some(HEAD_BYTES + length))
 }
@@ -97,6 +166,38 @@ mod tests {
             }
             assert!(rest.is_empty() && read == text, "{level:?}");
         }
+    }
+
+    #[test]
+    fn a_snappy_stream_has_small_chunks_and_no_repeated_offsets() {
+        let text = [text(), vec![0; 200_000]].concat();
+        let stream = snappy_stream(&text);
+        assert!(stream.len() < text.len() / 4);
+        let (mut rest, mut read) = (stream.strip_prefix(SNAPPY_IDENTIFIER).unwrap(), Vec::new());
+        while let Some(length) = unpack(rest, SNAPPY_CONTENT_BYTES, &mut read).unwrap() {
+            assert_eq!(rest[0], COMPRESSED);
+            assert_is_snappy(&rest[HEAD_BYTES + CHECKSUM_BYTES..length]);
+            rest = &rest[length..];
+        }
+        assert!(rest.is_empty() && read == text);
+    }
+
+    /// S2 repeats the last offset with a short copy from offset 0, which Snappy refuses.
+    fn assert_is_snappy(block: &[u8]) {
+        let (_, mut at) = minlz::s2::decode_len(block).unwrap();
+        while let Some(&tag) = block.get(at) {
+            let byte = |offset: usize| usize::from(block[at + offset]);
+            at += match (tag & 3, usize::from(tag >> 2)) {
+                (0, 60) => 3 + byte(1),
+                (0, 61) => 4 + byte(1) + 256 * byte(2),
+                (0, length) => 2 + length,
+                (1, _) if tag >> 5 == 0 && byte(1) == 0 => panic!("a repeat at {at}"),
+                (1, _) => 2,
+                (2, _) => 3,
+                _ => 5,
+            };
+        }
+        assert_eq!(at, block.len());
     }
 
     #[test]
