@@ -10,6 +10,7 @@ mod deployment;
 mod figures;
 mod growth;
 mod measure;
+mod mqtt;
 mod options;
 mod process;
 mod row;
@@ -36,6 +37,7 @@ fn main() -> ExitCode {
         [mode, directory, servers @ ..] if mode == "growth" => {
             growth::grow(directory.as_ref(), servers)
         }
+        [mode, arguments @ ..] if mode == "mqtt" => mqtt::compare(arguments),
         _ => Options::parse(arguments).and_then(|options| compare(&options)),
     };
     if let Err(error) = outcome {
@@ -45,12 +47,15 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn compare(options: &Options) -> Outcome<()> {
-    // The servers inherit the limit.
+/// The servers inherit the limit.
+fn raise_file_limit() -> Outcome<()> {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
-    setrlimit(Resource::Nofile, files)?;
+    Ok(setrlimit(Resource::Nofile, files)?)
+}
 
+fn compare(options: &Options) -> Outcome<()> {
+    raise_file_limit()?;
     let mut sections = catalog::sections();
     for section in &mut sections {
         section
@@ -73,6 +78,7 @@ fn compare(options: &Options) -> Outcome<()> {
         for row in section.rows {
             let started = Instant::now();
             let results = row.run(options);
+            server::release_ports();
             failed += usize::from(results.iter().any(|it| it.error.is_some()));
             println!("{}", table::line(&row.name, section.columns, &results));
             eprintln!(

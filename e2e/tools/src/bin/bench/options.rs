@@ -8,6 +8,7 @@ use crate::Outcome;
 const USAGE: &str =
     "usage: bench REFERENCE_SERVER WEIR_SERVER [ROUNDS] [PART_OF_NAME ...] [OPTION ...]
        bench growth DIRECTORY SERVER ...
+       bench mqtt [ROUNDS] NAME=PROGRAM ... [CASE ...]
 
   --list          print the names of the rows, as SECTION/ROW, without running them
   --skip PART     leave out the rows with this in their name

@@ -2,14 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::ops::Range;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -29,11 +28,11 @@ pub const FSYNC: &str = "sync_interval: always";
 /// nats-server's default.
 pub const LAZY: &str = "sync_interval: 2m";
 
-/// Below the ports of outgoing connections, so that a port stays free during a restart.
-const PORTS: Range<u16> = 10_000..18_000;
 const CONFIG_FILE: &str = "server.conf";
 const LOG_FILE: &str = "log";
 const STORE_DIRECTORY: &str = "store";
+
+static TAKEN_PORTS: Mutex<Vec<u16>> = Mutex::new(Vec::new());
 
 /// How clients reach the server.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -92,7 +91,7 @@ pub struct Server {
 impl Server {
     /// Starts a server and waits until it listens.
     pub fn start(target: &Target, setup: Setup) -> Outcome<Server> {
-        let (port, monitor_port) = (free_port()?, free_port()?);
+        let (port, monitor_port) = (free_port(), free_port());
         let directory = TempDir::with_prefix("weir-bench-")?;
         let certificate = Certificate::make(directory.path())?;
         let name = format!("s{port}");
@@ -101,7 +100,7 @@ impl Server {
             Access::Tls => format!("{}\n{}", listen(port), certificate.block()),
             Access::WebSocket | Access::Deflate => format!(
                 "{}\nwebsocket {{ {}, no_tls: true, compression: {} }}",
-                listen(free_port()?),
+                listen(free_port()),
                 listen(port),
                 setup.access == Access::Deflate
             ),
@@ -138,9 +137,7 @@ impl Server {
         if count == 1 {
             return Ok(vec![Server::start(target, setup)?]);
         }
-        let ports = (0..count)
-            .map(|_| free_port())
-            .collect::<Outcome<Vec<_>>>()?;
+        let ports: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let routes: Vec<String> = ports.iter().copied().map(url).collect();
         let start = |port| {
             let cluster = format!(
@@ -280,12 +277,14 @@ pub fn url(port: u16) -> String {
     format!("nats://127.0.0.1:{port}")
 }
 
-pub fn free_port() -> Outcome<u16> {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    // Concurrent runs begin at different ports.
-    let next = || std::process::id() as usize * 997 + NEXT.fetch_add(1, Ordering::Relaxed);
-    PORTS
-        .map(|_| PORTS.start + (next() % PORTS.len()) as u16)
-        .find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok())
-        .ok_or("no free port".into())
+/// A port from the test kit, which stays taken until [`release_ports`].
+pub fn free_port() -> u16 {
+    let port = e2e::free_port();
+    TAKEN_PORTS.lock().push(port);
+    port
+}
+
+/// Call it when no server runs. A run with many rounds would otherwise exhaust the kit's range.
+pub fn release_ports() {
+    e2e::release_ports(TAKEN_PORTS.lock().drain(..));
 }

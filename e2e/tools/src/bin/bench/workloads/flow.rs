@@ -163,8 +163,8 @@ pub fn local(target: &Target, access: Access, flow: Flow) -> Outcome<Figures> {
 
 /// Two servers with the default settings of their link.
 pub fn linked(target: &Target, kind: LinkKind) -> Outcome<Round> {
-    let port = free_port()?;
-    let (first, second, url) = (listen(port), listen(free_port()?), url(port));
+    let port = free_port();
+    let (first, second, url) = (listen(port), listen(free_port()), url(port));
     let configs = match kind {
         LinkKind::Route => [
             format!("cluster {{ name: C, {first} }}"),

@@ -22,7 +22,7 @@ const DRAIN_EVERY: usize = 50;
 
 /// Returns the hub and its port for leafnodes. Unless they are isolated, each learns the interest of all others.
 fn start_hub(target: &Target, is_isolated: bool) -> Outcome<([Server; 1], u16)> {
-    let port = free_port()?;
+    let port = free_port();
     let config = format!(
         "leafnodes {{ {}, isolate_leafnode_interest: {is_isolated} }}",
         listen(port)

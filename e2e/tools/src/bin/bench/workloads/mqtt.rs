@@ -1,4 +1,4 @@
-//! MQTT beside many sessions or retained messages. `mqtt-bench` has the comparison with Mosquitto.
+//! MQTT beside many sessions or retained messages. [`crate::mqtt`] has the comparison with Mosquitto.
 
 use std::io::{BufReader, Read, Write};
 use std::net::TcpStream;
@@ -29,7 +29,7 @@ const ID: &[u8] = &[0, 1];
 
 /// Returns the server and its MQTT port.
 pub fn start(target: &Target, setup: Setup) -> Outcome<([Server; 1], u16)> {
-    let port = free_port()?;
+    let port = free_port();
     let server = Server::start(target, setup.with(&format!("mqtt {{ {} }}", listen(port))))?;
     target.until(|| Device::connect(port, "probe", true))?;
     Ok(([server], port))

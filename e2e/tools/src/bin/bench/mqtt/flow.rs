@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use e2e::mqtt::Version::V311;
 use e2e::mqtt::{Connect, Message, PUBACK, packet, string};
 
+use super::server::Server;
 use crate::Outcome;
-use crate::server::Server;
 
 pub const FIGURES: [&str; 2] = ["us/message", "messages/s"];
 

@@ -1,4 +1,4 @@
-//! MQTT benchmarks: the same work over MQTT 3.1.1 on Weir, Mosquitto and nats-server, interleaved in one run.
+//! `bench mqtt`: the same work over MQTT 3.1.1 on Weir, Mosquitto and nats-server, interleaved in one run.
 //!
 //! Each figure is printed as its median, with the lowest and highest of the rounds.
 
@@ -6,21 +6,20 @@ mod devices;
 mod flow;
 mod server;
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use server::{Kind, Server};
 
-type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+use crate::Outcome;
 
-const USAGE: &str = "usage: mqtt-bench [ROUNDS] [weir=PROGRAM] [mosquitto=PROGRAM] [nats-server=PROGRAM] [qos0] [qos1] [stream] [stored] [devices]";
+const USAGE: &str = "usage: bench mqtt [ROUNDS] [weir=PROGRAM] [mosquitto=PROGRAM] [nats-server=PROGRAM] [qos0] [qos1] [stream] [stored] [devices]";
 const CASES: [&str; 5] = ["qos0", "qos1", "stream", "stored", "devices"];
 const ROUNDS: usize = 5;
 const STORED_SESSIONS: usize = 100_000;
 /// It would need 8 GB for as many as the others.
 const NATS_SERVER_STORED_SESSIONS: usize = 2_000;
 
-fn main() -> Outcome<()> {
+pub fn compare(arguments: &[String]) -> Outcome<()> {
     let (mut rounds, mut programs, mut cases) = (ROUNDS, Vec::new(), Vec::new());
-    for argument in std::env::args().skip(1) {
+    for argument in arguments.iter().cloned() {
         match argument.split_once('=') {
             Some((name, program)) => {
                 programs.push((Kind::named(name).ok_or(USAGE)?, program.to_owned()))
@@ -32,10 +31,7 @@ fn main() -> Outcome<()> {
     if programs.is_empty() || rounds == 0 {
         return Err(USAGE.into());
     }
-    // The servers inherit it.
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    setrlimit(Resource::Nofile, files)?;
+    crate::raise_file_limit()?;
 
     let is_chosen = |case: &str| cases.is_empty() || cases.iter().any(|it| it == case);
     let mut flows = Vec::new();

@@ -7,8 +7,8 @@ use e2e::mqtt::{Client, Connect, Packet};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
+use super::server::{Server, runtime};
 use crate::Outcome;
-use crate::server::{Server, runtime};
 
 pub const COUNT: usize = 10_000;
 pub const FIGURES: [&str; 4] = [
