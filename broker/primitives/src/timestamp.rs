@@ -1,11 +1,12 @@
 //! Times as the JetStream API writes them: RFC 3339 with nanoseconds, UTC.
 
 use std::fmt;
+use std::ops::Range;
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use time::format_description::well_known::Rfc3339;
-use time::{OffsetDateTime, UtcOffset};
 
 /// Nanoseconds since 1970 in UTC, serialised as RFC 3339 text.
 ///
@@ -23,9 +24,8 @@ impl Timestamp {
         if text == UNSET_TEXT {
             return Some(Timestamp::UNSET);
         }
-        let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
         let (first, last) = (i128::from(i64::MIN + 1), i128::from(i64::MAX));
-        let nanoseconds = time.unix_timestamp_nanos().clamp(first, last);
+        let nanoseconds = unix_nanoseconds(text)?.clamp(first, last);
         i64::try_from(nanoseconds).ok().map(Timestamp)
     }
 
@@ -35,8 +35,61 @@ impl Timestamp {
 }
 
 const UNSET_TEXT: &str = "0001-01-01T00:00:00Z";
-/// As long as `2026-01-01T00:00:00.123456789Z`.
-const TEXT_BYTES_MAX: usize = 30;
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
+/// Reads RFC 3339 text as nanoseconds since 1970.
+///
+/// jiff's own parser also takes other forms of ISO 8601, and refuses `9999-12-31T23:59:59Z` and more than nine decimals.
+pub fn unix_nanoseconds(text: &str) -> Option<i128> {
+    let (civil, rest) = text.split_at_checked("2026-01-01T00:00:00".len())?;
+    // The RFC allows any character between the date and the time.
+    let [_, _, _, _, b'-', _, _, b'-', .., b':', _, _, b':', _, _] = civil.as_bytes() else {
+        return None;
+    };
+    let (decimals, offset) = match rest.strip_prefix('.') {
+        Some(rest) => rest.split_at(rest.find(['Z', 'z', '+', '-']).filter(|at| *at > 0)?),
+        None => ("", rest),
+    };
+    if !decimals.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    let digits = decimals.bytes().chain([b'0'; 9]).take(9);
+    let fraction = digits.fold(0, |sum, digit| sum * 10 + i128::from(digit - b'0'));
+    let second: i8 = number(civil, 17..19).filter(|second| *second <= 60)?;
+    let local = DateTime::new(
+        number(civil, 0..4)?,
+        number(civil, 5..7)?,
+        number(civil, 8..10)?,
+        number(civil, 11..13)?,
+        number(civil, 14..16)?,
+        second.min(59),
+        0,
+    );
+    let since = local.ok()?.duration_since(EPOCH) - offset_from_utc(offset)?;
+    if second < 60 {
+        return Some(since.as_nanos() + fraction);
+    }
+    // A leap second ends a month in UTC, and counts as that month's last nanosecond.
+    let utc = EPOCH.checked_add(since).ok()?;
+    (utc == utc.date().last_of_month().at(23, 59, 59, 0)).then_some(since.as_nanos() + 999_999_999)
+}
+
+fn offset_from_utc(text: &str) -> Option<SignedDuration> {
+    let sign = match text.as_bytes() {
+        [b'Z' | b'z'] => return Some(SignedDuration::ZERO),
+        [b'+', _, _, b':', _, _] => 1,
+        [b'-', _, _, b':', _, _] => -1,
+        _ => return None,
+    };
+    let (hours, minutes): (i64, i64) = (number(text, 1..3)?, number(text, 4..6)?);
+    (hours < 24 && minutes < 60).then_some(SignedDuration::from_mins(sign * (hours * 60 + minutes)))
+}
+
+fn number<T: std::str::FromStr>(text: &str, at: Range<usize>) -> Option<T> {
+    let digits = text.get(at)?;
+    let is_unsigned = digits.bytes().all(|byte| byte.is_ascii_digit());
+    digits.parse().ok().filter(|_| is_unsigned)
+}
 
 impl Default for Timestamp {
     fn default() -> Timestamp {
@@ -49,16 +102,8 @@ impl fmt::Display for Timestamp {
         if self.is_unset() {
             return f.write_str(UNSET_TEXT);
         }
-        let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(self.0))
-            .map_err(|_| fmt::Error)?
-            .to_offset(UtcOffset::UTC);
-        let mut text = [0; TEXT_BYTES_MAX];
-        let mut free = text.as_mut_slice();
-        time.format_into(&mut free, &Rfc3339)
-            .map_err(|_| fmt::Error)?;
-        let length = TEXT_BYTES_MAX - free.len();
-        let text = text.get(..length).unwrap_or_default();
-        f.write_str(str::from_utf8(text).map_err(|_| fmt::Error)?)
+        let time = jiff::Timestamp::from_nanosecond(self.0.into()).map_err(|_| fmt::Error)?;
+        write!(f, "{time}")
     }
 }
 
@@ -118,5 +163,43 @@ mod tests {
         );
         let first = Timestamp::parse("0002-01-01T00:00:00Z");
         assert!(first.is_some_and(|first| !first.is_unset() && first < Timestamp(0)));
+    }
+
+    #[test]
+    fn all_of_rfc_3339_is_read() {
+        for (text, nanoseconds) in [
+            ("1970-01-01t00:00:00.5z", 500_000_000),
+            ("1970-01-01 00:00:00-00:01", 60_000_000_000),
+            ("1970-01-01T00:00:00.0000000019Z", 1),
+            ("1969-12-31T23:59:59.25Z", -750_000_000),
+            ("1970-01-01T00:59:60+01:00", -1),
+            ("9999-12-31T23:59:59-23:59", i64::MAX),
+        ] {
+            assert_eq!(
+                Timestamp::parse(text),
+                Some(Timestamp(nanoseconds)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_forms_of_iso_8601_and_impossible_times_are_refused() {
+        for text in [
+            "2026-01-01T00:00:00",
+            "2026-01-01T00:00Z",
+            "20260101T000000.000Z",
+            "2026-01-01T00:00:00.Z",
+            "2026-01-01T00:00:00,5Z",
+            "2026-01-01T00:00:00+01",
+            "2026-01-01T00:00:00+24:00",
+            "2026-01-01T00:00:00Z[UTC]",
+            "2026-+1-01T00:00:00Z",
+            "2026-02-30T00:00:00Z",
+            "2026-01-01T12:00:60Z",
+            "2026-01-01T00:00:0éZ",
+        ] {
+            assert_eq!(Timestamp::parse(text), None, "{text}");
+        }
     }
 }

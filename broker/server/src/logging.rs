@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, Zoned};
 use parking_lot::Mutex;
 use settings::options::Logging;
-use time::OffsetDateTime;
-use time::macros::format_description;
 use tracing::field::{Field, Visit};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -236,7 +236,7 @@ where
                 true => Severity::Critical,
                 false => level.into(),
             };
-            header.write(&mut out, severity, now(false))?;
+            header.write(&mut out, severity, &Zoned::now())?;
             return writeln!(out, "{fields}");
         }
         let label = match level {
@@ -249,7 +249,7 @@ where
         };
         write!(out, "[{}] ", std::process::id())?;
         if style.time {
-            write_time(&mut out, style.utc)?;
+            write_time(&mut out, &now(style.utc))?;
         }
         match style.colours {
             true => write!(out, "[\x1b[{}m{}\x1b[0m] ", label.1, label.0)?,
@@ -259,20 +259,14 @@ where
     }
 }
 
-fn write_time(out: &mut Writer<'_>, utc: bool) -> fmt::Result {
-    let format =
-        format_description!("[year]/[month]/[day] [hour]:[minute]:[second].[subsecond digits:6]");
-    write!(
-        out,
-        "{} ",
-        now(utc).format(&format).map_err(|_| fmt::Error)?
-    )
+fn write_time(out: &mut impl fmt::Write, now: &Zoned) -> fmt::Result {
+    write!(out, "{} ", now.strftime("%Y/%m/%d %H:%M:%S%.6f"))
 }
 
-fn now(utc: bool) -> OffsetDateTime {
+fn now(utc: bool) -> Zoned {
     match utc {
-        true => OffsetDateTime::now_utc(),
-        false => OffsetDateTime::now_local().unwrap_or_else(|_| OffsetDateTime::now_utc()),
+        true => Timestamp::now().to_zoned(TimeZone::UTC),
+        false => Zoned::now(),
     }
 }
 
@@ -324,6 +318,21 @@ impl Visit for Fields {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_has_six_decimals_and_is_not_rounded() {
+        for (now, expected) in [
+            ("2026-01-02T03:04:05[UTC]", "2026/01/02 03:04:05.000000 "),
+            (
+                "2026-01-02T03:04:05.9999999[+01:00]",
+                "2026/01/02 03:04:05.999999 ",
+            ),
+        ] {
+            let mut text = String::new();
+            write_time(&mut text, &now.parse().unwrap()).unwrap();
+            assert_eq!(text, expected);
+        }
+    }
 
     #[test]
     fn text_of_a_client_cannot_forge_a_log_line() {

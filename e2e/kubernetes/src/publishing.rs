@@ -12,8 +12,8 @@ use async_nats::{Event, jetstream};
 use e2e::{Ledger, Load};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Secret, Service};
+use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
-use time::OffsetDateTime;
 
 use crate::machine::Machine;
 
@@ -168,8 +168,8 @@ fn credentials_in(data: &Entries) -> anyhow::Result<&str> {
 fn tell(user: &str) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
     let user = user.to_owned();
     move |event| {
-        let (hour, minute, second) = OffsetDateTime::now_utc().to_hms();
-        println!("      {hour:02}:{minute:02}:{second:02} client {user}: {event}");
+        let now = Timestamp::now().strftime("%H:%M:%S");
+        println!("      {now} client {user}: {event}");
         std::future::ready(())
     }
 }

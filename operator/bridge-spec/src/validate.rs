@@ -3,8 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use primitives::timestamp::unix_nanoseconds;
 
 use crate::destination::Remote;
 use crate::template::Template;
@@ -37,8 +36,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 impl Start {
     /// [`Start::time`] in milliseconds since 1970.
     pub fn unix_millis(&self) -> Option<i64> {
-        let time = OffsetDateTime::parse(self.time.as_deref()?, &Rfc3339).ok()?;
-        i64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
+        i64::try_from(unix_nanoseconds(self.time.as_deref()?)? / 1_000_000).ok()
     }
 }
 

@@ -16,8 +16,8 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bridge_spec::Gap;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use time::{Duration, OffsetDateTime};
 
 pub use self::log::{Evidence, Log, Mark, Refill, range};
 use crate::message::Message;
@@ -214,7 +214,7 @@ impl History {
     pub fn confirm(&self, held: &Positions) {
         let sink = &mut self.lock().sink_state;
         if sink.include(held, self.keeps_one_position) {
-            sink.confirmed_at = Some(OffsetDateTime::now_utc().unix_timestamp());
+            sink.confirmed_at = Some(Timestamp::now().as_second());
         }
     }
 
@@ -274,10 +274,10 @@ impl History {
     }
 
     /// Whether a position that is missing is younger than `lifetime`, and has not been asked about before.
-    pub fn take_is_recent(&self, lifetime: Duration) -> bool {
-        let now = OffsetDateTime::now_utc().unix_timestamp();
+    pub fn take_is_recent(&self, lifetime: SignedDuration) -> bool {
+        let now = Timestamp::now().as_second();
         let time = self.lock().sink_state.confirmed_at.take();
-        time.is_some_and(|time| now - time < lifetime.whole_seconds())
+        time.is_some_and(|time| now - time < lifetime.as_secs())
     }
 
     pub fn ends(&self) -> Ends {

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bridge_spec::{BridgeId, Gap, LastError, MAX_GAPS, Phase, Report};
+use jiff::Timestamp;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::message::{Message, State};
 
@@ -257,13 +256,12 @@ impl Status {
 }
 
 fn now() -> String {
-    let now = OffsetDateTime::now_utc().truncate_to_second();
-    now.format(&Rfc3339).unwrap_or_default()
+    format!("{:.0}", Timestamp::now())
 }
 
 fn unix_seconds(time: &str) -> Option<u64> {
-    let time = OffsetDateTime::parse(time, &Rfc3339).ok()?;
-    time.unix_timestamp().try_into().ok()
+    let time = time.parse::<Timestamp>().ok()?;
+    time.as_second().try_into().ok()
 }
 
 /// The chain of causes, without those that a library has already put in its own text.

@@ -3,7 +3,6 @@
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
     account::Account,
@@ -215,8 +214,8 @@ pub fn confine_to_account(account: &Account, claimed: &[u8]) -> String {
 }
 
 pub fn rfc3339(time: SystemTime) -> String {
-    OffsetDateTime::from(time)
-        .format(&Rfc3339)
+    jiff::Timestamp::try_from(time)
+        .map(|time| time.to_string())
         .unwrap_or_default()
 }
 

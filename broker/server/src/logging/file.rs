@@ -5,9 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use jiff::Timestamp;
 use settings::options::Logging;
-use time::OffsetDateTime;
-use time::macros::format_description;
 
 /// An open log file and its rotation settings.
 pub struct LogFile {
@@ -46,17 +45,14 @@ impl LogFile {
             .limit_bytes
             .is_some_and(|limit| self.size_bytes > limit)
         {
-            self.rotate(OffsetDateTime::now_utc())?;
+            self.rotate(Timestamp::now())?;
         }
         Ok(())
     }
 
     /// Renames the file with a timestamp suffix, and starts a new one.
-    fn rotate(&mut self, now: OffsetDateTime) -> io::Result<()> {
-        let format = format_description!(
-            "[year].[month].[day].[hour].[minute].[second].[subsecond digits:9]"
-        );
-        let stamp = now.format(&format).map_err(io::Error::other)?;
+    fn rotate(&mut self, now: Timestamp) -> io::Result<()> {
+        let stamp = now.strftime("%Y.%m.%d.%H.%M.%S%.9f");
         fs::rename(&self.path, format!("{}.{stamp}", self.path.display()))?;
         self.reopen()?;
         if let Some(count) = self.count {

@@ -8,9 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-use time::macros::format_description;
+use jiff::Zoned;
 use tracing::Level;
 
 /// The sockets of the local syslog daemon.
@@ -177,23 +175,14 @@ pub struct Header {
 }
 
 impl Header {
-    pub fn write(
-        &self,
-        out: &mut impl fmt::Write,
-        severity: Severity,
-        now: OffsetDateTime,
-    ) -> fmt::Result {
+    pub fn write(&self, out: &mut impl fmt::Write, severity: Severity, now: &Zoned) -> fmt::Result {
         let priority = self.facility | severity as u8;
-        let time = match self.host {
-            Some(_) => {
-                let whole = now.replace_nanosecond(0).unwrap_or(now);
-                whole.format(&Rfc3339)
-            }
-            None => now.format(&format_description!(
-                "[month repr:short] [day padding:space] [hour]:[minute]:[second]"
-            )),
+        let format = match self.host {
+            Some(_) if now.offset().is_zero() => "%Y-%m-%dT%H:%M:%SZ",
+            Some(_) => "%Y-%m-%dT%H:%M:%S%:z",
+            None => "%b %e %H:%M:%S",
         };
-        write!(out, "<{priority}>{} ", time.map_err(|_| fmt::Error)?)?;
+        write!(out, "<{priority}>{} ", now.strftime(format))?;
         if let Some(host) = &self.host {
             write!(out, "{host} ")?;
         }
@@ -225,14 +214,12 @@ impl From<Level> for Severity {
 
 #[cfg(test)]
 mod tests {
-    use time::macros::datetime;
-
     use super::*;
 
     fn begin(header: &Header, severity: Severity) -> String {
         let mut line = String::new();
-        let now = datetime!(2026-12-07 05:06:07.8 +1);
-        header.write(&mut line, severity, now).unwrap();
+        let now = "2026-12-07T05:06:07.8[+01:00]".parse().unwrap();
+        header.write(&mut line, severity, &now).unwrap();
         line.replace(&std::process::id().to_string(), "PID")
     }
 

@@ -1,8 +1,8 @@
 //! A Cluster waits for its window, is paused, sleeps, and is protected.
 
 use anyhow::{Context as _, ensure};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
-use time::{Duration, OffsetDateTime};
 
 use super::Outcome;
 use super::gitops::{FluxChecks, Health};
@@ -18,7 +18,7 @@ const OWNED: &str = "poddisruptionbudget";
 pub async fn maintenance_window(world: &mut World) -> anyhow::Result<Outcome> {
     let lab = Lab::new(world).await?;
     let before = lab.brokers().await?;
-    let now = OffsetDateTime::now_utc();
+    let now = Timestamp::now();
     // Brokers read it at their start only.
     let other = match lab.clusters.get(CLUSTER_NAME).await?["spec"]["jetstream"]["syncInterval"] {
         Value::Null => json!("30s"),
@@ -26,15 +26,17 @@ pub async fn maintenance_window(world: &mut World) -> anyhow::Result<Outcome> {
     };
     lab.change(json!({
         "jetstream": {"syncInterval": other},
-        "update": {"maintenanceWindows": [window(now + Duration::hours(12))]},
+        "update": {"maintenanceWindows": [window(now + SignedDuration::from_hours(12))]},
     }))
     .await?;
     let said = lab.says("Upgrading", "WaitingForWindow").await;
     lab.ready().await;
     let waiting = lab.brokers().await?;
     ensure!(waiting == before, "{before:?} became {waiting:?}");
-    lab.change(json!({"update": {"maintenanceWindows": [window(now - Duration::minutes(1))]}}))
-        .await?;
+    lab.change(
+        json!({"update": {"maintenanceWindows": [window(now - SignedDuration::from_mins(1))]}}),
+    )
+    .await?;
     lab.replaced(&before).await;
     lab.says("Ready", "Ready").await;
     lab.change(json!({"update": null})).await?;
@@ -45,8 +47,8 @@ pub async fn maintenance_window(world: &mut World) -> anyhow::Result<Outcome> {
 }
 
 /// One that begins then.
-fn window(start: OffsetDateTime) -> Value {
-    let start = format!("{:02}:{:02}", start.hour(), start.minute());
+fn window(start: Timestamp) -> Value {
+    let start = start.strftime("%H:%M").to_string();
     json!({"start": start, "duration": "1h"})
 }
 

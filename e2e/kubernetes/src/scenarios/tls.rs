@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use anyhow::{Context as _, ensure};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Api, ResourceExt};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use serde_json::json;
-use time::{Duration, OffsetDateTime};
 
 use super::Outcome;
 use super::install::helm_install;
@@ -221,7 +221,8 @@ impl Authority {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        params.not_after = OffsetDateTime::now_utc() + Duration::days(days);
+        let end = Timestamp::now() + SignedDuration::from_hours(24 * days);
+        params.not_after = std::time::SystemTime::from(end).into();
         let key = KeyPair::generate()?;
         let signed = params.signed_by(&key, &self.issuer)?;
         Ok(BTreeMap::from([

@@ -1,10 +1,10 @@
 //! Tells a topic that has lost records from one whose position has only expired, by the ends of its partitions.
 
 use anyhow::Result;
+use jiff::SignedDuration;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::metadata::Metadata;
 use rdkafka::{Offset, TopicPartitionList};
-use time::Duration;
 
 use super::source::offsets;
 use super::{Cluster, Events};
@@ -14,7 +14,7 @@ use crate::position::Position;
 use crate::status::GapReason;
 
 /// Kafka's default `offsets.retention.minutes`, after which an idle sink's position is gone.
-const OFFSET_RETENTION: Duration = Duration::WEEK;
+const OFFSET_RETENTION: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// A client that reads the ends of partitions.
 pub struct Watermarks(BaseConsumer<Events>);

@@ -4,11 +4,10 @@ use anyhow::{Context, Result};
 use async_nats::{HeaderMap, Request};
 use bytes::Bytes;
 use client::{RequestError, StoredMessage, StreamInfo, codes, unless};
+use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::connection::Connection;
 
@@ -35,8 +34,8 @@ impl PublishAck {
 
 /// A timestamp of the API, in Unix nanoseconds; 0 if it is not valid.
 pub fn nanoseconds(time: &str) -> i64 {
-    let time = OffsetDateTime::parse(time, &Rfc3339).ok();
-    time.and_then(|time| i64::try_from(time.unix_timestamp_nanos()).ok())
+    let time = time.parse::<Timestamp>().ok();
+    time.and_then(|time| i64::try_from(time.as_nanosecond()).ok())
         .unwrap_or_default()
 }
 

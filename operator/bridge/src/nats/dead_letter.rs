@@ -6,8 +6,7 @@ use anyhow::{Context, Result, ensure};
 use async_nats::HeaderMap;
 use bridge_spec::{BridgeId, DeadLetter, Pipeline};
 use bytes::Bytes;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use jiff::Timestamp;
 use tokio::sync::Mutex;
 
 use super::api::{EXPECTED_STREAM, MESSAGE_ID};
@@ -83,14 +82,12 @@ impl DeadLetters {
             add("Detail", &refusal.detail);
         }
         if let Some(position) = message.position.as_ref().filter(|_| self.from_nats) {
-            let time = OffsetDateTime::from_unix_timestamp_nanos(position.time.into()).ok();
+            let time = Timestamp::from_nanosecond(position.time.into());
             add("Stream", position.stream());
             add("Sequence", &position.offset.to_string());
             add(
                 "Time",
-                &time
-                    .and_then(|time| time.format(&Rfc3339).ok())
-                    .unwrap_or_default(),
+                &time.map(|time| time.to_string()).unwrap_or_default(),
             );
         }
         if self.from_nats {
