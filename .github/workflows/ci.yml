@@ -22,8 +22,8 @@ jobs:
       matrix:
         # All that .ci/run checks, and the long runs that it leaves out. The suites of a job share one build.
         include:
-          - { name: lint, suites: format lint docs }
-          - { name: test, suites: test quickstart compare-core }
+          - { name: lint, suites: format lint docs rustdoc }
+          - { name: test, suites: test quickstart compare-core import-core }
           - { name: bridge, suites: test-bridge }
           - { name: slow, suites: test-slow }
           - { name: simulation, suites: test-sim }

@@ -1,11 +1,11 @@
 //! Where the messages are, by sequence and by subject.
 //!
-//! Messages live in blocks (a segment file, or a part of memory), each with one [`Entry`] per
+//! Messages live in blocks (a segment file, or a part of memory), each with one [`Entry`](block::Entry) per
 //! message in sequence order. A removed message leaves its entry behind as dead until its block is
 //! dropped or rewritten, so that removing costs no memory moves. Searches use ordered sets of the
 //! live sequences instead: one for the store, and one for each subject in a trie.
 //!
-//! A finished block may be [paged](paged): its entries, and its part of the sets by subject, are then read from disk.
+//! A finished block may be [paged]: its entries, and its part of the sets by subject, are then read from disk.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;

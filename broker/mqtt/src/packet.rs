@@ -1,4 +1,4 @@
-//! The control packets of MQTT 3.1.1 and 5.0: [`decode`] for those that clients send, [`encode`] for those that servers send.
+//! The control packets of MQTT 3.1.1 and 5.0: [`decode()`] for those that clients send, [`encode`] for those that servers send.
 
 mod decode;
 pub mod encode;

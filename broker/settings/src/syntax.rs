@@ -1,4 +1,4 @@
-//! nats-server's configuration language: text in, tree of [`Value`](crate::Value)s out.
+//! nats-server's configuration language: text in, tree of [`Value`]s out.
 //!
 //! One parser object reads one file. Blocks under construction are its stack of scopes, which is
 //! also where a `$variable` is looked up. An included file has a parser of its own, with scopes of

@@ -36,7 +36,7 @@ pub struct Request {
 }
 
 /// An account or stream that cannot be read becomes one of the manifest's `missing` parts, which the caller must report. A
-/// backup that fails altogether leaves no manifest, and its objects go with the next [`prune`](crate::prune).
+/// backup that fails altogether leaves no manifest, and its objects go with the next [`prune`](crate::prune()).
 pub async fn create(
     repository: &Repository,
     accounts: &[Account],

@@ -1,16 +1,16 @@
 //! Incremental backups of JetStream accounts to object storage or a directory, as an ordinary NATS client.
 //!
-//! - [`format`]: what is stored. [`Repository`]: reading and writing it, with checksums.
-//! - [`create`]: one backup; `rounds` reads its streams in the `order` in which messages move, and `capture` copies one.
+//! - [`mod@format`]: what is stored. [`Repository`]: reading and writing it, with checksums.
+//! - [`create()`]: one backup; `rounds` reads its streams in the `order` in which messages move, and `capture` copies one.
 //!   `history` links it to earlier ones.
 //! - [`Import`] writes a backup from the files of a stopped nats-server.
 //! - `catalog` chooses a backup. [`verify`], then [`Restore`]; `safety` saves what it replaces, and `replay` sends one stream.
 //!   `interruption` lets it put a deleted stream back before a signal ends the process.
 //! - [`prove`] restores a backup into a `scratch` broker and compares.
-//! - [`prune`]: retention, and deletion of what no backup needs. `lock` keeps that away from running backups.
+//! - [`prune()`]: retention, and deletion of what no backup needs. `lock` keeps that away from running backups.
 //! - [`keys`]: encryption of the keys that a backup carries.
 //!
-//! Start at [`format`].
+//! Start at [`mod@format`].
 
 mod account;
 mod capture;

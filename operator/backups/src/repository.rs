@@ -118,7 +118,7 @@ impl Repository {
         written.with_context(|| format!("cannot write {name}"))
     }
 
-    /// Deletes a manifest. The data go with the next [`prune`](crate::prune).
+    /// Deletes a manifest. The data go with the next [`prune`](crate::prune()).
     pub(crate) async fn forget(&self, id: &str) -> Result<()> {
         let deleted = self.store.delete(&manifest_name(id)).await;
         deleted.with_context(|| format!("cannot delete backup {id}"))

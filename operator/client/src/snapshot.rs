@@ -144,7 +144,7 @@ impl Upload {
         Ok(())
     }
 
-    /// After an error without a [`code`](crate::code), the stream may exist.
+    /// After an error without a [`code`], the stream may exist.
     pub async fn finish(self) -> Result<StreamInfo> {
         let end = Request::new().timeout(Some(COMPLETION_TIMEOUT));
         let connections = || self.client.statistics().connects.load(Ordering::Relaxed);

@@ -1,7 +1,7 @@
 //! A stream leader's part of reconciliation: writes the assigned configuration and members to the stream's log.
 //!
 //! It keeps no progress of its own, so any leader continues where the last one stopped. Every write is preceded by
-//! [`claim`], which keeps a leader with a lagging meta state from undoing a later assignment.
+//! [`Convergence::claim`], which keeps a leader with a lagging meta state from undoing a later assignment.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

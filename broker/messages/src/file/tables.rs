@@ -1,4 +1,4 @@
-//! The file with the [table](crate::index::table) of a paged segment.
+//! The file with the [table] of a paged segment.
 //!
 //! ```text
 //! for each page: content | crc u32, encrypted together if the store has keys

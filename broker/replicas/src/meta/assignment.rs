@@ -118,7 +118,7 @@ impl Assignment {
         self.config.num_replicas > 1 || origin.is_some_and(|it| it.num_replicas > 1)
     }
 
-    /// This assignment with other replicas, to be proposed with [`MetaCommand::UpdateStream`].
+    /// This assignment with other replicas, to be proposed with [`super::MetaCommand::UpdateStream`].
     pub fn moved_to(self, replicas: Vec<NodeId>, now_ns: i64, origin: Option<Origin>) -> Self {
         let moving = Some(Move {
             begun_ns: now_ns,
