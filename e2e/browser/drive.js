@@ -7,21 +7,13 @@ import http from "node:http";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { freePort } from "./console/ports.js";
 
 const HOST = "127.0.0.1";
 const PATIENCE_MS = 50_000;
 
 const work = await mkdtemp(join(tmpdir(), "weir-browser-"));
 const children = [];
-
-const freePort = async () => {
-  const server = net.createServer().listen(0, HOST);
-  await once(server, "listening");
-  const { port } = server.address();
-  server.close();
-  await once(server, "close");
-  return port;
-};
 
 const start = (name, program, args) => {
   const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });

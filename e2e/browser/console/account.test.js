@@ -7,7 +7,8 @@ import { Kvm } from "@nats-io/kv";
 import { Objm } from "@nats-io/obj";
 import { connect, headers } from "@nats-io/transport-node";
 import { device } from "./mqtt.js";
-import { DEADLINE_MS, Rig, click, freePort, screenshot, shows, submit, until, visit } from "./rig.js";
+import { freePort } from "./ports.js";
+import { DEADLINE_MS, Rig, click, screenshot, shows, submit, until, visit } from "./rig.js";
 
 let rig, page, client, api, js, port, mqttPort;
 

@@ -9,7 +9,8 @@ import { jetstream } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
 import { connect, credsAuthenticator } from "@nats-io/transport-node";
 import { device } from "./mqtt.js";
-import { Rig, click, freePort, screenshot, shows, until, visit } from "./rig.js";
+import { freeUpPort } from "./ports.js";
+import { Rig, click, screenshot, shows, until, visit } from "./rig.js";
 
 /** @type {(kind: string, name: string, spec: object) => string} */
 const resource = (kind, name, spec) => JSON.stringify({ apiVersion: "weir.dev/v1alpha1", kind, metadata: { name }, spec });
@@ -55,8 +56,8 @@ async function traffic() {
 
 before(async () => {
   rig = await Rig.create();
-  port = await freePort();
-  mqttPort = await until("other free ports", () => freePort().then((found) => Math.abs(found - port) % 2000 > 10 && Math.abs(found - port) % 2000 < 1990 && found));
+  port = await freeUpPort();
+  mqttPort = await freeUpPort();
   const file = join(rig.dir, "shop.yaml");
   await writeFile(file, MANIFESTS.join("\n---\n"));
   up = rig.start(process.env.WEIR, ["up", file, `--port=${port}`, `--mqtt-port=${mqttPort}`, `--data=${rig.dir}/data`]);

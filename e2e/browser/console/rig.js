@@ -3,12 +3,12 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
-import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "@nats-io/transport-node";
 import puppeteer from "puppeteer-core";
+import { freePort } from "./ports.js";
 
 /** @import {Page} from "puppeteer-core" */
 
@@ -34,20 +34,6 @@ export async function until(what, attempt) {
   }
   throw new Error(`timed out: ${what}`, { cause });
 }
-
-/** @param {number} port */
-async function isFree(port) {
-  const server = net.createServer().listen(port, "127.0.0.1");
-  return once(server, "listening").then(() => once(server.close(), "close").then(() => true), () => false);
-}
-
-/** A client port such that those which `weir up` derives for three brokers are free too. Below the ephemeral range. */
-export const freePort = () =>
-  until("a free port", async () => {
-    const port = 10_000 + Math.floor(Math.random() * 3900);
-    const all = [0, 2000, 4000].flatMap((offset) => [0, 1, 2].map((index) => isFree(port + offset + index)));
-    return (await Promise.all(all)).every(Boolean) ? port : null;
-  });
 
 export class Rig {
   /** @type {(() => Promise<unknown>)[]} */

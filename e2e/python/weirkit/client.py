@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import socket
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from weirkit.creds import login
@@ -24,10 +25,10 @@ class Message(NamedTuple):
 class Client:
     """Reads only when asked. A read or write that takes longer than `timeout` seconds raises TimeoutError, and a read can be repeated."""
 
-    def __init__(self, port: int, timeout: float = DEADLINE, creds: str = "", **options: object) -> None:
+    def __init__(self, port: int, timeout: float = DEADLINE, creds: str = "", host: str = HOST, **options: object) -> None:
         """`creds` is the text of a credentials file, and `options` are further fields of CONNECT."""
         self.timeout = timeout
-        self.socket = socket.create_connection((HOST, port), timeout)
+        self.socket = socket.create_connection((host, port), timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._input = bytearray()
         self._sids = itertools.count(1)
@@ -47,25 +48,31 @@ class Client:
         self.send(f"SUB {subject} {sid}\r\n".encode())
         return sid
 
+    def unsubscribe(self, sid: int) -> None:
+        self.send(f"UNSUB {sid}\r\n".encode())
+
     def inbox(self) -> tuple[int, str]:
         """Subscribes to a new subject."""
         subject = f"_INBOX.{os.urandom(8).hex()}"
         return self.subscribe(subject), subject
 
-    def publish(self, subject: str, payload: bytes = b"", reply: str = "") -> None:
-        line = " ".join(filter(None, ["PUB", subject, reply, str(len(payload))]))
-        self.send(line.encode() + b"\r\n" + payload + b"\r\n")
+    def publish(self, subject: str, payload: bytes = b"", reply: str = "", headers: Iterable[tuple[str, object]] = ()) -> None:
+        fields = "".join(f"{name}: {value}\r\n" for name, value in headers)
+        block = f"NATS/1.0\r\n{fields}\r\n".encode() if fields else b""
+        verb, block_size = ("HPUB", str(len(block))) if block else ("PUB", "")
+        line = " ".join(filter(None, [verb, subject, reply, block_size, str(len(block) + len(payload))]))
+        self.send(line.encode() + b"\r\n" + block + payload + b"\r\n")
 
     def flush(self) -> None:
         """Returns once the server has processed all that was sent. Drops the messages that arrive meanwhile."""
         self.send(b"PING\r\n")
-        while self._operation(self.timeout) != "PONG":
+        while self.operation() != "PONG":
             pass
 
     def receive(self, sid: int | None = None, timeout: float | None = None) -> Message:
         """The next message. With a `sid`, drops those of other subscriptions."""
         while True:
-            operation = self._operation(timeout or self.timeout)
+            operation = self.operation(timeout)
             if isinstance(operation, Message) and sid in (None, operation.sid):
                 return operation
 
@@ -75,7 +82,7 @@ class Client:
         try:
             answer = self.receive(sid)
         finally:
-            self.send(f"UNSUB {sid}\r\n".encode())
+            self.unsubscribe(sid)
         assert not answer.headers.startswith(b"NATS/1.0 503"), f"no responders on {subject}"
         return answer
 
@@ -86,11 +93,13 @@ class Client:
         assert "error" not in answer, f"{subject}: {answer['error']}"
         return answer
 
-    def _operation(self, timeout: float) -> Message | str:
-        """The next message, or the verb of another operation."""
+    def operation(self, timeout: float | None = None) -> Message | str:
+        """The next message, or the line of another operation. It answers a PING."""
+        timeout = timeout or self.timeout
         while (end := self._input.find(b"\r\n")) < 0:
             self._fill(timeout)
-        verb, *fields = self._input[:end].decode().split()
+        line = self._input[:end].decode().rstrip()
+        verb, *fields = line.split()
         size = int(fields.pop()) + 2 if verb in ("MSG", "HMSG") else 0
         while len(self._input) < end + 2 + size:
             self._fill(timeout)
@@ -99,7 +108,7 @@ class Client:
         if verb == "PING":
             self.send(b"PONG\r\n")
         if not size:
-            return verb
+            return line
         split = int(fields.pop()) if verb == "HMSG" else 0
         return Message(fields[0], int(fields[1]), "".join(fields[2:]), body[:split], body[split:])
 
