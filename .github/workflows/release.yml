@@ -13,12 +13,18 @@ defaults:
 jobs:
   # Compiles third-party code, so it gets no permission to write.
   build:
+    strategy:
+      matrix:
+        arch: [amd64, arm64]
+    env:
+      WEIR_ARCH: ${{ matrix.arch }}
     runs-on: ubuntu-24.04
     # The builder of images/Dockerfile. Its glibc, 2.36, is the oldest that the programs then run with.
     container:
       image: rust:1.95-bookworm
       # release/check waits until the API server's process is gone, so orphans must be reaped.
-      options: --init
+      # It also creates namespaces and mounts, which Docker denies by default.
+      options: --init --privileged
     timeout-minutes: 120
     permissions:
       contents: read
@@ -34,6 +40,7 @@ jobs:
           cache: false
       - name: Install tools
         run: apt-get update && apt-get install --yes --no-install-recommends busybox-static fish jq umoci zsh
+      - run: release/cross-tools
       - name: Name the image
         id: image
         run: echo "repository=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
@@ -44,7 +51,7 @@ jobs:
       - run: release/check dist
       - uses: actions/upload-artifact@v4
         with:
-          name: release
+          name: ${{ matrix.arch }}
           path: dist
           if-no-files-found: error
 
@@ -55,27 +62,27 @@ jobs:
     permissions:
       contents: write
       packages: write
+      # The identity that cosign signs with.
+      id-token: write
     steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
-          name: release
-          path: dist
-      - name: Verify the checksums
-        run: sha256sum --check --strict SHA256SUMS
-        working-directory: dist
-      # First, because install.yaml and the chart refer to them.
-      - name: Push the images
+          path: built
+      # The runner has helm, jq and skopeo.
+      - uses: sigstore/cosign-installer@v4.0.0
+        with:
+          cosign-release: v3.0.4
+      # First, because install.yaml and the chart refer to the images.
+      - name: Push and sign the images and the chart
         env:
-          REPOSITORY: ${{ needs.build.outputs.repository }}
+          WEIR_IMAGE_REPOSITORY: ${{ needs.build.outputs.repository }}
           TOKEN: ${{ github.token }}
         run: |
-          archives=(dist/weir-*-image-*.tar)
-          skopeo login --username "$GITHUB_ACTOR" --password-stdin "${REPOSITORY%%/*}" <<<"$TOKEN"
-          skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY:${GITHUB_REF_NAME#v}"
-          archives=(dist/weir-*-nats-*.tar)
-          skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY:${GITHUB_REF_NAME#v}-nats"
-          archives=(dist/weir-*-bridge-*.tar)
-          skopeo copy "oci-archive:${archives[0]}" "docker://$REPOSITORY-bridge:${GITHUB_REF_NAME#v}"
+          docker login --username "$GITHUB_ACTOR" --password-stdin "${WEIR_IMAGE_REPOSITORY%%/*}" <<<"$TOKEN"
+          release/publish dist built/amd64 built/arm64
       - name: Publish the files
         env:
           GH_REPO: ${{ github.repository }}

@@ -35,7 +35,7 @@ jobs:
         env:
           SEED: ${{ inputs.seed }}
         run: |
-          suites=$(bash .ci/full --list | jq --raw-input . | jq --slurp --compact-output .)
+          suites=$(bash .ci/full --list | grep -vx arm64 | jq --raw-input . | jq --slurp --compact-output .)
           seed=${SEED:-$(shuf --input-range 1000000-999999999 --head-count 1)}
           printf '%s\n' "suites=$suites" "seed=$seed" | tee --append "$GITHUB_OUTPUT"
           echo "To repeat a suite: WEIR_SEED=$seed .ci/full SUITE" >>"$GITHUB_STEP_SUMMARY"
@@ -77,6 +77,24 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/full "$SUITE"
+
+  # On Debian, whose packages release/cross-tools installs.
+  arm64:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      # As in release.yml.
+      options: --init --privileged
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: e2e/kubernetes/tools/go.mod
+          cache: false
+      - run: bash .ci/full arm64
 
   advisories:
     runs-on: ubuntu-24.04
