@@ -1,0 +1,320 @@
+"""imports.py [TEXT...]: imports the stores of real nats-servers. Runs the cases with one of the texts in their name, or all.
+
+NATS_SERVERS lists the programs, separated by spaces, the newest first. IMPORT_SEED is the first seed.
+"""
+
+import contextlib
+import functools
+import itertools
+import json
+import os
+import shutil
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import workload
+from import_rig import WEIR_SERVER, Site, weir
+from weirkit import Client, clean_up_on_sigterm, output, until
+from workload import Dump, Workload, differences, dump, publish, wait_for_copies
+
+STEPS = 700
+
+
+def assert_equal(actual: Dump, expected: Dump, what: str) -> None:
+    found = differences(actual, expected)
+    assert not found, f"{what}:\n  " + "\n  ".join(found)
+
+
+def assert_between(actual: Dump, before: Dump, restarted: Dump) -> None:
+    """After a kill, nats-server can bring back what it had removed without a record. The import may do no worse."""
+    expected = {}
+    for name, stream in before.items():
+        returned = {seq: message for seq, message in restarted[name]["messages"].items() if seq in actual.get(name, stream)["messages"]}
+        expected[name] = {**stream, "messages": {**returned, **stream["messages"]}}
+        if count := len(expected[name]["messages"]) - len(stream["messages"]):
+            print(f"  {name}: {count} messages have returned; {len(restarted[name]['messages']) - len(stream['messages'])} on nats-server")
+    assert_equal(actual, expected, "after a kill")
+
+
+def drain(client: Client) -> dict[str, list[tuple[int, int]]]:
+    """The sequence and delivery count of everything that each consumer still delivers, once its ack wait is short."""
+    found = {}
+    for stream in workload.STREAMS:
+        for name in Workload.consumers(stream):
+            info = client.call(f"$JS.API.CONSUMER.INFO.{stream}.{name}")
+            config = {**info["config"], "ack_wait": 10**9}
+            client.call(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+            found[f"{stream}.{name}"] = info["num_pending"] + info["num_ack_pending"]
+    drained = {}
+    for key, count in found.items():
+        seen: dict[int, int] = {}
+
+        def is_complete(key: str = key, count: int = count, seen: dict[int, int] = seen) -> bool:
+            stream, name = key.split(".")
+            for reply in workload.fetch(client, stream, name, 1000):
+                deliveries, seq = map(int, reply.split(".")[-5:-3])
+                seen.setdefault(seq, deliveries)
+            return len(seen) >= count
+
+        until(f"{key} delivers {count} messages", is_complete)
+        drained[key] = sorted(seen.items())
+    return drained
+
+
+def random_workload(directory: Path, program: str, servers: int, end: str, cipher: str, seed: int) -> None:
+    with Site(directory, program, servers, cipher) as site, Site(directory / "target", WEIR_SERVER, servers) as target:
+        site.start(program)
+        work, client = Workload(seed, servers), site.client()
+        until("the streams are created", lambda: work.create(client) or True, (AssertionError, TimeoutError))  # type: ignore[func-returns-value]
+        site.client("b").call("$JS.API.STREAM.CREATE.PLAIN", {"name": "PLAIN", "subjects": ["b"]})
+        site.client("b").call("b", b"of another account")
+        work.run(client, STEPS)
+        if seed % 2:
+            # It leaves an index, which the rest of the workload outdates.
+            site.stop()
+            site.start(program)
+            client = site.client()
+            dump(client)
+        # Only now, because nats-server's own restart loses the positions of SOURCED.
+        work.create_copies(client)
+        work.run(client, STEPS)
+        wait_for_copies(client)
+        before, other = dump(client), dump(site.client("b"))
+        site.stop() if end == "stopped" else site.kill_when_flushed()
+        files = site.checksums()
+
+        site.import_offline()
+        weir("backup", "verify", directory / "backups")
+        target.start(WEIR_SERVER)
+        target.restore(site, "A")
+        restored = dump(target.client())
+        target.kill()
+
+        site.start(WEIR_SERVER, "--import")
+        client = site.client()
+        imported = dump(client)
+        assert_equal(restored, imported, "the restored backup")
+        assert_equal(dump(site.client("b")), other, "the other account")
+        for number in range(3):
+            publish(client, f"ORIGIN.{number}", b"after the import")
+        wait_for_copies(client)
+        delivered = drain(client)
+        site.stop()
+        assert site.checksums() == files, "nats-server's files have changed"
+
+        site.start(program)
+        client = site.client()
+        if end == "stopped":
+            assert_equal(imported, before, "after a stop")
+        else:
+            assert_between(imported, before, dump(client))
+        dump(client)
+        expected = drain(client)
+        assert delivered == expected, {key: set(delivered[key]) ^ set(value) for key, value in expected.items()}
+
+
+def killed_under_load(directory: Path, program: str) -> None:
+    """The newest acknowledged messages can be in the Raft logs alone."""
+    with Site(directory, program, 3) as site:
+        site.start(program)
+        client, acknowledged = site.client(), {}
+        config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "subject_transform": {"src": "s.*", "dest": "t.{{wildcard(1)}}"}}
+        until("the stream is created", lambda: client.call("$JS.API.STREAM.CREATE.S", config), (AssertionError, TimeoutError))
+
+        def load() -> None:
+            sid = client.subscribe("ack.*")
+            with contextlib.suppress(OSError):
+                for first in itertools.count(0, 50):
+                    for number in range(first, first + 50):
+                        client.publish("s.x", b"%d" % number, f"ack.{number}")
+                    for _ in range(50):
+                        ack = client.receive(sid)
+                        acknowledged[json.loads(ack.payload)["seq"]] = ack.subject.removeprefix("ack.").encode()
+
+        thread = threading.Thread(target=load)
+        thread.start()
+        until("messages are acknowledged", lambda: len(acknowledged) > 1000, pause=0.001)
+        site.kill()
+        thread.join()
+        site.start(WEIR_SERVER, "--import")
+        stored = dump(site.client())["S"]["messages"]
+        assert {seq: stored[seq][3] for seq in acknowledged if seq in stored} == acknowledged, "acknowledged messages are missing"
+        assert [(message[0], message[3]) for message in stored.values()] == [("t.x", b"%d" % number) for number in range(len(stored))]
+
+
+def stale_server(directory: Path, program: str) -> None:
+    """A server that was down has old messages, positions and streams."""
+    with Site(directory, program, 3) as site:
+        site.start(program)
+        client, replicated = site.client(), {"num_replicas": 3}
+
+        def call(subject: str, body: object = None) -> None:
+            until(subject, lambda: client.call(subject, body), (AssertionError, TimeoutError))
+
+        for name in ("KEPT", "DELETED", "RENEWED", "MEMORY"):
+            storage = "memory" if name == "MEMORY" else "file"
+            call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name], "storage": storage, **replicated})
+            for _ in range(20):
+                client.call(name, b"old")
+        for name in ("kept", "deleted"):
+            call(f"$JS.API.CONSUMER.CREATE.KEPT.{name}", {"stream_name": "KEPT", "config": {"durable_name": name, "ack_policy": "explicit"}})
+        stale = site.store(site.servers[2]) / "jetstream/A/streams"
+        until("the third server has the consumers", lambda: len(list(stale.glob("KEPT/obs/*/meta.sum"))) == 2)
+        site.stop(site.servers[2:])
+        client.timeout = 2
+        dump(client)
+        call("$JS.API.STREAM.MSG.DELETE.KEPT", {"seq": 20})
+        for reply in workload.fetch(client, "KEPT", "kept", 5):
+            client.request(reply, b"+ACK")
+        for subject in ("CONSUMER.DELETE.KEPT.deleted", "STREAM.DELETE.DELETED", "STREAM.DELETE.RENEWED"):
+            client.publish(f"$JS.API.{subject}", reply="ignored")
+        until("the streams are deleted", lambda: len(client.call("$JS.API.STREAM.NAMES")["streams"]) == 2, (TimeoutError,))
+        call("$JS.API.STREAM.CREATE.RENEWED", {"name": "RENEWED", "subjects": ["RENEWED"]})
+        client.call("RENEWED", b"new")
+        before = dump(client)
+        before["MEMORY"] |= {"last_seq": 0, "messages": {}}
+        site.stop()
+
+        assert "in the stores of 2 of 3 servers" in site.import_offline(servers=site.servers[:2], status=1)
+        report = site.import_offline("--dry-run")
+        for text in ("A/KEPT: the replicas disagree", "A/KEPT/kept: the replicas disagree", "Left out: A/DELETED", "Left out: A/MEMORY"):
+            assert text in report, report
+        assert not (directory / "backups").exists()
+
+        site.launch(WEIR_SERVER, "--import", servers=site.servers[1:])
+        until("two servers wait for the third", lambda: "2 of 3 servers" in site.logs())
+        with contextlib.suppress(ConnectionRefusedError):
+            assert not site.servers[1].listens(site.servers[1].port), "an unfinished import is served"
+        site.start(WEIR_SERVER, "--import")
+        assert_equal(dump(site.client()), before, "the import")
+
+        # A server that loses its import joins like any empty one, and brings nothing back.
+        site.client().call("$JS.API.STREAM.DELETE.RENEWED")
+        site.stop(site.servers[:1])
+        shutil.rmtree(site.store(site.servers[0]) / "weir")
+        site.start(WEIR_SERVER, "--import")
+        del before["RENEWED"]
+        assert_equal(dump(site.client()), before, "after a server was rebuilt")
+
+
+def interrupted(directory: Path, program: str, servers: int) -> None:
+    with Site(directory, program, servers) as site:
+        site.start(program)
+        client = site.client()
+        for name, count in (("SMALL", 1), ("LARGE", 300)):
+            config = {"name": name, "subjects": [name], "num_replicas": servers}
+            until("the stream is created", functools.partial(client.call, f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
+            for _ in range(count):
+                client.call(name, os.urandom(200_000))
+        before = dump(client)
+        site.stop()
+        site.launch(WEIR_SERVER, "--import")
+        until("one stream is imported", lambda: "SMALL is complete" in site.logs(), pause=0.002)
+        site.kill()
+        assert "LARGE is complete" not in site.logs(), "the import was too fast to be interrupted"
+        assert "is not finished" in site.refusal()
+        site.start(WEIR_SERVER, "--import")
+        assert_equal(dump(site.client()), before, "the resumed import")
+        site.stop()
+        site.start(WEIR_SERVER)
+        assert_equal(dump(site.client()), before, "a start without the option")
+
+
+@contextlib.contextmanager
+def changed(file: Path, change: Callable[[bytes], bytes | None]) -> Iterator[None]:
+    original = file.read_bytes()
+    content = change(original)
+    file.unlink() if content is None else file.write_bytes(content)
+    yield
+    file.write_bytes(original)
+
+
+def refusals(directory: Path, program: str) -> None:
+    with Site(directory, program, cipher="aes") as site:
+        site.start(program)
+        client = site.client()
+        client.call("$JS.API.STREAM.CREATE.GOOD", {"name": "GOOD", "subjects": ["good"]})
+        client.call("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "max_bytes": 120_000})
+        client.call("$JS.API.CONSUMER.CREATE.S.c", {"stream_name": "S", "config": {"durable_name": "c", "ack_policy": "explicit"}})
+        for _ in range(100):
+            client.call("s", os.urandom(1000))
+        workload.fetch(client, "S", "c", 3)
+        site.stop()
+        assert "--import" in site.refusal()
+
+        def flip(content: bytes) -> bytes:
+            middle = len(content) // 2
+            return content[:middle] + bytes([content[middle] ^ 1]) + content[middle + 1 :]
+
+        stream = site.store(site.servers[0]) / "jetstream/A/streams/S"
+        corruptions = [(name, flip) for name in ("meta.inf", "meta.key", "msgs/2.blk", "msgs/2.key", "msgs/index.db", "obs/c/o.dat")]
+        for name, change in [*corruptions, ("msgs/2.blk", lambda _: None), ("msgs/2.blk", lambda content: content[:-500])]:
+            with changed(stream / name, change):
+                for report in (site.refusal("--import"), site.import_offline(status=1), site.import_offline("--dry-run", status=1)):
+                    assert f"S/{name}" in report, report
+                assert "Left out: A/S: skipped" in site.import_offline("--dry-run", "--skip", "A/S")
+        assert not (site.store(site.servers[0]) / "weir").exists()
+        assert not list((directory / "backups").glob("backups/*"))
+        (directory / "wrong").write_text("wrong")
+        assert "key is wrong" in site.import_offline("--key-file", directory / "wrong", status=1)
+
+        config = site.servers[0].config
+        with changed(config, lambda text: text.replace(b"A: { jetstream: enabled,", b"A: {")):
+            assert "account A has streams" in site.refusal("--import")
+        with changed(config, lambda text: text.replace(b"jetstream {", b"jetstream { max_file_store: 100000,")):
+            assert "raise max_file_store" in site.refusal("--import")
+
+        # The way back, and a second trial.
+        site.start(WEIR_SERVER, "--import")
+        site.stop()
+        site.start(program)
+        client = site.client()
+        client.call("good", b"stored by nats-server after the first trial")
+        before = dump(client)
+        site.stop()
+        assert "nats-server has changed A/GOOD" in site.refusal("--import")
+        site.forget_import()
+        site.start(WEIR_SERVER, "--import")
+        assert_equal(dump(site.client()), before, "the second import")
+
+
+def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
+    seeds = itertools.count(int(os.environ.get("IMPORT_SEED", "1")))
+    for program in programs:
+        version = output(program, "--version").split()[-1]
+        variants = [(1, "stopped", "chacha"), (1, "killed", ""), (1, "killed", "aes"), (3, "stopped", ""), (3, "killed", "chacha")]
+        for (servers, end, cipher), seed in zip(variants, seeds, strict=False):
+            name = f"{version} random R{servers} {end} {cipher or 'plain'} seed {seed}"
+            yield name, functools.partial(random_workload, program=program, servers=servers, end=end, cipher=cipher, seed=seed)
+        yield f"{version} killed under load", functools.partial(killed_under_load, program=program)
+        yield f"{version} stale server", functools.partial(stale_server, program=program)
+    for servers in (1, 3):
+        yield f"interrupted R{servers}", functools.partial(interrupted, program=programs[0], servers=servers)
+    yield "refusals", functools.partial(refusals, program=programs[0])
+
+
+def main() -> int:
+    clean_up_on_sigterm()
+    failures = 0
+    for name, case in cases(os.environ["NATS_SERVERS"].split()):
+        if sys.argv[1:] and not any(text in name for text in sys.argv[1:]):
+            continue
+        directory, started = Path(tempfile.mkdtemp(prefix="weir-import-")), time.monotonic()
+        try:
+            case(directory)
+        except (AssertionError, OSError):
+            failures += 1
+            print(f"FAILED  {name}; see {directory}\n{traceback.format_exc(-3)}", flush=True)
+        else:
+            shutil.rmtree(directory)
+            print(f"ok      {name} ({time.monotonic() - started:.0f} s)", flush=True)
+    return int(failures > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
