@@ -78,6 +78,7 @@ nav:
       - multi-site/super-cluster.md
   - Migrate:
       - migrate/migration.md
+      - migrate/import.md
   - Reference:
       - reference/compatibility.md
       - reference/limits.md
@@ -99,6 +100,7 @@ nav:
       - internals/mqtt.md
       - internals/bridges.md
       - internals/backups.md
+      - internals/import.md
       - internals/console.md
       - internals/operator.md
       - internals/logins.md
