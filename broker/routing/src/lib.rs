@@ -29,6 +29,7 @@ pub mod protocol_log;
 pub mod publisher;
 pub mod rate;
 pub mod rate_limits;
+mod registry;
 pub mod remote_counts;
 pub mod reply_routes;
 mod router;

@@ -21,6 +21,7 @@ use crate::{
     mesh::Mesh,
     publisher::Publisher,
     rate::Rate,
+    registry::{ConnectionTable, Registry},
     sharing::Definitions,
     subscription::{NewSub, Sub, Target},
     trace::TraceWatcher,
@@ -41,8 +42,8 @@ pub struct RouterOptions {
 }
 
 pub struct Router {
-    server_name: String,
-    cluster_name: Mutex<Option<String>>,
+    /// Shares `clients` and `leaf_connections` with the router.
+    pub(crate) registry: Arc<Registry>,
     system_account: String,
     no_match_cache: bool,
     mesh: Arc<Mesh>,
@@ -55,9 +56,9 @@ pub struct Router {
     /// The ids of the clients that are new, have closed, or may have an earlier deadline.
     pub changed_clients: Arc<Worklist<u64>>,
     /// Client connections by id; see [`Router::add_client`].
-    pub clients: Mutex<HashMap<u64, Arc<Connection>>>,
+    pub clients: ConnectionTable,
     /// Leafnode connections by id.
-    pub leaf_connections: Mutex<HashMap<u64, Arc<Connection>>>,
+    pub leaf_connections: ConnectionTable,
     handlers: Mutex<HashMap<SubscriptionId, (Arc<Account>, Sub)>>,
     watches: Mutex<HashMap<WatchId, (Arc<Account>, u32)>>,
     pub(crate) sharing: Mutex<Definitions>,
@@ -68,9 +69,13 @@ pub struct Router {
 
 impl Router {
     pub fn new(options: RouterOptions) -> Arc<Router> {
-        Arc::new(Router {
+        let registry = Arc::new(Registry {
             server_name: options.server_name,
             cluster_name: Mutex::new(options.cluster_name),
+            clients: Arc::default(),
+            leaf_connections: Arc::default(),
+        });
+        Arc::new(Router {
             system_account: options.system_account,
             no_match_cache: options.no_match_cache,
             mesh: options.mesh,
@@ -79,8 +84,9 @@ impl Router {
             created: Mutex::default(),
             expiring: Arc::default(),
             changed_clients: Arc::default(),
-            clients: Mutex::default(),
-            leaf_connections: Mutex::default(),
+            clients: registry.clients.clone(),
+            leaf_connections: registry.leaf_connections.clone(),
+            registry,
             handlers: Mutex::default(),
             watches: Mutex::default(),
             sharing: Mutex::default(),
@@ -104,7 +110,7 @@ impl Router {
     }
 
     pub fn server_name(&self) -> &str {
-        &self.server_name
+        &self.registry.server_name
     }
 
     pub fn system_account(&self) -> &str {
@@ -112,11 +118,11 @@ impl Router {
     }
 
     pub fn cluster_name(&self) -> Option<String> {
-        self.cluster_name.lock().clone()
+        self.registry.cluster_name.lock().clone()
     }
 
     pub fn set_cluster_name(&self, name: &str) {
-        let before = self.cluster_name.lock().replace(name.to_owned());
+        let before = self.registry.cluster_name.lock().replace(name.to_owned());
         if before.as_deref() != Some(name) {
             self.renew_mappings();
         }

@@ -13,6 +13,7 @@ use crate::{
     account::Account,
     connection::{Connection, traits},
     delivery::OriginKind,
+    registry::Registry,
     router::Router,
     subscription::{Sub, Target},
 };
@@ -136,14 +137,12 @@ impl Router {
 
     /// One live client connection.
     pub fn connection(&self, cid: u64) -> Option<ConnectionSnapshot> {
-        let client = self.clients.lock().get(&cid).cloned();
-        client.map(|client| snapshot(&client))
+        self.registry.client(cid)
     }
 
     /// One live leafnode connection.
     pub fn leaf_connection(&self, id: u64) -> Option<ConnectionSnapshot> {
-        let leaf = self.leaf_connections.lock().get(&id).cloned();
-        leaf.map(|leaf| snapshot(&leaf))
+        self.registry.leaf(id)
     }
 
     /// Records that an account's auth callout refused a client or leafnode, and why.
@@ -165,8 +164,7 @@ impl Router {
 
     /// The JWT that one live client presented; see [`jwt`].
     pub fn jwt_of(&self, cid: u64) -> Option<String> {
-        let client = self.clients.lock().get(&cid).cloned();
-        client.and_then(|client| jwt(&client))
+        self.registry.jwt_of(cid)
     }
 
     /// The certificates that one live client presented, in DER, its own first.
@@ -187,6 +185,23 @@ impl Router {
             });
         });
         list
+    }
+}
+
+impl Registry {
+    pub(crate) fn client(&self, cid: u64) -> Option<ConnectionSnapshot> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.map(|client| snapshot(&client))
+    }
+
+    pub(crate) fn leaf(&self, id: u64) -> Option<ConnectionSnapshot> {
+        let leaf = self.leaf_connections.lock().get(&id).cloned();
+        leaf.map(|leaf| snapshot(&leaf))
+    }
+
+    pub(crate) fn jwt_of(&self, cid: u64) -> Option<String> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.and_then(|client| jwt(&client))
     }
 }
 

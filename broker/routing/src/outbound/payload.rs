@@ -4,8 +4,6 @@ use std::{cell::RefCell, collections::BTreeMap, ops::Range, sync::Arc};
 
 use budget::{Attribution, Share, SharedCharge};
 
-use crate::protocol_log;
-
 /// Smaller bodies are always copied, because a reference to one takes nearly as much.
 const SHARED_BYTES_MIN: usize = 64;
 /// A body below this size is shared only in a wide fan-out, and only by recipients with a full socket. It is copied again
@@ -118,8 +116,8 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
         let is_shared = fan_out.contains(body)
             && std::mem::replace(&mut fan_out.has_recipient, true)
             && (body.len() >= LARGE_BYTES || share.is_congested())
-            // The log reads whole operations from one buffer.
-            && !protocol_log::is_enabled();
+            // The protocol log, which this level enables, reads whole operations from one buffer.
+            && !tracing::enabled!(tracing::Level::TRACE);
         if !is_shared {
             return None;
         }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     account::Account,
     delivery::{Origin, OriginKind},
+    registry::Registry,
     router::Router,
     snapshot::ConnectionSnapshot,
 };
@@ -75,12 +76,18 @@ impl Router {
     /// All details of a client of this server; `None` if it has disconnected.
     pub fn client_info(&self, connection: u64) -> Option<ClientInfo> {
         let mut info = ClientInfo::detailed(&self.connection(connection)?);
-        info.add_location(self);
+        info.add_location(&self.registry);
         Some(info)
     }
 
     /// A connection's details and JWT, without its server and cluster.
     pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
+        self.registry.describe(connection)
+    }
+}
+
+impl Registry {
+    fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
         let jwt = match &connection.closed_record {
             Some(closed_record) => closed_record.jwt.clone(),
             None => self.jwt_of(connection.cid),
@@ -131,9 +138,9 @@ impl ClientInfo {
     }
 
     /// Adds the client's server and cluster.
-    fn add_location(&mut self, router: &Router) {
-        self.server = router.server_name().to_owned();
-        self.cluster = router.cluster_name().unwrap_or_default();
+    fn add_location(&mut self, registry: &Registry) {
+        self.server = registry.server_name.clone();
+        self.cluster = registry.cluster_name.lock().clone().unwrap_or_default();
     }
 
     fn json(&self) -> String {
@@ -143,20 +150,20 @@ impl ClientInfo {
 
 /// The details of a message's sender in an account.
 pub(super) fn of_sender(
-    router: &Router,
+    registry: &Registry,
     origin: Origin,
     account: &Account,
     share: bool,
 ) -> ClientInfo {
     let connection = match origin.kind {
-        OriginKind::Client => router.connection(origin.connection),
-        OriginKind::Leaf => router.leaf_connection(origin.connection),
+        OriginKind::Client => registry.client(origin.connection),
+        OriginKind::Leaf => registry.leaf(origin.connection),
         OriginKind::Route | OriginKind::Gateway | OriginKind::System => None,
     };
     match connection {
         Some(connection) if share => {
-            let mut info = router.describe(&connection);
-            info.add_location(router);
+            let mut info = registry.describe(&connection);
+            info.add_location(registry);
             info
         }
         Some(connection) => ClientInfo::brief(&connection),
@@ -170,19 +177,19 @@ pub(super) fn of_sender(
 /// The request info header for the first import that a request crosses. System services always receive the requester's
 /// server and cluster, whatever is shared.
 pub(super) fn request_info(
-    router: &Router,
+    registry: &Registry,
     origin: Origin,
     account: &Account,
     share: bool,
     is_system: bool,
     reply: Option<&[u8]>,
 ) -> String {
-    let mut info = of_sender(router, origin, account, share);
+    let mut info = of_sender(registry, origin, account, share);
     if let Some(reply) = reply.filter(|reply| reply.ends_with(FAST_BATCH)) {
         info.reply = String::from_utf8_lossy(reply).into_owned();
     }
     if is_system {
-        info.add_location(router);
+        info.add_location(registry);
     }
     info.json()
 }
@@ -192,12 +199,12 @@ pub(super) fn forwarded_request_info(
     earlier: &[u8],
     by: &Account,
     with_location: bool,
-    router: &Router,
+    registry: &Registry,
 ) -> String {
     let mut info: ClientInfo = serde_json::from_slice(earlier).unwrap_or_default();
     info.svc = by.name().to_owned();
     if with_location && info.server.is_empty() {
-        info.add_location(router);
+        info.add_location(registry);
     }
     info.json()
 }

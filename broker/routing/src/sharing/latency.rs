@@ -9,7 +9,7 @@ use std::{
 
 use rand::{Rng, distr::Alphanumeric};
 use serde::Serialize;
-use wire::headers;
+use wire::{Field, headers};
 
 use super::{
     Latency, Sampling,
@@ -18,8 +18,10 @@ use super::{
 };
 use crate::{
     account::Account,
-    delivery::{Origin, Publish},
-    router::Router,
+    batch,
+    deliver::{self, Message, NoTrace},
+    delivery::Origin,
+    registry::Registry,
 };
 
 const EVENT: &str = "io.nats.server.metric.v1.service_latency";
@@ -31,7 +33,7 @@ pub(super) type TraceHeaders = BTreeMap<String, Vec<String>>;
 
 /// One request that is measured.
 pub struct Measurement {
-    pub router: Weak<Router>,
+    pub registry: Weak<Registry>,
     pub exporter: Weak<Account>,
     /// The sampling rule, and the subject for the result.
     pub latency: Arc<Latency>,
@@ -78,7 +80,7 @@ impl Measurement {
     pub fn report(&self, outcome: Outcome) {
         let measured = self.started_at.elapsed();
         let reporting = Instant::now();
-        let (Some(router), Some(exporter)) = (self.router.upgrade(), self.exporter.upgrade())
+        let (Some(registry), Some(exporter)) = (self.registry.upgrade(), self.exporter.upgrade())
         else {
             return;
         };
@@ -121,7 +123,7 @@ impl Measurement {
                 event.responder = Some(Cow::Borrowed(&part.responder));
             }
             (Outcome::Responded(origin), None) => {
-                let responder = client_info::of_sender(&router, origin, &exporter, true);
+                let responder = client_info::of_sender(&registry, origin, &exporter, true);
                 event.service = measured_ns.saturating_sub(responder.rtt);
                 event.system = reporting.elapsed().as_nanos() as u64;
                 event.total = self.requestor.rtt + measured_ns + event.system;
@@ -130,13 +132,28 @@ impl Measurement {
             _ => {}
         }
         let payload = serde_json::to_vec(&event).unwrap_or_default();
-        let publish = Publish {
-            subject: self.latency.subject.as_bytes(),
-            payload: &payload,
-            ..Publish::default()
-        };
-        router.publish(&exporter, &publish);
+        publish(&exporter, &self.latency.subject, &payload);
     }
+}
+
+/// Delivers an event of the server, which needs no authorization.
+fn publish(account: &Arc<Account>, subject: &str, payload: &[u8]) {
+    let Some(subject) = Field::new(subject.as_bytes()) else {
+        return;
+    };
+    let message = Message {
+        account,
+        subject,
+        shown: None,
+        reply: None,
+        header_len: 0,
+        body: payload,
+        origin: Origin::SYSTEM,
+        chain: None,
+        relayed: None,
+        export: None,
+    };
+    batch::run(|| deliver::deliver_uncached(&message, NoTrace));
 }
 
 /// Whether a request is measured, and then the headers that asked for it, if any did.

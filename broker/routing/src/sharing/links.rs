@@ -50,14 +50,14 @@ struct Update {
 impl Router {
     /// Sets an account's exports and imports, and updates the accounts that import from it. An unauthorized import
     /// stays inactive until it is authorized.
-    pub fn set_sharing(self: &Arc<Self>, account: &str, sharing: Sharing) {
+    pub fn set_sharing(&self, account: &str, sharing: Sharing) {
         let mut definitions = self.sharing.lock();
         let affected = definitions.set(account, sharing);
         self.link(affected, &definitions);
     }
 
     /// Checks the imports again whose activation token has begun or ended.
-    pub fn check_activations(self: &Arc<Self>) {
+    pub fn check_activations(&self) {
         let mut definitions = self.sharing.lock();
         let affected = definitions.take_transitions(now_s());
         self.link(affected, &definitions);
@@ -95,7 +95,7 @@ impl Router {
     }
 
     /// Reconciles links with the definitions. The caller holds their lock, so that two changes do not interleave.
-    fn link(self: &Arc<Self>, pairs: BTreeSet<Pair>, definitions: &Definitions) {
+    fn link(&self, pairs: BTreeSet<Pair>, definitions: &Definitions) {
         let mut by_importer: BTreeMap<&str, Vec<&Pair>> = BTreeMap::new();
         for pair in &pairs {
             by_importer.entry(&pair.importer).or_default().push(pair);
@@ -122,7 +122,7 @@ impl Router {
         }
     }
 
-    fn link_pair(self: &Arc<Self>, pair: &Pair, definitions: &Definitions, update: &mut Update) {
+    fn link_pair(&self, pair: &Pair, definitions: &Definitions, update: &mut Update) {
         let account = self.known_account(&pair.importer);
         let links = &mut account.links.lock().by_exporter;
         let mut old = VecDeque::from(links.remove(&pair.exporter).unwrap_or_default());
@@ -169,12 +169,7 @@ impl Router {
         }
     }
 
-    fn bind(
-        self: &Arc<Self>,
-        importer: &Arc<Account>,
-        import: &Import,
-        export: &Export,
-    ) -> Option<Binding> {
+    fn bind(&self, importer: &Arc<Account>, import: &Import, export: &Export) -> Option<Binding> {
         let has_wildcards = |name: &str| !subject::is_literal(name.as_bytes());
         let is_widened =
             !has_wildcards(&import.subject) && import.local.as_deref().is_some_and(has_wildcards);
@@ -207,7 +202,7 @@ impl Router {
         }
         let local = local_subject(import, renaming.as_ref());
         let link = ServiceLink {
-            router: Arc::downgrade(self),
+            registry: Arc::downgrade(&self.registry),
             is_system: import.account == self.system_account(),
             importer: Arc::downgrade(importer),
             exporter,

@@ -19,6 +19,8 @@ use crate::{
     account::Account,
     batch,
     delivery::{Delivery, Handler, OriginKind, Publish},
+    publisher::Publisher,
+    registry::Registry,
     reserved,
     router::Router,
     subscription::{NewSub, Sub, Target},
@@ -41,7 +43,7 @@ pub struct RemoteLatency {
 
 /// The arrival times of one account's measured requests from other servers.
 pub struct RemoteMeasurements {
-    router: Weak<Router>,
+    registry: Weak<Registry>,
     account: Weak<Account>,
     requests: Mutex<HashMap<Box<[u8]>, Instant>>,
 }
@@ -55,12 +57,12 @@ pub fn is_measured(reply: &[u8]) -> bool {
 impl Router {
     /// Records the arrival of a measured request from another server.
     #[cold]
-    pub fn begin_measurement(self: &Arc<Self>, account: &Arc<Account>, reply: &[u8]) {
+    pub fn begin_measurement(&self, account: &Arc<Account>, reply: &[u8]) {
         let mut is_new = false;
         let measurements = account.remote_measurements.get_or_init(|| {
             is_new = true;
             Arc::new(RemoteMeasurements {
-                router: Arc::downgrade(self),
+                registry: Arc::downgrade(&self.registry),
                 account: Arc::downgrade(account),
                 requests: Mutex::default(),
             })
@@ -96,10 +98,11 @@ impl Handler for RemoteMeasurements {
             return;
         };
         let measured_ns = arrived_at.elapsed().as_nanos() as u64;
-        let (Some(router), Some(account)) = (self.router.upgrade(), self.account.upgrade()) else {
+        let (Some(registry), Some(account)) = (self.registry.upgrade(), self.account.upgrade())
+        else {
             return;
         };
-        let responder = client_info::of_sender(&router, response.origin, &account, true);
+        let responder = client_info::of_sender(&registry, response.origin, &account, true);
         let part = RemoteLatency {
             service: measured_ns.saturating_sub(responder.rtt),
             responder,
@@ -113,6 +116,6 @@ impl Handler for RemoteMeasurements {
             payload: &serde_json::to_vec(&part).unwrap_or_default(),
             ..Publish::default()
         };
-        router.publish(&account, &publish);
+        Publisher::new(&account).publish(&publish);
     }
 }

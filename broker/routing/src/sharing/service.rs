@@ -18,14 +18,14 @@ use crate::{
     account::Account,
     deliver::{self, Message, NoTrace},
     delivery::Origin,
+    registry::Registry,
     reserved,
-    router::Router,
     trace::{self, Trace},
 };
 
 /// An imported service.
 pub struct ServiceLink {
-    pub router: Weak<Router>,
+    pub registry: Weak<Registry>,
     pub importer: Weak<Account>,
     pub exporter: Arc<Account>,
     pub service: Arc<Service>,
@@ -47,7 +47,8 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     if is_taken || !import_chain::may_cross(message.chain, &link.service) {
         return false;
     }
-    let (Some(router), Some(importer)) = (link.router.upgrade(), link.importer.upgrade()) else {
+    let (Some(registry), Some(importer)) = (link.registry.upgrade(), link.importer.upgrade())
+    else {
         return false;
     };
     let renamed;
@@ -104,11 +105,11 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
             return false;
         }
     }
-    let (header_len, body) = with_request_info(message, link, &router, &importer);
+    let (header_len, body) = with_request_info(message, link, &registry, &importer);
     let responses = link.exporter.responses();
     let mut expected: Option<(Token, Vec<u8>)> = None;
     if let Some(reply) = message.reply.filter(|_| !is_dry_run) {
-        let measure = measure(message, link, &router, &importer);
+        let measure = measure(message, link, &registry, &importer);
         let is_measured = measure.is_some();
         let token = responses.expect(PendingResponse {
             account: importer.clone(),
@@ -197,7 +198,7 @@ fn deliver_traced(
 fn with_request_info(
     message: &Message<'_>,
     link: &ServiceLink,
-    router: &Router,
+    registry: &Registry,
     importer: &Account,
 ) -> (usize, Vec<u8>) {
     let (block, payload) = message.body.split_at(message.header_len);
@@ -211,10 +212,10 @@ fn with_request_info(
             info,
             importer,
             link.share || link.is_system,
-            router,
+            registry,
         ),
         None => client_info::request_info(
-            router,
+            registry,
             requester(message),
             importer,
             link.share,
@@ -240,17 +241,17 @@ fn requester(message: &Message<'_>) -> Origin {
 fn measure(
     message: &Message<'_>,
     link: &ServiceLink,
-    router: &Arc<Router>,
+    registry: &Arc<Registry>,
     importer: &Account,
 ) -> Option<Box<Measurement>> {
     let latency = link.latency.as_ref()?;
     let block = &message.body[..message.header_len];
     let header = latency::sampled(latency.sampling, block)?;
     Some(Box::new(Measurement {
-        router: Arc::downgrade(router),
+        registry: Arc::downgrade(registry),
         exporter: Arc::downgrade(&link.exporter),
         latency: latency.clone(),
-        requestor: client_info::of_sender(router, requester(message), importer, link.share),
+        requestor: client_info::of_sender(registry, requester(message), importer, link.share),
         header,
         started: SystemTime::now(),
         started_at: Instant::now(),
