@@ -13,14 +13,16 @@ use subject::Location;
 use wire::CloseReason;
 
 use crate::{
-    account::Account,
     backpressure::{self, Lag},
     batch,
-    connection::{Connection, traits},
     deliver::Message,
-    delivery::OriginKind,
+    model::{
+        account::Account,
+        connection::{Connection, traits},
+        delivery::OriginKind,
+        subscription::{Sub, Target},
+    },
     outbound::{CHUNK_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
-    subscription::{Sub, Target},
 };
 
 /// A small backlog is checked in steps of this, so that shared counters stay off the path of a single message.

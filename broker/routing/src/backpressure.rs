@@ -11,12 +11,10 @@ use std::{
 use budget::Ticket;
 
 use crate::{
-    account::Account,
     batch,
     deliver::Message,
-    delivery::OriginKind,
-    sharing::{self, Crossing},
-    subscription::Sub,
+    import_chain::{self, Crossing},
+    model::{account::Account, delivery::OriginKind, subscription::Sub},
 };
 
 /// Notices that one read may cause. A subscription that is left out causes one with a later message.
@@ -123,7 +121,7 @@ pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
     let is_foreign = message
         .export
         .is_some_and(|(_, exported)| !is_delivery(exported))
-        || sharing::has_crossed(message.chain, Crossing::Response);
+        || import_chain::includes(message.chain, Crossing::Response);
     if is_foreign || message.origin.kind == OriginKind::System || !IS_WATCHED.get() {
         return;
     }

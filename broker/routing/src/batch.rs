@@ -11,7 +11,7 @@ use std::{
 };
 
 pub use self::parallel::{SharedFlush, set_flush_spawner};
-use crate::connection::Connection;
+use crate::model::connection::Connection;
 
 thread_local! {
     static DEPTH: Cell<u32> = const { Cell::new(0) };

@@ -9,9 +9,12 @@
 
 mod encoded;
 mod hops;
+pub(crate) mod latency;
 mod queue;
 mod reply;
+pub(crate) mod responses;
 mod retained;
+pub(crate) mod service;
 
 use std::{sync::Arc, time::Instant};
 
@@ -23,18 +26,21 @@ pub use self::encoded::{Encoded, Encoder};
 use self::hops::{Hop, Hops};
 pub(crate) use self::reply::to_requester;
 use crate::{
-    account::Account,
     backlog::{is_critical, settle},
     backpressure, batch,
-    connection::{Connection, traits},
-    delivery::{Delivery, Origin, OriginKind},
+    import_chain::ImportChain,
+    interest::shadows,
+    model::{
+        account::Account,
+        connection::{Connection, traits},
+        delivery::{Delivery, Origin, OriginKind},
+        subscription::{Counted, Sub, Target},
+        trace::{Missed, Trace},
+    },
     outbound::SharedBody,
     policy::{self, LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,
-    sharing::{self, ImportChain},
-    subscription::{Counted, Sub, Target},
-    trace::{Missed, Trace},
 };
 
 /// Room for verb, sizes and separators of one encoded message besides its variable parts.
@@ -215,8 +221,8 @@ fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>
         return false;
     }
     match &sub.target {
-        Target::Service(link) => sharing::request(message, link, trace),
-        Target::Shadow(shadow) => sharing::to_importer(message, shadow, sub, trace),
+        Target::Service(link) => service::deliver(message, link, trace),
+        Target::Shadow(shadow) => shadows::deliver(message, shadow, sub, trace),
         Target::Client(_) | Target::Encoded(_) | Target::Handler(_) | Target::Link(_) => false,
     }
 }

@@ -12,8 +12,8 @@ use wire::headers::SERVICE_REPLY;
 
 pub use self::{sender::Sender, throttle::Throttle};
 use crate::{
-    connection::Connection,
-    link::{Link, message},
+    link_codec,
+    model::{connection::Connection, link::Link},
     reserved,
 };
 
@@ -112,7 +112,7 @@ fn is_forged_reply(reply: &[u8]) -> bool {
     matches!(reply.first(), Some(b'$' | b'_'))
         && (reserved::is_subject(reply)
             || reserved::is_api_request(reply)
-            || message::has_route_mark(reply))
+            || link_codec::has_route_mark(reply))
 }
 
 #[cold]

@@ -6,22 +6,23 @@
 //! Start with [`Router`], then [`ingress`] (publish authorization), [`deliver`] (fan-out) and [`policy`] (forwarding
 //! rules for each kind of link).
 
-pub mod account;
 pub mod backlog;
 pub mod backpressure;
 pub mod batch;
 pub mod claimed;
-pub mod connection;
+mod client_info;
 pub mod deliver;
-pub mod delivery;
+mod import_chain;
 pub mod ingress;
 mod interest;
 pub mod link;
+mod link_codec;
+pub mod link_filter;
 pub mod liveness;
 pub mod lookups;
 pub mod mappings;
 pub mod memory;
-pub mod mesh;
+mod model;
 pub mod outbound;
 pub mod permission;
 pub mod policy;
@@ -29,18 +30,16 @@ pub mod protocol_log;
 pub mod publisher;
 pub mod rate;
 pub mod rate_limits;
-mod registry;
 pub mod remote_counts;
 pub mod reply_routes;
 mod router;
 pub mod sharing;
+mod sharing_rules;
 pub mod snapshot;
-pub mod subs;
-pub mod subscription;
-pub mod trace;
 pub mod traffic;
 pub mod worklist;
 
 pub use wire::reserved;
 
+pub use model::{account, connection, delivery, mesh, subs, subscription, trace};
 pub use router::{Router, RouterOptions};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use subject::{FilterIndex, Transform, TransformError};
 
-use crate::{account::Account, router::Router};
+use crate::{model::account::Account, router::Router};
 
 /// The weights of one mapping are percent.
 const WHOLE: u32 = 100;

@@ -7,10 +7,15 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use identity::authenticator::callout::{self, REDACTED};
-use identity::token::is_jwt;
+use identity::{
+    authenticator::callout::{self, REDACTED},
+    token::is_jwt,
+};
 
-use crate::{connection::Connection, connection::traits, delivery::OriginKind};
+use crate::model::{
+    connection::{Connection, traits},
+    delivery::OriginKind,
+};
 
 // The log is global to the process, and so are its settings.
 static PAYLOAD_BYTES: AtomicUsize = AtomicUsize::new(0);

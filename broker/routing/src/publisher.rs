@@ -11,12 +11,14 @@ use subject::Matches;
 use wire::{Escaped, Field};
 
 use crate::{
-    account::Account,
     batch,
     deliver::{self, Message, NoTrace},
-    delivery::{Origin, Publish},
     ingress::{Envelope, Principal, authorize},
-    subscription::Sub,
+    model::{
+        account::Account,
+        delivery::{Origin, Publish},
+        subscription::Sub,
+    },
 };
 
 /// The reused body buffer is shrunk to this size.

@@ -14,17 +14,19 @@ use parking_lot::{Mutex, RwLock};
 use subject::MatchCache;
 
 use crate::{
-    account::{Account, InterestWatcher},
     batch,
-    connection::Connection,
-    delivery::{Handler, Publish, SubscriptionId, WatchId},
-    mesh::Mesh,
+    model::{
+        account::{Account, InterestWatcher},
+        connection::Connection,
+        delivery::{Handler, Publish, SubscriptionId, WatchId},
+        mesh::Mesh,
+        registry::{ConnectionTable, Registry},
+        subscription::{NewSub, Sub, Target},
+        trace::TraceWatcher,
+    },
     publisher::Publisher,
     rate::Rate,
-    registry::{ConnectionTable, Registry},
-    sharing::Definitions,
-    subscription::{NewSub, Sub, Target},
-    trace::TraceWatcher,
+    sharing_rules::definitions::Definitions,
     worklist::Worklist,
 };
 

@@ -10,12 +10,14 @@ use identity::Login;
 use wire::CloseReason;
 
 use crate::{
-    account::Account,
-    connection::{Connection, traits},
-    delivery::OriginKind,
-    registry::Registry,
+    model::{
+        account::Account,
+        connection::{Connection, traits},
+        delivery::OriginKind,
+        registry::Registry,
+        subscription::{Sub, Target},
+    },
     router::Router,
-    subscription::{Sub, Target},
 };
 
 /// One client connection, live or closed.

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, sync::Arc};
 
-use crate::{account::Account, policy::LinkKind, traffic::Traffic};
+use crate::{model::account::Account, policy::LinkKind, traffic::Traffic};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Direction {

@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::connection::Connection;
+use crate::model::connection::Connection;
 
 /// Fewer writes than this are not worth waking a thread.
 pub(super) const TARGETS_PER_THREAD: usize = 64;

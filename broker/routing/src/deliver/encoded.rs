@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::{MaybeTrace, Message, accepts_when_behind, miss_reason};
 use crate::{
-    backlog::settle, batch, connection::Connection, outbound::Outbound, subscription::Sub,
-    trace::Missed,
+    backlog::settle,
+    batch,
+    model::{connection::Connection, subscription::Sub, trace::Missed},
+    outbound::Outbound,
 };
 
 /// Writes the messages of one subscription in its client's protocol. Called on the publisher's task.

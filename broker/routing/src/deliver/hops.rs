@@ -14,16 +14,11 @@ use crate::{
         self,
         link_traffic::{self, Direction},
     },
-    connection::traits,
-    link::{
-        Link,
-        message::{encode, warn_oversized},
-    },
+    interest::shadows::StreamLink,
+    link_codec::{encode, reply_prefix, warn_oversized},
+    model::{connection::traits, link::Link, subscription::Sub, trace},
     policy::LinkKind,
     reserved,
-    sharing::StreamLink,
-    subscription::Sub,
-    trace,
 };
 
 /// One reason to send a message on a link.
@@ -179,7 +174,7 @@ fn send_on<F: MaybeTrace>(
     }
     // Before the connection is locked: these may read the account's interest, under whose lock interest is announced.
     link.note_pull(message, queues);
-    let prefix = crate::link::message::reply_prefix(link, message);
+    let prefix = reply_prefix(link, message);
     let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)
         + queues.iter().map(|queue| queue.len() + 1).sum::<usize>();
     let mut out = connection.out.lock();

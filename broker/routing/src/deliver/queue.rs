@@ -14,9 +14,9 @@ use super::{
     to_local,
 };
 use crate::{
+    model::subscription::Sub,
     policy::{self, Tier},
     reserved::SYSTEM_QUEUE,
-    subscription::Sub,
 };
 
 /// Leafnodes that are drawn for one message before all of them are checked for eligibility.

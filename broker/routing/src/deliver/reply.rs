@@ -8,10 +8,10 @@ use super::{
     hops::{self, Hop},
 };
 use crate::{
+    model::subscription::Sub,
     policy::{LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,
-    subscription::Sub,
 };
 
 /// A detour through another server of a clustered spoke ends as soon as this one can reach the requester itself.

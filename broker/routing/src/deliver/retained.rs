@@ -5,7 +5,7 @@ use subject::{Location, Matches};
 use wire::mqtt::RETAINED_QUEUE;
 
 use super::{Message, NoTrace, hops, queue};
-use crate::subscription::{Sub, Target};
+use crate::model::subscription::{Sub, Target};
 
 /// `topic` is the subject of the retained message. The receiving store applies the inbound permissions of the links.
 #[cold]

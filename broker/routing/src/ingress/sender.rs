@@ -8,13 +8,15 @@ use wire::{Field, client::Publish};
 
 use super::{Envelope, Principal, Refusal, Throttle, authorize};
 use crate::{
-    Router,
-    account::Account,
-    connection::Connection,
     deliver::{self, MaybeTrace, Message, NoTrace},
-    delivery::{Origin, OriginKind},
+    model::{
+        account::Account,
+        connection::Connection,
+        delivery::{Origin, OriginKind},
+        subscription::{Sub, Target},
+    },
     reserved,
-    subscription::{Sub, Target},
+    router::Router,
 };
 
 /// The size of one publisher's match cache.

@@ -9,8 +9,7 @@ use budget::{Cost, Limiter};
 use identity::Login;
 
 use crate::{
-    account::Account,
-    connection::Connection,
+    model::{account::Account, connection::Connection},
     rate_limits::{RateLimits, now},
     reserved,
 };

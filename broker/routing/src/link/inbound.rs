@@ -5,20 +5,24 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 use subject::{MatchCache, Matches};
 use wire::{Field, headers, route};
 
-use super::{Link, message, mqtt};
 use crate::{
-    account::Account,
     batch::link_traffic::{self, Direction},
+    client_info,
     deliver::{self, Message, NoTrace, Relayed},
-    delivery::Origin,
     ingress::{Envelope, Principal, Refusal, authorize},
+    link_codec::{self, mqtt},
+    model::{
+        account::Account,
+        delivery::Origin,
+        link::Link,
+        subscription::Sub,
+        trace::{self, Arrival, TraceDecision},
+    },
     policy::{LinkKind, Source},
     reply_routes::{self, ReplyPrefix},
     reserved,
     router::Router,
-    sharing,
-    subscription::Sub,
-    trace::{self, Arrival, TraceDecision},
+    sharing::remote_latency,
 };
 
 /// The size of the match cache per link and account.
@@ -87,7 +91,7 @@ impl Inbound {
             Direction::Inbound,
             received.message.len(),
         );
-        let fields = message::decode(link, received);
+        let fields = link_codec::decode(link, received);
         let plain_subject = reply_routes::without_gateway_prefix(&received.subject);
         let envelope = Envelope {
             subject: plain_subject,
@@ -102,7 +106,7 @@ impl Inbound {
                 account.reply_routes.remember(reply, prefix, Instant::now());
                 account.expiry.set();
             }
-            if sharing::is_measured(reply) && !link.kind.is_ingress() {
+            if remote_latency::is_measured(reply) && !link.kind.is_ingress() {
                 router.begin_measurement(account, reply);
             }
         }
@@ -175,7 +179,7 @@ fn attribute_to_spoke(
     let mut texts = received.headers().windows(name.len());
     texts.find(|text| text.eq_ignore_ascii_case(name))?;
     let claimed = headers::get(received.headers(), headers::REQUEST_INFO).unwrap_or_default();
-    let info = sharing::confine_to_account(account, claimed);
+    let info = client_info::confine_to_account(account, claimed);
     let block = headers::with_trusted(received.headers(), headers::REQUEST_INFO, info);
     Some(trace::with_block(block, received.payload()))
 }

@@ -12,14 +12,16 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use wire::lost_pull::LostPull;
 
-use super::{Dialect, Link};
 use crate::{
-    account::Account,
     deliver::Message,
-    delivery::Publish,
+    model::{
+        account::Account,
+        delivery::Publish,
+        link::{Dialect, Link},
+        subscription::{Sub, Target},
+    },
     publisher::Publisher,
     reserved::SYSTEM_QUEUE,
-    subscription::{Sub, Target},
 };
 
 const SUBJECT_PREFIX: &[u8] = b"$JS.API.CONSUMER.MSG.NEXT.";

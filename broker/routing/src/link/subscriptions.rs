@@ -8,9 +8,9 @@ use std::{
 use identity::Permissions;
 use wire::{Field, route::Interest};
 
-use super::{Link, Site};
-use crate::{
+use crate::model::{
     account::Account,
+    link::{Link, Site},
     subscription::{NewSub, Remote, Sub, Target},
 };
 

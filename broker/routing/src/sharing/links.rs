@@ -8,17 +8,20 @@ use std::{
 
 use subject::Renaming;
 
-use super::{
-    Access, Export, Import, ServiceLink, ShareKind, Sharing,
-    definitions::{Definitions, Pair},
-    import_chain::Service,
-    shadows::StreamLink,
-};
 use crate::{
-    account::Account,
     batch,
+    deliver::service::ServiceLink,
+    import_chain::Service,
+    interest::shadows::StreamLink,
+    model::{
+        account::Account,
+        subscription::{NewSub, Sub, Target},
+    },
     router::Router,
-    subscription::{NewSub, Sub, Target},
+    sharing_rules::{
+        Access, Export, Import, ShareKind, Sharing,
+        definitions::{Definitions, Pair},
+    },
 };
 
 /// The authorized imports of one account.

@@ -1,12 +1,13 @@
 //! An account's pending responses, for monitoring.
 
-use super::{
-    Latency,
-    latency::TraceHeaders,
-    pending::{PendingResponse, Token},
-    responses::Responses,
+use crate::{
+    deliver::{latency::TraceHeaders, responses::Responses},
+    model::{
+        account::Account,
+        pending::{PendingResponse, Token},
+    },
+    sharing_rules::Latency,
 };
-use crate::account::Account;
 
 /// A response that another account awaits from this one.
 #[derive(Clone, Debug, PartialEq, Eq)]

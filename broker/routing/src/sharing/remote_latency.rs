@@ -14,20 +14,22 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use wire::headers::SERVICE_REPLY;
 
-use super::client_info::{self, ClientInfo};
 use crate::{
-    account::Account,
     batch,
-    delivery::{Delivery, Handler, OriginKind, Publish},
+    client_info::{self, ClientInfo},
+    model::{
+        account::Account,
+        delivery::{Delivery, Handler, OriginKind, Publish},
+        registry::Registry,
+        subscription::{NewSub, Sub, Target},
+    },
     publisher::Publisher,
-    registry::Registry,
     reserved,
     router::Router,
-    subscription::{NewSub, Sub, Target},
 };
 
 /// The suffix of a measured request's reply subject.
-pub(super) const MARK: &[u8] = b".T";
+pub(crate) const MARK: &[u8] = b".T";
 /// The reply subjects of all measured requests.
 const MEASURED: &[u8] = b"_R_.*.*.T";
 /// Limit on requests that await a response. Unanswered ones accumulate; at the limit all are dropped.

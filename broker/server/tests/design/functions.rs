@@ -26,7 +26,7 @@ const EXCEPTIONS: List<'_> = &[
          scenarios/shared_backups.rs:with_tenant scenarios/tls.rs:renewed scenarios/token_login.rs:rotated",
     ),
     ("monitor", "connz.rs:info"),
-    ("routing", "sharing/service.rs:deliver"),
+    ("routing", "deliver/service.rs:deliver"),
     ("server", "jetstream.rs:start"),
     ("settings", "reload.rs:take_reloadable"),
     ("sim", "administration/operations.rs:request"),

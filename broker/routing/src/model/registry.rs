@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 
-use crate::connection::Connection;
+use super::connection::Connection;
 
 /// Connections by id.
 pub type ConnectionTable = Arc<Mutex<HashMap<u64, Arc<Connection>>>>;

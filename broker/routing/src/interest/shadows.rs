@@ -18,10 +18,12 @@ use subject::{FilterIndex, Renaming, work};
 use wire::Field;
 
 use crate::{
-    account::Account,
     deliver::{self, Message, NoTrace},
-    subscription::{NewSub, Sub, Target},
-    trace::Trace,
+    model::{
+        account::Account,
+        subscription::{NewSub, Sub, Target},
+        trace::Trace,
+    },
 };
 
 /// An imported stream.
@@ -106,7 +108,7 @@ impl Account {
     }
 
     /// Adds imported streams, and shadows for the subscriptions that overlap with them.
-    pub(super) fn add_stream_links(&self, links: Vec<Arc<StreamLink>>) {
+    pub(crate) fn add_stream_links(&self, links: Vec<Arc<StreamLink>>) {
         if links.is_empty() {
             return;
         }
@@ -131,7 +133,7 @@ impl Account {
     }
 
     /// Removes imported streams and their shadows.
-    pub(super) fn remove_stream_links(&self, links: &[Arc<StreamLink>]) {
+    pub(crate) fn remove_stream_links(&self, links: &[Arc<StreamLink>]) {
         if links.is_empty() {
             return;
         }

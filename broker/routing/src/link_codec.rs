@@ -1,6 +1,8 @@
 //! Encodes and decodes messages on links, including two values that the protocols have no field for: the subject that a
 //! consumer's delivery was stored under, and on routes how often it was passed on for a queue group.
 
+pub(crate) mod mqtt;
+
 use std::sync::LazyLock;
 
 use wire::{
@@ -8,9 +10,9 @@ use wire::{
     route::{self, FIELDS_BYTES_MAX, encode::Address},
 };
 
-use super::{Dialect, Link, mqtt};
 use crate::{
     deliver::{Message, PASSES_MAX},
+    model::link::{Dialect, Link},
     outbound::Outbound,
     policy::LinkKind,
     rate::Rate,
@@ -54,7 +56,7 @@ impl Link {
 }
 
 /// The decoded origin and reply fields of a message.
-pub(super) struct Fields<'a> {
+pub(crate) struct Fields<'a> {
     pub site: Option<&'a [u8]>,
     pub passes: u8,
     pub reply_prefix: Option<ReplyPrefix>,
@@ -63,7 +65,7 @@ pub(super) struct Fields<'a> {
 }
 
 #[inline]
-pub(super) fn decode<'a>(link: &'a Link, message: &route::Message<'a>) -> Fields<'a> {
+pub(crate) fn decode<'a>(link: &'a Link, message: &route::Message<'a>) -> Fields<'a> {
     let (passes, site) = match (link.site(), message.origin.map(Field::as_bytes)) {
         (Some(site), _) => (0, Some(site.as_bytes())),
         (None, None) => (0, None),
@@ -240,7 +242,7 @@ fn fitting(queues: &[&[u8]], spare_bytes: usize) -> usize {
 }
 
 #[cold]
-pub(super) fn warn_unroutable(account: &str, what: &str) {
+pub(crate) fn warn_unroutable(account: &str, what: &str) {
     if WARNINGS.allows(WARNINGS_PER_SECOND) {
         tracing::warn!(
             account,

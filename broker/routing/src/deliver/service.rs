@@ -9,18 +9,21 @@ use subject::Renaming;
 use wire::{Field, headers};
 
 use super::{
-    Latency, ResponseKind, client_info,
-    import_chain::{self, Crossing, ImportChain, Service},
+    Message, NoTrace,
     latency::{self, Measurement},
-    pending::{PendingResponse, Token},
 };
 use crate::{
-    account::Account,
-    deliver::{self, Message, NoTrace},
-    delivery::Origin,
-    registry::Registry,
+    client_info, deliver,
+    import_chain::{self, Crossing, ImportChain, Service},
+    model::{
+        account::Account,
+        delivery::Origin,
+        pending::{PendingResponse, Token},
+        registry::Registry,
+        trace::{self, Trace},
+    },
     reserved,
-    trace::{self, Trace},
+    sharing_rules::{Latency, ResponseKind},
 };
 
 /// An imported service.

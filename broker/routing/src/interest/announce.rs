@@ -7,8 +7,16 @@ use wire::{
     route::{self, FIELDS_BYTES_MAX, Interest, Queue},
 };
 
-use super::{Dialect, Link, message::warn_unroutable};
-use crate::{backpressure::Notice, connection::Connection, delivery::OriginKind, interest::Label};
+use crate::{
+    backpressure::Notice,
+    link_codec::warn_unroutable,
+    model::{
+        connection::Connection,
+        counts::Label,
+        delivery::OriginKind,
+        link::{Dialect, Link, Site},
+    },
+};
 
 /// Verb, weight and separators of an interest line.
 const LINE_OVERHEAD_BYTES: usize = 32;
@@ -78,7 +86,7 @@ impl Notice {
         let (account, sub) = (self.account.name(), &self.sub);
         let site = sub.holder().and_then(|(_, site)| site);
         let site = site.filter(|_| link.kind == OriginKind::Route);
-        let site = site.map(super::Site::as_bytes);
+        let site = site.map(Site::as_bytes);
         let Some(mut interest) = interest(account, sub.subject(), sub.queue(), site, 0) else {
             return;
         };

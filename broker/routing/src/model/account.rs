@@ -19,19 +19,18 @@ use subject::{Changes, MatchCache, Matches, Sublist};
 
 pub use self::watches::InterestWatcher;
 use self::{index::Index, watches::Watches};
+use super::{link::pause::Pauses, mesh::Mesh, subscription::Sub, trace::request::MessageTrace};
 use crate::{
-    link::pause::Pauses,
+    deliver::responses::Responses,
+    interest::shadows::Shadows,
     lookups::{Caches, Lookups},
     mappings::Mappings,
     memory::CONNECTION_BYTES,
-    mesh::Mesh,
     policy::LinkKind,
     rate_limits::RateLimits,
     remote_counts::RemoteCounts,
     reply_routes::{self, ReplyRoutes},
-    sharing::{Links, RemoteMeasurements, Shadows, responses::Responses},
-    subscription::Sub,
-    trace::request::MessageTrace,
+    sharing::{links::Links, remote_latency::RemoteMeasurements},
     traffic::{LinkTraffic, Tally},
     worklist::{Reminder, Worklist},
 };

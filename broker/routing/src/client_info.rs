@@ -5,9 +5,11 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    account::Account,
-    delivery::{Origin, OriginKind},
-    registry::Registry,
+    model::{
+        account::Account,
+        delivery::{Origin, OriginKind},
+        registry::Registry,
+    },
     router::Router,
     snapshot::ConnectionSnapshot,
 };
@@ -149,7 +151,7 @@ impl ClientInfo {
 }
 
 /// The details of a message's sender in an account.
-pub(super) fn of_sender(
+pub(crate) fn of_sender(
     registry: &Registry,
     origin: Origin,
     account: &Account,
@@ -176,7 +178,7 @@ pub(super) fn of_sender(
 
 /// The request info header for the first import that a request crosses. System services always receive the requester's
 /// server and cluster, whatever is shared.
-pub(super) fn request_info(
+pub(crate) fn request_info(
     registry: &Registry,
     origin: Origin,
     account: &Account,
@@ -195,7 +197,7 @@ pub(super) fn request_info(
 }
 
 /// The request info header for a further import.
-pub(super) fn forwarded_request_info(
+pub(crate) fn forwarded_request_info(
     earlier: &[u8],
     by: &Account,
     with_location: bool,

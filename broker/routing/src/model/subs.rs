@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::subscription::Sub;
+use super::subscription::Sub;
 
 /// Sorted by length of the sid, then by the sid itself: clients count upwards, so a new
 /// subscription nearly always goes to the back, the oldest leaves at the front, and four of them cost four pointers.

@@ -4,7 +4,8 @@ use std::{fmt, sync::Arc};
 
 use budget::Ticket;
 
-use crate::{account::Account, sharing::ImportChain, trace::Trace};
+use super::{account::Account, trace::Trace};
+use crate::import_chain::ImportChain;
 
 /// An in-process subscriber. Called on the task that read the message, so it must be quick: copy what it needs, hand it
 /// to a queue, return.

@@ -9,10 +9,11 @@ use std::{
 
 use budget::{Holding, Purpose, Reason};
 
-use super::{
-    ResponseKind, import_chain::Service, latency::Measurement, remote_latency::RemoteLatency,
+use super::account::Account;
+use crate::{
+    deliver::latency::Measurement, import_chain::Service, sharing::remote_latency::RemoteLatency,
+    sharing_rules::ResponseKind,
 };
-use crate::account::Account;
 
 /// Limit on one account's pending responses. Each requesting account has an equal share; a request beyond it gets no
 /// responders.
@@ -52,7 +53,7 @@ impl PendingResponse {
 
 /// The pending responses by token.
 #[derive(Default)]
-pub(super) struct PendingTable {
+pub(crate) struct PendingTable {
     expected: BTreeMap<Token, (PendingResponse, Instant)>,
     /// The number of pending responses of each requesting account and their memory, by its address.
     per_requester: HashMap<usize, (usize, Holding)>,
@@ -61,7 +62,7 @@ pub(super) struct PendingTable {
 }
 
 /// The destination of a pending response.
-pub(super) struct Destination {
+pub(crate) struct Destination {
     pub token: Token,
     pub account: Arc<Account>,
     pub reply: Box<[u8]>,

@@ -5,10 +5,8 @@ use std::sync::Arc;
 use identity::Permissions;
 use parking_lot::RwLock;
 
+use super::{account::Account, connection::Connection, link::Link};
 use crate::{
-    account::Account,
-    connection::Connection,
-    link::Link,
     policy::LinkKind,
     reply_routes::{Hash, ReplyPrefix},
 };

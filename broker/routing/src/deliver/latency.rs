@@ -11,17 +11,14 @@ use rand::{Rng, distr::Alphanumeric};
 use serde::Serialize;
 use wire::{Field, headers};
 
-use super::{
-    Latency, Sampling,
-    client_info::{self, ClientInfo, rfc3339},
-    remote_latency::RemoteLatency,
-};
+use super::{Message, NoTrace};
 use crate::{
-    account::Account,
     batch,
-    deliver::{self, Message, NoTrace},
-    delivery::Origin,
-    registry::Registry,
+    client_info::{self, ClientInfo, rfc3339},
+    deliver,
+    model::{account::Account, delivery::Origin, registry::Registry},
+    sharing::remote_latency::RemoteLatency,
+    sharing_rules::{Latency, Sampling},
 };
 
 const EVENT: &str = "io.nats.server.metric.v1.service_latency";
@@ -29,7 +26,7 @@ const EVENT: &str = "io.nats.server.metric.v1.service_latency";
 const ID_LEN: usize = 22;
 
 /// The headers that asked for a trace, by name.
-pub(super) type TraceHeaders = BTreeMap<String, Vec<String>>;
+pub(crate) type TraceHeaders = BTreeMap<String, Vec<String>>;
 
 /// One request that is measured.
 pub struct Measurement {
@@ -157,7 +154,7 @@ fn publish(account: &Arc<Account>, subject: &str, payload: &[u8]) {
 }
 
 /// Whether a request is measured, and then the headers that asked for it, if any did.
-pub(super) fn sampled(sampling: Sampling, block: &[u8]) -> Option<TraceHeaders> {
+pub(crate) fn sampled(sampling: Sampling, block: &[u8]) -> Option<TraceHeaders> {
     if let Sampling::Percent(percent) = sampling
         && (percent >= 100 || rand::random_range(0..100) < percent)
     {

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::Missed;
 use crate::{
-    account::Account, connection::Connection, delivery::OriginKind, sharing::rfc3339,
-    subscription::Sub,
+    client_info::rfc3339,
+    model::{account::Account, connection::Connection, delivery::OriginKind, subscription::Sub},
 };
 
 /// The events of a message on one server.

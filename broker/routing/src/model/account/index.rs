@@ -12,12 +12,14 @@ use subject::{Changes, Location, Sublist};
 
 use super::Account;
 use crate::{
-    interest::{Counts, Holder, Label},
-    link::{Link, Site},
     memory::subscription_bytes,
-    mesh::Mesh,
+    model::{
+        counts::{Counts, Holder, Label},
+        link::{Link, Site},
+        mesh::Mesh,
+        subscription::Sub,
+    },
     reply_routes, reserved,
-    subscription::Sub,
 };
 
 pub(super) struct Index {

@@ -18,10 +18,8 @@ use self::{
     report::{Event, Report},
     request::{DESTINATION, HOP, ORIGIN_ACCOUNT, Request},
 };
-use crate::{
-    account::Account, connection::Connection, deliver::Message, delivery::OriginKind, protocol_log,
-    router::Router, subscription::Sub,
-};
+use super::{account::Account, connection::Connection, delivery::OriginKind, subscription::Sub};
+use crate::{deliver::Message, protocol_log, router::Router};
 
 /// The value of [`DESTINATION`] that disables tracing on every server. No subject has a space.
 const DISABLED: &str = "trace disabled";

@@ -20,16 +20,13 @@ use identity::Login;
 use parking_lot::{Mutex, RwLock};
 use wire::{CloseReason, ConnectOptions};
 
+use super::{account::Account, delivery::OriginKind, subs::SubTable, subscription::Sub};
 use crate::{
-    account::Account,
     claimed::{Claimed, CookieLogin},
-    delivery::OriginKind,
     liveness::Liveness,
     outbound::{Chunk, Outbound, Writer},
     permission::ReplyGrants,
     protocol_log,
-    subs::SubTable,
-    subscription::Sub,
     worklist::Reminder,
 };
 

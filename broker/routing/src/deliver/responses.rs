@@ -14,20 +14,19 @@ use wire::{
     headers::{self, SERVICE_REPLY},
 };
 
-use super::{
-    import_chain::{Crossing, ImportChain},
-    latency::Outcome,
-    pending::{Destination, PendingResponse, PendingTable, Token},
-    remote_latency,
-};
+use super::{Message, NoTrace, latency::Outcome};
 use crate::{
-    account::Account,
-    batch,
-    deliver::{self, Message, NoTrace},
-    delivery::{Delivery, Handler, OriginKind},
+    batch, deliver,
+    import_chain::{Crossing, ImportChain},
+    model::{
+        account::Account,
+        delivery::{Delivery, Handler, OriginKind},
+        pending::{Destination, PendingResponse, PendingTable, Token},
+        subscription::{NewSub, Sub, Target},
+        trace,
+    },
     reserved,
-    subscription::{NewSub, Sub, Target},
-    trace,
+    sharing::remote_latency,
     worklist::Reminder,
 };
 

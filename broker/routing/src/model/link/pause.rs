@@ -9,7 +9,7 @@ use std::{
 use budget::{Drain, Ticket};
 use parking_lot::Mutex;
 
-use crate::subscription::Sub;
+use crate::model::subscription::Sub;
 
 /// The bytes that may be sent to a paused subscription before its publishers stop in the middle of a read.
 const WINDOW_BYTES: u64 = 4 << 20;

@@ -13,14 +13,16 @@ use identity::Permissions;
 use parking_lot::Mutex;
 use wire::{Field, FieldBuf};
 
-use crate::{
+use super::{
     connection::Connection,
-    deliver::Encoded,
+    counts::Holder,
     delivery::Handler,
-    interest::Holder,
     link::{Link, Site},
+};
+use crate::{
+    deliver::{Encoded, service::ServiceLink},
+    interest::shadows::{Shadow, StreamLink},
     policy::LinkKind,
-    sharing::{ServiceLink, Shadow, StreamLink},
 };
 
 /// Shared handle of a [`Subscription`]. Two handles are equal when they are the same subscription.

@@ -15,7 +15,7 @@ const SYSTEM_SERVICE_ACCESS: Access = Access::TokenPosition(4);
 
 /// The imports of one account from another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Pair {
+pub(crate) struct Pair {
     pub exporter: String,
     pub importer: String,
 }
@@ -44,7 +44,7 @@ fn transitions(import: &Import) -> impl Iterator<Item = i64> {
 }
 
 impl Definitions {
-    pub(super) fn get(&self, account: &str) -> Arc<Sharing> {
+    pub(crate) fn get(&self, account: &str) -> Arc<Sharing> {
         self.accounts
             .get(account)
             .map(|it| it.sharing.clone())
@@ -52,7 +52,7 @@ impl Definitions {
     }
 
     /// Replaces an account's definition. Returns the pairs that have to be linked again.
-    pub(super) fn set(&mut self, account: &str, new: Sharing) -> BTreeSet<Pair> {
+    pub(crate) fn set(&mut self, account: &str, new: Sharing) -> BTreeSet<Pair> {
         let (old, mut affected) = (self.get(account), BTreeSet::new());
         if old.imports != new.imports {
             affected = self.replace_imports(account, &old.imports, &new.imports);
@@ -113,7 +113,7 @@ impl Definitions {
     }
 
     /// The pairs with an activation token that has begun or ended since the last call. The clock may go back.
-    pub(super) fn take_transitions(&mut self, now_s: i64) -> BTreeSet<Pair> {
+    pub(crate) fn take_transitions(&mut self, now_s: i64) -> BTreeSet<Pair> {
         let last_s = std::mem::replace(&mut self.checked_s, now_s);
         let passed = self
             .transitions
@@ -121,13 +121,13 @@ impl Definitions {
         passed.flat_map(|(_, pairs)| pairs).cloned().collect()
     }
 
-    pub(super) fn imports(&self, pair: &Pair) -> impl Iterator<Item = &Import> {
+    pub(crate) fn imports(&self, pair: &Pair) -> impl Iterator<Item = &Import> {
         let positions = self.pairs.get(pair).into_iter().flatten();
         positions.map(|at| &self.accounts[&pair.importer].sharing.imports[*at])
     }
 
     /// The default export that allows an import from the system account. An explicit export that covers it replaces it.
-    pub(super) fn authorize_system(
+    pub(crate) fn authorize_system(
         &self,
         importer: &str,
         import: &Import,
@@ -154,7 +154,7 @@ impl Definitions {
     }
 
     /// The export that allows an import: the one of exactly its subject, or else the first.
-    pub(super) fn authorize(&self, importer: &str, import: &Import, now_s: i64) -> Option<&Export> {
+    pub(crate) fn authorize(&self, importer: &str, import: &Import, now_s: i64) -> Option<&Export> {
         work::add(1);
         let Definition { sharing, exports } = self.accounts.get(&import.account)?;
         let candidates = || {

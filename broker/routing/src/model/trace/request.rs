@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wire::headers;
 
 use super::DISABLED;
-use crate::{account::Account, router::Router};
+use crate::{model::account::Account, router::Router};
 
 /// Names the subject that reports go to.
 pub(super) const DESTINATION: &str = "Nats-Trace-Dest";

@@ -7,18 +7,20 @@ use wire::{
     route,
 };
 
-use super::{Dialect, Link};
-use crate::trace::with_block;
+use crate::model::{
+    link::{Dialect, Link},
+    trace::with_block,
+};
 
 /// Whether a message on this link is a request to a session store.
 #[inline]
-pub(super) fn is_request(link: &Link, subject: &[u8]) -> bool {
+pub(crate) fn is_request(link: &Link, subject: &[u8]) -> bool {
     matches!(link.dialect, Dialect::Leaf { .. }) && subject.starts_with(mqtt::STORE.as_bytes())
 }
 
 /// The header length and body of a request from the peer's side.
 #[cold]
-pub(super) fn restrict_inbound(
+pub(crate) fn restrict_inbound(
     link: &Link,
     request: &route::Message<'_>,
 ) -> Option<(usize, Vec<u8>)> {
@@ -39,7 +41,7 @@ pub(super) fn restrict_inbound(
 /// The same for a request from this side, if the link has permissions. Devices here may publish what the peer may
 /// receive.
 #[cold]
-pub(super) fn restrict_outbound(
+pub(crate) fn restrict_outbound(
     link: &Link,
     headers: &[u8],
     payload: &[u8],
