@@ -15,11 +15,11 @@ use wire::CloseReason;
 use crate::{
     backpressure::{self, Lag},
     batch,
-    deliver::Message,
     model::{
         account::Account,
         connection::{Connection, traits},
         delivery::OriginKind,
+        message::Message,
         subscription::{Sub, Target},
     },
     outbound::{CHUNK_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
@@ -190,4 +190,28 @@ fn is_near_max_pending(out: &Outbound, target: &Connection) -> bool {
 /// Whether a target whose publishers do not wait for it has to miss messages.
 pub(crate) fn is_critical(out: &Outbound, target: &Connection) -> bool {
     is_near_max_pending(out, target) || out.writer == Writer::Blocked && holds_scarce_memory(out)
+}
+
+impl Connection {
+    /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind the queued data.
+    pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+        let mut out = self.out.lock();
+        out.append(size, encode);
+        let must_flush = settle(&mut out, self, None);
+        drop(out);
+        if must_flush {
+            batch::schedule_flush(self);
+        }
+    }
+
+    /// Like [`Connection::send`], but ahead of the queued messages. For pings and pongs on a slow link.
+    pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
+        let mut out = self.out.lock();
+        out.prepend(encode);
+        let must_flush = settle(&mut out, self, None);
+        drop(out);
+        if must_flush {
+            batch::schedule_flush(self);
+        }
+    }
 }

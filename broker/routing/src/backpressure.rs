@@ -12,9 +12,8 @@ use budget::Ticket;
 
 use crate::{
     batch,
-    deliver::Message,
     import_chain::{self, Crossing},
-    model::{account::Account, delivery::OriginKind, subscription::Sub},
+    model::{account::Account, delivery::OriginKind, message::Message, subscription::Sub},
 };
 
 /// Notices that one read may cause. A subscription that is left out causes one with a later message.

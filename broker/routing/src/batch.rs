@@ -4,6 +4,7 @@
 
 pub(crate) mod link_traffic;
 mod parallel;
+mod write;
 
 use std::{
     cell::{Cell, RefCell},

@@ -6,117 +6,47 @@
 //! - [`hops`]: forwarding on links.
 //! - [`reply`]: replies with a return-path prefix.
 //! - [`retained`]: retained messages between MQTT session stores.
+//! - [`imported`]: subscribers in an account that imports a stream.
+//! - [`service`], [`responses`] and [`latency`]: requests to an imported service, their responses and their timing.
+//!
+//! The parts are one unit because delivery is recursive: a message that crosses an import, a response that returns
+//! through one and a latency event are each delivered again, in another account or on another subject.
 
 mod encoded;
 mod hops;
-pub(crate) mod latency;
+mod imported;
+mod latency;
 mod queue;
 mod reply;
-pub(crate) mod responses;
+mod responses;
 mod retained;
-pub(crate) mod service;
+mod service;
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use budget::Reason;
 use subject::Matches;
-use wire::{Field, encode, route::Queues};
+use wire::encode;
 
-pub use self::encoded::{Encoded, Encoder};
 use self::hops::{Hop, Hops};
 pub(crate) use self::reply::to_requester;
+pub use crate::model::message::{Encoded, Encoder, Message, PASSES_MAX, Relayed};
 use crate::{
     backlog::{is_critical, settle},
     backpressure, batch,
-    import_chain::ImportChain,
-    interest::shadows,
     model::{
         account::Account,
         connection::{Connection, traits},
-        delivery::{Delivery, Origin, OriginKind},
+        delivery::{Delivery, OriginKind},
         subscription::{Counted, Sub, Target},
         trace::{Missed, Trace},
     },
     outbound::SharedBody,
-    policy::{self, LinkKind, Source},
-    reply_routes::ReplyPrefix,
-    reserved,
+    policy, reserved,
 };
 
 /// Room for verb, sizes and separators of one encoded message besides its variable parts.
 const LINE_OVERHEAD_BYTES: usize = 48;
-/// How often a message may be forwarded again by servers whose members of its queue group have left. Each further pass
-/// needs that server's last member to leave at the same moment, so a higher limit would only prolong loops.
-pub const PASSES_MAX: u8 = 4;
-
-/// A message being routed in an account.
-#[derive(Clone, Copy)]
-pub struct Message<'a> {
-    pub account: &'a Arc<Account>,
-    /// The subject that is matched against subscriptions.
-    pub subject: Field<'a>,
-    /// The subject that receivers see instead: the one that a consumer's delivery was stored under.
-    pub shown: Option<Field<'a>>,
-    pub reply: Option<Field<'a>>,
-    pub header_len: usize,
-    /// Header block and payload.
-    pub body: &'a [u8],
-    pub origin: Origin,
-    /// The service imports that it crossed to reach this account.
-    pub chain: Option<&'a ImportChain<'a>>,
-    /// Present if it came into this account over a link.
-    pub relayed: Option<&'a Relayed<'a>>,
-    /// Present if this account imports it: the exporting account, and the subscription that it matched there.
-    pub export: Option<(&'a Arc<Account>, &'a Sub)>,
-}
-
-/// The routing decisions of the server that forwarded a message.
-#[derive(Clone, Copy)]
-pub struct Relayed<'a> {
-    pub from: LinkKind,
-    /// The [`crate::link::Site`] that it must not return to.
-    pub site: Option<&'a [u8]>,
-    /// The prefix that its reply subject arrived with.
-    pub reply_prefix: Option<ReplyPrefix>,
-    /// The queue groups that this server was chosen for; `None` is all.
-    pub queues: Option<Queues<'a>>,
-    /// How often a route forwarded it again because the last member of a queue group had left. If above zero, plain
-    /// subscriptions have already received it.
-    pub passes: u8,
-    /// Service imports apply to it.
-    pub uses_imports: bool,
-}
-
-impl Message<'_> {
-    #[inline]
-    pub fn source(&self) -> Source {
-        self.relayed
-            .map_or(Source::Local, |relayed| Source::Link(relayed.from))
-    }
-
-    #[inline]
-    fn is_for_queue(&self, name: &[u8]) -> bool {
-        let chosen = self.relayed.and_then(|relayed| relayed.queues);
-        chosen.is_none_or(|chosen| chosen.iter().any(|queue| *queue == *name))
-            && (!wire::mqtt::is_store_queue(name) || self.is_for_store(name))
-    }
-
-    /// Whether the MQTT session store with this queue group wants the message. Checked before a link or an import is
-    /// chosen, so that plain messages are never forwarded for a store alone.
-    fn is_for_store(&self, queue: &[u8]) -> bool {
-        wire::mqtt::is_for_store(queue, &self.subject, &self.body[..self.header_len])
-            && !self.is_from_consumer()
-    }
-
-    #[inline]
-    pub fn is_from_consumer(&self) -> bool {
-        self.shown.is_some()
-            || self
-                .reply
-                .as_deref()
-                .is_some_and(reserved::is_consumer_reply)
-    }
-}
 
 /// The trace of a message, if it has one. Nearly all messages use [`NoTrace`], for which the tracing code is compiled
 /// out.
@@ -222,7 +152,7 @@ fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>
     }
     match &sub.target {
         Target::Service(link) => service::deliver(message, link, trace),
-        Target::Shadow(shadow) => shadows::deliver(message, shadow, sub, trace),
+        Target::Shadow(shadow) => imported::deliver(message, shadow, sub, trace),
         Target::Client(_) | Target::Encoded(_) | Target::Handler(_) | Target::Link(_) => false,
     }
 }
@@ -387,56 +317,4 @@ fn line_size(message: &Message<'_>, sid: usize) -> usize {
         + message.shown.map_or(0, |shown| shown.len())
         + message.reply.map_or(0, |reply| reply.len())
         + sid
-}
-
-impl Connection {
-    /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind the queued data.
-    pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
-        let mut out = self.out.lock();
-        out.append(size, encode);
-        let must_flush = settle(&mut out, self, None);
-        drop(out);
-        if must_flush {
-            batch::schedule_flush(self);
-        }
-    }
-
-    /// Like [`Connection::send`], but ahead of the queued messages. For pings and pongs on a slow link.
-    pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
-        let mut out = self.out.lock();
-        out.prepend(encode);
-        let must_flush = settle(&mut out, self, None);
-        drop(out);
-        if must_flush {
-            batch::schedule_flush(self);
-        }
-    }
-
-    /// Whether this connection holds a response grant for `subject`; if so, one response is used up.
-    pub fn may_reply(&self, subject: &[u8]) -> bool {
-        self.has_trait(traits::REPLIES)
-            && self
-                .replies
-                .lock()
-                .as_mut()
-                .is_some_and(|grants| grants.take(subject, Instant::now()))
-    }
-
-    /// Grants a response to a request that is sent to this connection, if it has `allow_responses`.
-    #[inline]
-    pub fn allow_reply(&self, reply: &[u8]) {
-        if self.has_trait(traits::REPLIES) {
-            self.grant_reply(reply);
-        }
-    }
-
-    #[cold]
-    fn grant_reply(&self, reply: &[u8]) {
-        // A response there would be a request that its sender has no permission for.
-        if !reserved::is_api_request(reply)
-            && let Some(grants) = self.replies.lock().as_mut()
-        {
-            grants.grant(reply, Instant::now());
-        }
-    }
 }

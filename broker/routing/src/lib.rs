@@ -5,6 +5,9 @@
 //!
 //! Start with [`Router`], then [`ingress`] (publish authorization), [`deliver`] (fan-out) and [`policy`] (forwarding
 //! rules for each kind of link).
+//!
+//! The modules are layered. From the bottom: self-contained parts such as [`outbound`] and [`policy`]; the state in
+//! `model`; socket writes and backpressure; `interest`; [`deliver`]; the [`Router`]; and the entry points.
 
 pub mod backlog;
 pub mod backpressure;
@@ -32,14 +35,16 @@ pub mod rate;
 pub mod rate_limits;
 pub mod remote_counts;
 pub mod reply_routes;
+mod request_info;
 mod router;
 pub mod sharing;
 mod sharing_rules;
 pub mod snapshot;
+pub mod trace;
 pub mod traffic;
 pub mod worklist;
 
 pub use wire::reserved;
 
-pub use model::{account, connection, delivery, mesh, subs, subscription, trace};
+pub use model::{account, connection, delivery, mesh, subs, subscription};
 pub use router::{Router, RouterOptions};

@@ -11,8 +11,10 @@ use wire::{
 };
 
 use crate::{
-    deliver::{Message, PASSES_MAX},
-    model::link::{Dialect, Link},
+    model::{
+        link::{Dialect, Link},
+        message::{Message, PASSES_MAX},
+    },
     outbound::Outbound,
     policy::LinkKind,
     rate::Rate,

@@ -1,11 +1,7 @@
 //! Subject mappings of an account: they rewrite the subject that a client publishes to.
 
-use std::sync::Arc;
-
 use arc_swap::ArcSwapOption;
 use subject::{FilterIndex, Transform, TransformError};
-
-use crate::{model::account::Account, router::Router};
 
 /// The weights of one mapping are percent.
 const WHOLE: u32 = 100;
@@ -40,19 +36,34 @@ pub struct MappingError {
 /// The mappings of one account, as this server applies them.
 #[derive(Default)]
 pub struct Mappings {
-    compiled: ArcSwapOption<Table>,
+    pub(crate) compiled: ArcSwapOption<Table>,
     /// The configured form, for monitoring.
-    written: ArcSwapOption<Vec<Mapping>>,
+    pub(crate) written: ArcSwapOption<Vec<Mapping>>,
 }
 
-struct Table {
+impl Mappings {
+    pub(crate) fn configured(&self) -> Vec<Mapping> {
+        let written = self.written.load();
+        written
+            .as_ref()
+            .map_or(Vec::new(), |written| written.to_vec())
+    }
+
+    #[inline]
+    pub(crate) fn apply(&self, subject: &[u8]) -> Option<Vec<u8>> {
+        let table = self.compiled.load();
+        mapped(table.as_ref()?, subject, rand::random())
+    }
+}
+
+pub(crate) struct Table {
     /// In order of precedence.
     mappings: Vec<Compiled>,
     by_source: FilterIndex,
 }
 
 impl Table {
-    fn new(mut mappings: Vec<Compiled>) -> Table {
+    pub(crate) fn new(mut mappings: Vec<Compiled>) -> Table {
         mappings.sort_by_key(|mapping| !subject::is_literal(&mapping.source));
         let mut by_source = FilterIndex::default();
         for (mapping, position) in mappings.iter().zip(0..) {
@@ -65,74 +76,14 @@ impl Table {
     }
 }
 
-struct Compiled {
+pub(crate) struct Compiled {
     source: Vec<u8>,
     /// Each with the sum of the weights up to and including its own.
     destinations: Vec<(u32, Transform)>,
     drops_rest: bool,
 }
 
-impl Router {
-    /// Replaces the mappings of an account. If several sources match, a literal one wins, or else the first.
-    pub fn set_mappings(&self, account: &str, mappings: &[Mapping]) -> Result<(), MappingError> {
-        let cluster = self.cluster_name();
-        let cluster = cluster.as_deref();
-        let compiled = mappings
-            .iter()
-            .map(|mapping| compile(mapping, cluster))
-            .collect::<Result<Vec<_>, _>>()?;
-        let account = self.known_account(account);
-        if compiled.is_empty() && account.mappings.compiled.load().is_none() {
-            return Ok(());
-        }
-        let compiled = (!compiled.is_empty()).then(|| Arc::new(Table::new(compiled)));
-        account.mappings.compiled.store(compiled);
-        let written = (!mappings.is_empty()).then(|| Arc::new(mappings.to_vec()));
-        let before = account.mappings.written.swap(written);
-        // The new ones first, so that leafnodes keep forwarding the subjects that stay mapped.
-        crate::batch::run(|| {
-            for (list, change) in [
-                (Some(mappings), 1),
-                (before.as_deref().map(Vec::as_slice), -1),
-            ] {
-                for mapping in list.unwrap_or_default() {
-                    account.count_ingress(mapping.source.as_bytes(), change);
-                }
-            }
-        });
-        account.forget_matches();
-        Ok(())
-    }
-
-    /// Compiles the mappings again after the cluster's name has changed, since destinations can depend on it.
-    pub(crate) fn renew_mappings(&self) {
-        for account in self.accounts() {
-            if let Err(error) = self.set_mappings(account.name(), &account.mappings()) {
-                tracing::error!(account = account.name(), %error, "cannot apply subject mappings; keeping the previous ones");
-            }
-        }
-    }
-}
-
-impl Account {
-    /// The account's subject mappings.
-    pub fn mappings(&self) -> Vec<Mapping> {
-        let written = self.mappings.written.load();
-        written
-            .as_ref()
-            .map_or(Vec::new(), |written| written.to_vec())
-    }
-
-    /// The mapped subject, which a weighted mapping may leave unchanged this time; `None` if no mapping applies. It is
-    /// empty if the message is to be dropped.
-    #[inline]
-    pub fn mapped(&self, subject: &[u8]) -> Option<Vec<u8>> {
-        let mappings = self.mappings.compiled.load();
-        mapped(mappings.as_ref()?, subject, rand::random())
-    }
-}
-
-fn compile(mapping: &Mapping, cluster: Option<&str>) -> Result<Compiled, MappingError> {
+pub(crate) fn compile(mapping: &Mapping, cluster: Option<&str>) -> Result<Compiled, MappingError> {
     let of = |cluster: Option<&str>| -> Vec<&Destination> {
         let all = mapping.destinations.iter();
         all.filter(|destination| destination.cluster.as_deref() == cluster)

@@ -12,13 +12,15 @@ use wire::{Escaped, Field};
 
 use crate::{
     batch,
-    deliver::{self, Message, NoTrace},
+    deliver::{self, NoTrace},
     ingress::{Envelope, Principal, authorize},
     model::{
         account::Account,
         delivery::{Origin, Publish},
+        message::Message,
         subscription::Sub,
     },
+    router::Router,
 };
 
 /// The reused body buffer is shrunk to this size.
@@ -166,5 +168,12 @@ impl Drop for Publisher<'_> {
         self.body.clear();
         self.body.shrink_to(BODY_KEEP_BYTES);
         BODY.set(mem::take(&mut self.body));
+    }
+}
+
+impl Router {
+    /// Publishes a message. Returns whether there was interest, here or on another server.
+    pub fn publish(&self, account: &Arc<Account>, publish: &Publish<'_>) -> bool {
+        Publisher::new(account).publish(publish)
     }
 }

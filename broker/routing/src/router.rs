@@ -1,5 +1,8 @@
 //! The accounts and clients of one server, and the API for in-process publishers and subscribers.
 
+mod mappings;
+mod snapshots;
+
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
@@ -18,13 +21,12 @@ use crate::{
     model::{
         account::{Account, InterestWatcher},
         connection::Connection,
-        delivery::{Handler, Publish, SubscriptionId, WatchId},
+        delivery::{Handler, SubscriptionId, WatchId},
         mesh::Mesh,
         registry::{ConnectionTable, Registry},
         subscription::{NewSub, Sub, Target},
         trace::TraceWatcher,
     },
-    publisher::Publisher,
     rate::Rate,
     sharing_rules::definitions::Definitions,
     worklist::Worklist,
@@ -277,11 +279,6 @@ impl Router {
         };
         sub.close();
         batch::run(|| account.remove(&sub))
-    }
-
-    /// Publishes a message. Returns whether there was interest, here or on another server.
-    pub fn publish(&self, account: &Arc<Account>, publish: &Publish<'_>) -> bool {
-        Publisher::new(account).publish(publish)
     }
 
     /// Runs `f`, and flushes each receiver of its messages once, when it returns.

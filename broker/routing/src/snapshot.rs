@@ -9,15 +9,11 @@ use std::{
 use identity::Login;
 use wire::CloseReason;
 
-use crate::{
-    model::{
-        account::Account,
-        connection::{Connection, traits},
-        delivery::OriginKind,
-        registry::Registry,
-        subscription::{Sub, Target},
-    },
-    router::Router,
+use crate::model::{
+    connection::{Connection, traits},
+    delivery::OriginKind,
+    registry::Registry,
+    subscription::{Sub, Target},
 };
 
 /// One client connection, live or closed.
@@ -124,72 +120,6 @@ impl ClosedRecord {
     }
 }
 
-impl Router {
-    /// The live client connections, by id.
-    pub fn connections(&self) -> Vec<ConnectionSnapshot> {
-        let clients: Vec<_> = self.clients.lock().values().cloned().collect();
-        snapshots(&clients)
-    }
-
-    /// The live client connections of one account, by id.
-    pub fn connections_of(&self, account: &str) -> Vec<ConnectionSnapshot> {
-        let account = self.existing_account(account);
-        account.map_or(Vec::new(), |account| snapshots(&self.members(&account)))
-    }
-
-    /// One live client connection.
-    pub fn connection(&self, cid: u64) -> Option<ConnectionSnapshot> {
-        self.registry.client(cid)
-    }
-
-    /// One live leafnode connection.
-    pub fn leaf_connection(&self, id: u64) -> Option<ConnectionSnapshot> {
-        self.registry.leaf(id)
-    }
-
-    /// Records that an account's auth callout refused a client or leafnode, and why.
-    pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
-        let client = self.clients.lock().get(&cid).cloned();
-        let client = client.or_else(|| self.leaf_connections.lock().get(&cid).cloned());
-        if let Some(client) = client {
-            let mut facts = client.facts.lock();
-            facts.refused_by = account.into();
-            facts.refused_for = reason.into();
-        }
-    }
-
-    /// The subscriptions of one client.
-    pub fn subscriptions_of(&self, cid: u64) -> Vec<SubscriptionSnapshot> {
-        let client = self.clients.lock().get(&cid).cloned();
-        client.map_or(Vec::new(), |client| subscriptions(&client, usize::MAX))
-    }
-
-    /// The JWT that one live client presented; see [`jwt`].
-    pub fn jwt_of(&self, cid: u64) -> Option<String> {
-        self.registry.jwt_of(cid)
-    }
-
-    /// The certificates that one live client presented, in DER, its own first.
-    pub fn certificates_of(&self, cid: u64) -> Vec<Vec<u8>> {
-        let client = self.clients.lock().get(&cid).cloned();
-        client.map_or(Vec::new(), |client| client.certificates())
-    }
-
-    /// The local subscriptions of one account, its handlers included.
-    pub fn subscriptions(&self, account: &Account) -> Vec<SubscriptionSnapshot> {
-        let mut list = Vec::new();
-        let tag = account.tag();
-        account.with_list(|index| {
-            index.for_each(|_, _, sub| {
-                if sub.is_local() {
-                    list.push(sub_snapshot((account.name(), &tag), sub));
-                }
-            });
-        });
-        list
-    }
-}
-
 impl Registry {
     pub(crate) fn client(&self, cid: u64) -> Option<ConnectionSnapshot> {
         let client = self.clients.lock().get(&cid).cloned();
@@ -205,12 +135,6 @@ impl Registry {
         let client = self.clients.lock().get(&cid).cloned();
         client.and_then(|client| jwt(&client))
     }
-}
-
-fn snapshots(clients: &[Arc<Connection>]) -> Vec<ConnectionSnapshot> {
-    let mut list: Vec<_> = clients.iter().map(|client| snapshot(client)).collect();
-    list.sort_unstable_by_key(|snapshot| snapshot.cid);
-    list
 }
 
 pub fn snapshot(connection: &Connection) -> ConnectionSnapshot {

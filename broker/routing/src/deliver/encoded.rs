@@ -1,28 +1,15 @@
 //! Subscriptions of clients that speak another protocol than NATS.
 
-use std::sync::Arc;
-
-use super::{MaybeTrace, Message, accepts_when_behind, miss_reason};
+use super::{MaybeTrace, accepts_when_behind, miss_reason};
 use crate::{
     backlog::settle,
     batch,
-    model::{connection::Connection, subscription::Sub, trace::Missed},
-    outbound::Outbound,
+    model::{
+        message::{Encoded, Message},
+        subscription::Sub,
+        trace::Missed,
+    },
 };
-
-/// Writes the messages of one subscription in its client's protocol. Called on the publisher's task.
-pub trait Encoder: Send + Sync {
-    /// Whether the subscription wants this message at all.
-    fn accepts(&self, message: &Message<'_>) -> bool;
-    /// Appends the message, or nothing if the client cannot take it. Returns whether it did. The connection's outbound lock is held.
-    fn encode(&self, message: &Message<'_>, out: &mut Outbound) -> bool;
-}
-
-/// A client, and how one of its subscriptions writes to it.
-pub struct Encoded {
-    pub connection: Arc<Connection>,
-    pub encoder: Box<dyn Encoder>,
-}
 
 pub(super) fn deliver<F: MaybeTrace>(
     message: &Message<'_>,

@@ -6,7 +6,7 @@ use budget::Reason;
 use smallvec::SmallVec;
 use wire::{Field, oversized::Oversized};
 
-use super::{LINE_OVERHEAD_BYTES, MaybeTrace, Message, line_size};
+use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size};
 use crate::{
     backlog::settle,
     backpressure,
@@ -14,9 +14,11 @@ use crate::{
         self,
         link_traffic::{self, Direction},
     },
-    interest::shadows::StreamLink,
     link_codec::{encode, reply_prefix, warn_oversized},
-    model::{connection::traits, link::Link, subscription::Sub, trace},
+    model::{
+        connection::traits, imports::StreamLink, link::Link, message::Message, subscription::Sub,
+        trace,
+    },
     policy::LinkKind,
     reserved,
 };

@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -11,36 +11,24 @@ use rand::{Rng, distr::Alphanumeric};
 use serde::Serialize;
 use wire::{Field, headers};
 
-use super::{Message, NoTrace};
+use super::NoTrace;
 use crate::{
     batch,
-    client_info::{self, ClientInfo, rfc3339},
+    client_info::{ClientInfo, rfc3339},
     deliver,
-    model::{account::Account, delivery::Origin, registry::Registry},
-    sharing::remote_latency::RemoteLatency,
-    sharing_rules::{Latency, Sampling},
+    model::{
+        account::Account,
+        delivery::Origin,
+        latency::{Measurement, TraceHeaders},
+        message::Message,
+    },
+    request_info,
+    sharing_rules::Sampling,
 };
 
 const EVENT: &str = "io.nats.server.metric.v1.service_latency";
 /// The length of an event's id.
 const ID_LEN: usize = 22;
-
-/// The headers that asked for a trace, by name.
-pub(crate) type TraceHeaders = BTreeMap<String, Vec<String>>;
-
-/// One request that is measured.
-pub struct Measurement {
-    pub registry: Weak<Registry>,
-    pub exporter: Weak<Account>,
-    /// The sampling rule, and the subject for the result.
-    pub latency: Arc<Latency>,
-    pub requestor: ClientInfo,
-    pub header: TraceHeaders,
-    pub started: SystemTime,
-    pub started_at: Instant,
-    /// The measurement of the responder's server, if that is another one.
-    pub remote: Option<RemoteLatency>,
-}
 
 /// How a measured request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +108,7 @@ impl Measurement {
                 event.responder = Some(Cow::Borrowed(&part.responder));
             }
             (Outcome::Responded(origin), None) => {
-                let responder = client_info::of_sender(&registry, origin, &exporter, true);
+                let responder = request_info::of_sender(&registry, origin, &exporter, true);
                 event.service = measured_ns.saturating_sub(responder.rtt);
                 event.system = reporting.elapsed().as_nanos() as u64;
                 event.total = self.requestor.rtt + measured_ns + event.system;

@@ -9,12 +9,15 @@ use std::{cell::RefCell, sync::atomic::Ordering};
 use subject::{Location, QueueMatch, work};
 
 use super::{
-    MaybeTrace, Message, PASSES_MAX,
+    MaybeTrace,
     hops::{Hop, Hops},
     to_local,
 };
 use crate::{
-    model::subscription::Sub,
+    model::{
+        message::{Message, PASSES_MAX},
+        subscription::Sub,
+    },
     policy::{self, Tier},
     reserved::SYSTEM_QUEUE,
 };

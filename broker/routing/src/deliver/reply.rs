@@ -4,11 +4,11 @@ use subject::Matches;
 use wire::Field;
 
 use super::{
-    Message, NoTrace, fan_out,
+    NoTrace, fan_out,
     hops::{self, Hop},
 };
 use crate::{
-    model::subscription::Sub,
+    model::{message::Message, subscription::Sub},
     policy::{LinkKind, Source},
     reply_routes::ReplyPrefix,
     reserved,

@@ -4,8 +4,11 @@
 use subject::{Location, Matches};
 use wire::mqtt::RETAINED_QUEUE;
 
-use super::{Message, NoTrace, hops, queue};
-use crate::model::subscription::{Sub, Target};
+use super::{NoTrace, hops, queue};
+use crate::model::{
+    message::Message,
+    subscription::{Sub, Target},
+};
 
 /// `topic` is the subject of the retained message. The receiving store applies the inbound permissions of the links.
 #[cold]

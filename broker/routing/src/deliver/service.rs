@@ -1,47 +1,29 @@
 //! Forwards a request into the account that exports the service.
 
 use std::{
-    sync::{Arc, Weak},
-    time::{Duration, Instant, SystemTime},
+    sync::Arc,
+    time::{Instant, SystemTime},
 };
 
-use subject::Renaming;
 use wire::{Field, headers};
 
-use super::{
-    Message, NoTrace,
-    latency::{self, Measurement},
-};
+use super::{NoTrace, latency};
 use crate::{
-    client_info, deliver,
-    import_chain::{self, Crossing, ImportChain, Service},
+    deliver,
+    import_chain::{self, Crossing, ImportChain},
     model::{
         account::Account,
         delivery::Origin,
+        imports::ServiceLink,
+        latency::Measurement,
+        message::Message,
         pending::{PendingResponse, Token},
         registry::Registry,
         trace::{self, Trace},
     },
-    reserved,
-    sharing_rules::{Latency, ResponseKind},
+    request_info, reserved,
+    sharing_rules::ResponseKind,
 };
-
-/// An imported service.
-pub struct ServiceLink {
-    pub registry: Weak<Registry>,
-    pub importer: Weak<Account>,
-    pub exporter: Arc<Account>,
-    pub service: Arc<Service>,
-    /// The service belongs to the servers, which always receive the requester's server and cluster.
-    pub is_system: bool,
-    /// From the exporter's names to the importer's.
-    pub renaming: Option<Renaming>,
-    pub share: bool,
-    pub responses: ResponseKind,
-    pub threshold: Duration,
-    pub latency: Option<Arc<Latency>>,
-    pub allow_trace: bool,
-}
 
 /// Forwards a request into the exporting account. Returns whether any subscriber received it.
 pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Trace>>) -> bool {
@@ -211,13 +193,13 @@ fn with_request_info(
         .is_some_and(|chain| chain.crossing != Crossing::Response);
     let earlier = headers::get(block, headers::REQUEST_INFO).filter(|_| is_chained);
     let info = match earlier {
-        Some(info) => client_info::forwarded_request_info(
+        Some(info) => request_info::forwarded_request_info(
             info,
             importer,
             link.share || link.is_system,
             registry,
         ),
-        None => client_info::request_info(
+        None => request_info::request_info(
             registry,
             requester(message),
             importer,
@@ -254,7 +236,7 @@ fn measure(
         registry: Arc::downgrade(registry),
         exporter: Arc::downgrade(&link.exporter),
         latency: latency.clone(),
-        requestor: client_info::of_sender(registry, requester(message), importer, link.share),
+        requestor: request_info::of_sender(registry, requester(message), importer, link.share),
         header,
         started: SystemTime::now(),
         started_at: Instant::now(),

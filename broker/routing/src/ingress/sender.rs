@@ -8,11 +8,12 @@ use wire::{Field, client::Publish};
 
 use super::{Envelope, Principal, Refusal, Throttle, authorize};
 use crate::{
-    deliver::{self, MaybeTrace, Message, NoTrace},
+    deliver::{self, MaybeTrace, NoTrace},
     model::{
         account::Account,
         connection::Connection,
         delivery::{Origin, OriginKind},
+        message::Message,
         subscription::{Sub, Target},
     },
     reserved,

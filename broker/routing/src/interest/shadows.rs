@@ -5,88 +5,18 @@
 //! is.
 
 use std::{
-    borrow::Cow,
-    collections::{BTreeSet, HashMap},
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering},
-    },
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
 };
 
-use parking_lot::Mutex;
-use subject::{FilterIndex, Renaming, work};
-use wire::Field;
+use subject::{FilterIndex, work};
 
-use crate::{
-    deliver::{self, Message, NoTrace},
-    model::{
-        account::Account,
-        subscription::{NewSub, Sub, Target},
-        trace::Trace,
-    },
+use crate::model::{
+    account::Account,
+    imports::StreamLink,
+    shadows::{Cast, Shadow, ShadowTable},
+    subscription::{NewSub, Sub, Target},
 };
-
-/// An imported stream.
-pub struct StreamLink {
-    pub importer: Weak<Account>,
-    pub exporter: Arc<Account>,
-    /// The filter by which the importing account names it.
-    pub local: Vec<u8>,
-    /// From the exporter's names to the importer's.
-    pub renaming: Option<Renaming>,
-    pub allow_trace: bool,
-}
-
-impl StreamLink {
-    /// The subject that a message has in the importing account. `None` for a request or answer that came in through a
-    /// service import: it is not passed on.
-    pub(crate) fn imported<'a>(&self, message: &Message<'a>) -> Option<Cow<'a, [u8]>> {
-        match &self.renaming {
-            _ if message.chain.is_some() => None,
-            None => Some(Cow::Borrowed(message.subject.as_bytes())),
-            Some(renaming) => renaming.rename(&message.subject).map(Cow::Owned),
-        }
-    }
-
-    /// The part of a subscription that overlaps this stream, as the exporting account names it.
-    fn part_of(&self, filter: &[u8]) -> Option<Vec<u8>> {
-        let common = subject::intersection(filter, &self.local)?;
-        match &self.renaming {
-            None => Some(common),
-            Some(renaming) => renaming.undo(&common),
-        }
-    }
-}
-
-/// The importer's subscription that a subscription in the exporting account stands for.
-pub struct Shadow {
-    pub of: Sub,
-    pub link: Arc<StreamLink>,
-}
-
-/// The shadows of one account's subscriptions, which are in other accounts.
-#[derive(Default)]
-pub struct Shadows {
-    /// Whether there can be any; read without the lock.
-    any: AtomicBool,
-    table: Mutex<Table>,
-}
-
-#[derive(Default)]
-struct Table {
-    links: HashMap<u32, Arc<StreamLink>>,
-    /// The keys of the links, by their local filters.
-    by_filter: FilterIndex,
-    last_key: u32,
-    /// By the address of the importer's subscription, and sorted by link.
-    cast: HashMap<usize, Vec<Cast>>,
-}
-
-struct Cast {
-    link: u32,
-    account: Arc<Account>,
-    sub: Sub,
-}
 
 impl Account {
     /// Creates the shadows of a new subscription.
@@ -152,7 +82,7 @@ impl Account {
     }
 }
 
-impl Table {
+impl ShadowTable {
     fn insert(&mut self, link: &Arc<StreamLink>) -> u32 {
         while self.links.contains_key(&self.last_key) {
             self.last_key = self.last_key.wrapping_add(1);
@@ -238,41 +168,4 @@ fn has_shadows(sub: &Sub) -> bool {
         }
         Target::Shadow(_) | Target::Service(_) => false,
     }
-}
-
-/// Delivers a message of the exporting account to the importer's subscription, whose shadow is `exported`.
-pub fn deliver(
-    message: &Message<'_>,
-    shadow: &Shadow,
-    exported: &Sub,
-    trace: Option<&Arc<Trace>>,
-) -> bool {
-    let (Some(importer), Some(subject)) = (
-        shadow.link.importer.upgrade(),
-        shadow.link.imported(message),
-    ) else {
-        return false;
-    };
-    let Some(subject) = Field::new(&subject) else {
-        return false;
-    };
-    let local = Message {
-        account: &importer,
-        subject,
-        export: Some((message.account, exported)),
-        ..*message
-    };
-    let Some(trace) = trace else {
-        return deliver::to_local(&local, &shadow.of, NoTrace);
-    };
-    trace.exported(&importer, &subject);
-    if trace.is_dry_run() && !shadow.link.allow_trace {
-        return true;
-    }
-    if !shadow.link.allow_trace {
-        return deliver::to_local(&local, &shadow.of, NoTrace);
-    }
-    let delivered = deliver::to_local(&local, &shadow.of, Some(trace));
-    trace.set_exported_subject(exported.subject());
-    delivered
 }

@@ -7,22 +7,23 @@ use wire::{Field, headers, route};
 
 use crate::{
     batch::link_traffic::{self, Direction},
-    client_info,
-    deliver::{self, Message, NoTrace, Relayed},
+    deliver::{self, NoTrace},
     ingress::{Envelope, Principal, Refusal, authorize},
     link_codec::{self, mqtt},
     model::{
         account::Account,
         delivery::Origin,
+        latency::is_measured,
         link::Link,
+        message::{Message, Relayed},
         subscription::Sub,
-        trace::{self, Arrival, TraceDecision},
+        trace,
     },
     policy::{LinkKind, Source},
     reply_routes::{self, ReplyPrefix},
-    reserved,
+    request_info, reserved,
     router::Router,
-    sharing::remote_latency,
+    trace::{Arrival, TraceDecision},
 };
 
 /// The size of the match cache per link and account.
@@ -106,7 +107,7 @@ impl Inbound {
                 account.reply_routes.remember(reply, prefix, Instant::now());
                 account.expiry.set();
             }
-            if remote_latency::is_measured(reply) && !link.kind.is_ingress() {
+            if is_measured(reply) && !link.kind.is_ingress() {
                 router.begin_measurement(account, reply);
             }
         }
@@ -179,7 +180,7 @@ fn attribute_to_spoke(
     let mut texts = received.headers().windows(name.len());
     texts.find(|text| text.eq_ignore_ascii_case(name))?;
     let claimed = headers::get(received.headers(), headers::REQUEST_INFO).unwrap_or_default();
-    let info = client_info::confine_to_account(account, claimed);
+    let info = request_info::confine_to_account(account, claimed);
     let block = headers::with_trusted(received.headers(), headers::REQUEST_INFO, info);
     Some(trace::with_block(block, received.payload()))
 }

@@ -1,55 +1,30 @@
-//! The pull requests that were last forwarded on a route.
+//! Reports the pull requests that were last forwarded on a route that has failed.
 //!
 //! A stream's leader that fails cannot answer those that were on their way to it, nor those that it had not reported to the
 //! other replicas yet. Only the forwarding server knows them all, so it sends a [`LostPull`] for each to the next leader.
 
 use std::{
-    collections::{HashSet, VecDeque},
+    collections::HashSet,
     sync::{Arc, atomic::Ordering},
 };
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use wire::lost_pull::LostPull;
 
+pub use crate::model::link::pulls::ForwardedPulls;
 use crate::{
-    deliver::Message,
     model::{
         account::Account,
         delivery::Publish,
-        link::{Dialect, Link},
-        subscription::{Sub, Target},
+        link::{
+            Dialect, Link,
+            pulls::{Forwarded, received},
+        },
+        subscription::Sub,
     },
     publisher::Publisher,
     reserved::SYSTEM_QUEUE,
 };
-
-const SUBJECT_PREFIX: &[u8] = b"$JS.API.CONSUMER.MSG.NEXT.";
-/// Memory for the pulls of one route, about 5,000. Older ones have been served or reported.
-const BYTES_MAX: usize = 1 << 20;
-/// No client sends a longer request.
-const PAYLOAD_BYTES_MAX: usize = 1024;
-
-#[derive(Default)]
-pub struct ForwardedPulls(Mutex<Recent>);
-
-#[derive(Default)]
-struct Recent {
-    pulls: VecDeque<Forwarded>,
-    bytes: usize,
-}
-
-struct Forwarded {
-    account: Arc<Account>,
-    /// Subject, reply subject and payload, in one allocation.
-    text: Box<[u8]>,
-    subject_len: usize,
-    reply_len: usize,
-    /// The age of the route's connection.
-    sent_ms: u64,
-    /// See [`received`].
-    received_before: Option<u64>,
-}
 
 /// The fields of a pull request that tell when it is finished, or that a server requires.
 #[derive(Default, Deserialize, Serialize)]
@@ -73,27 +48,15 @@ pub struct Interrupted {
 }
 
 impl Link {
-    /// Remembers a message for these queue groups if it is a pull request on a route.
-    #[inline]
-    pub(crate) fn note_pull(&self, message: &Message<'_>, queues: &[&[u8]]) {
-        if !queues.is_empty()
-            && message.subject.starts_with(SUBJECT_PREFIX)
-            && let Dialect::Route { pulls, .. } = &self.dialect
-            && let Some(pull) = Forwarded::new(message, self.connection.age_ms())
-        {
-            pulls.0.lock().push(pull);
-        }
-    }
-
     /// Takes the last pull of each reader.
     pub fn take_pulls(&self) -> Vec<Interrupted> {
         let Dialect::Route { pulls, .. } = &self.dialect else {
             return Vec::new();
         };
-        let recent = std::mem::take(&mut *pulls.0.lock());
+        let recent = pulls.take();
         let last_in_ms = self.connection.last_in_ms.load(Ordering::Relaxed);
         let mut readers = HashSet::new();
-        let latest = recent.pulls.into_iter().rev().filter(|pull| {
+        let latest = recent.into_iter().rev().filter(|pull| {
             let (subject, reply, _) = pull.parts();
             readers.insert((Arc::as_ptr(&pull.account), subject.to_vec(), reply.to_vec()))
         });
@@ -101,53 +64,6 @@ impl Link {
             .filter_map(|pull| Interrupted::new(pull, last_in_ms))
             .collect()
     }
-}
-
-impl Recent {
-    fn push(&mut self, pull: Forwarded) {
-        self.bytes += pull.size();
-        self.pulls.push_back(pull);
-        while self.bytes > BYTES_MAX
-            && let Some(oldest) = self.pulls.pop_front()
-        {
-            self.bytes -= oldest.size();
-        }
-    }
-}
-
-impl Forwarded {
-    fn new(message: &Message<'_>, sent_ms: u64) -> Option<Forwarded> {
-        let (reply, payload) = (message.reply?, &message.body[message.header_len..]);
-        (payload.len() <= PAYLOAD_BYTES_MAX).then(|| Forwarded {
-            account: message.account.clone(),
-            text: [&*message.subject, &*reply, payload].concat().into(),
-            subject_len: message.subject.len(),
-            reply_len: reply.len(),
-            sent_ms,
-            received_before: received(message.account, &reply),
-        })
-    }
-
-    fn parts(&self) -> (&[u8], &[u8], &[u8]) {
-        let (subject, rest) = self.text.split_at(self.subject_len);
-        let (reply, payload) = rest.split_at(self.reply_len);
-        (subject, reply, payload)
-    }
-
-    fn size(&self) -> usize {
-        size_of::<Forwarded>() + self.text.len()
-    }
-}
-
-/// How many messages the reader's subscription has had. `None` if the reader is behind a link or an import.
-fn received(account: &Account, reply: &[u8]) -> Option<u64> {
-    let matches = account.matches(reply);
-    let of_clients = matches
-        .plain()
-        .filter(|sub| matches!(sub.target, Target::Client(_)));
-    // Shorter subjects are wildcards of observers.
-    let reader = of_clients.max_by_key(|sub| sub.subject().len())?;
-    Some(reader.delivered())
 }
 
 impl Request {

@@ -1,6 +1,6 @@
 //! An account at run time: its interest index, its limits and its counters.
 
-mod index;
+pub(crate) mod index;
 mod watches;
 
 use std::{
@@ -19,18 +19,18 @@ use subject::{Changes, MatchCache, Matches, Sublist};
 
 pub use self::watches::InterestWatcher;
 use self::{index::Index, watches::Watches};
-use super::{link::pause::Pauses, mesh::Mesh, subscription::Sub, trace::request::MessageTrace};
+use super::{
+    imports::Links, latency::RemoteMeasurements, link::pause::Pauses, mesh::Mesh,
+    responses::Responses, shadows::Shadows, subscription::Sub, trace::request::MessageTrace,
+};
 use crate::{
-    deliver::responses::Responses,
-    interest::shadows::Shadows,
     lookups::{Caches, Lookups},
-    mappings::Mappings,
+    mappings::{Mapping, Mappings},
     memory::CONNECTION_BYTES,
     policy::LinkKind,
     rate_limits::RateLimits,
     remote_counts::RemoteCounts,
     reply_routes::{self, ReplyRoutes},
-    sharing::{links::Links, remote_latency::RemoteMeasurements},
     traffic::{LinkTraffic, Tally},
     worklist::{Reminder, Worklist},
 };
@@ -68,7 +68,7 @@ impl Default for AccountLimits {
 /// One account. Each account has its own subject namespace.
 pub struct Account {
     name: String,
-    index: RwLock<Index>,
+    pub(crate) index: RwLock<Index>,
     /// Validates cached matches without the lock on the index.
     pub(crate) changes: Arc<Changes>,
     name_hash: u32,
@@ -301,6 +301,18 @@ impl Account {
             let id: [u8; 22] = reply_routes::digest(&rand::random::<[u8; 32]>());
             String::from_utf8_lossy(&[crate::reserved::LOOP_MARKER, &id].concat()).into_owned()
         })
+    }
+
+    /// The account's subject mappings.
+    pub fn mappings(&self) -> Vec<Mapping> {
+        self.mappings.configured()
+    }
+
+    /// The mapped subject, which a weighted mapping may leave unchanged this time; `None` if no mapping applies. It is
+    /// empty if the message is to be dropped.
+    #[inline]
+    pub fn mapped(&self, subject: &[u8]) -> Option<Vec<u8>> {
+        self.mappings.apply(subject)
     }
 
     /// Invalidates every match cache of this account.

@@ -5,7 +5,7 @@
 //! wake-up. Only a full socket (or TLS, whose state cannot be shared) leaves the writing to the target's task.
 
 use std::{
-    io::{ErrorKind, IoSlice},
+    io::IoSlice,
     net::SocketAddr,
     sync::{
         Arc, OnceLock,
@@ -24,9 +24,9 @@ use super::{account::Account, delivery::OriginKind, subs::SubTable, subscription
 use crate::{
     claimed::{Claimed, CookieLogin},
     liveness::Liveness,
-    outbound::{Chunk, Outbound, Writer},
+    outbound::{Outbound, Writer},
     permission::ReplyGrants,
-    protocol_log,
+    reserved,
     worklist::Reminder,
 };
 
@@ -76,7 +76,7 @@ mod state {
 
 /// A socket that any thread may write to.
 pub trait Socket: Send + Sync {
-    /// Writes what fits without waiting; fails with [`ErrorKind::WouldBlock`] if nothing does.
+    /// Writes what fits without waiting; fails with [`std::io::ErrorKind::WouldBlock`] if nothing does.
     fn try_write(&self, pieces: &[IoSlice<'_>]) -> std::io::Result<usize>;
 }
 
@@ -98,9 +98,9 @@ pub struct Connection {
     pub started_at: Instant,
     /// `None` for TLS, and after the connection ended: the descriptor must not live as long as the
     /// last cached match that names this connection.
-    socket: RwLock<Option<Arc<dyn Socket>>>,
+    pub(crate) socket: RwLock<Option<Arc<dyn Socket>>>,
     pub out: Mutex<Outbound>,
-    waker: AtomicWaker,
+    pub(crate) waker: AtomicWaker,
     signals: AtomicU8,
     state: AtomicU8,
     reason: Mutex<Option<CloseReason>>,
@@ -425,55 +425,6 @@ impl Connection {
         self.out.lock().clear();
     }
 
-    /// Writes queued bytes as far as the socket accepts them without blocking. The rest is left to the connection's own
-    /// task.
-    pub fn flush(&self) {
-        let socket = self.socket.read();
-        let mut out = self.out.lock();
-        if matches!(out.writer, Writer::Writing | Writer::Blocked) {
-            return;
-        }
-        let Some(socket) = socket.as_ref() else {
-            let waiting = out.pending() > 0;
-            out.writer = Writer::Idle;
-            drop(out);
-            if waiting {
-                self.signal(signal::FLUSH);
-            }
-            return;
-        };
-        while let Some(mut chunk) = out.take_for(Writer::Writing) {
-            drop(out);
-            if chunk.is_untouched() {
-                protocol_log::sent(self, chunk.rest());
-            }
-            let (written, result) = write_all_ready(&**socket, &mut chunk);
-            let blocked = matches!(&result, Err(error) if error.kind() == ErrorKind::WouldBlock);
-            out = self.out.lock();
-            out.put_back(
-                chunk,
-                written,
-                if blocked {
-                    Writer::Blocked
-                } else {
-                    Writer::Idle
-                },
-            );
-            if blocked {
-                drop(out);
-                self.deadlines_changed();
-                self.waker.wake();
-                return;
-            }
-            if result.is_err() {
-                out.clear();
-                drop(out);
-                self.close(CloseReason::WriteError);
-                return;
-            }
-        }
-    }
-
     /// The connection's own task saw a full socket drain.
     pub fn unblock(&self) {
         let mut out = self.out.lock();
@@ -485,22 +436,32 @@ impl Connection {
     pub fn is_blocked(&self) -> bool {
         self.out.lock().writer == Writer::Blocked
     }
-}
 
-/// Writes until everything is written or the socket is full.
-fn write_all_ready(socket: &dyn Socket, chunk: &mut Chunk) -> (usize, std::io::Result<()>) {
-    let mut written = 0;
-    while !chunk.rest().is_empty() {
-        let pieces = [chunk.rest(), chunk.after_rest()].map(IoSlice::new);
-        match socket.try_write(&pieces[..1 + usize::from(!pieces[1].is_empty())]) {
-            Ok(0) => return (written, Err(ErrorKind::WriteZero.into())),
-            Ok(n) => {
-                chunk.advance(n);
-                written += n;
-            }
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) => return (written, Err(error)),
+    /// Whether this connection holds a response grant for `subject`; if so, one response is used up.
+    pub fn may_reply(&self, subject: &[u8]) -> bool {
+        self.has_trait(traits::REPLIES)
+            && self
+                .replies
+                .lock()
+                .as_mut()
+                .is_some_and(|grants| grants.take(subject, Instant::now()))
+    }
+
+    /// Grants a response to a request that is sent to this connection, if it has `allow_responses`.
+    #[inline]
+    pub fn allow_reply(&self, reply: &[u8]) {
+        if self.has_trait(traits::REPLIES) {
+            self.grant_reply(reply);
         }
     }
-    (written, Ok(()))
+
+    #[cold]
+    pub(crate) fn grant_reply(&self, reply: &[u8]) {
+        // A response there would be a request that its sender has no permission for.
+        if !reserved::is_api_request(reply)
+            && let Some(grants) = self.replies.lock().as_mut()
+        {
+            grants.grant(reply, Instant::now());
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! A connection to another server, as routing sees it.
 
 pub(crate) mod pause;
+pub(crate) mod pulls;
 
 use std::{
     collections::HashSet,
@@ -12,10 +13,9 @@ use std::{
 
 use parking_lot::Mutex;
 
+use self::pulls::ForwardedPulls;
 use super::connection::Connection;
-use crate::{
-    link::pulls::ForwardedPulls, link_filter::Filter, policy::LinkKind, reply_routes::Hash,
-};
+use crate::{link_filter::Filter, policy::LinkKind, reply_routes::Hash};
 
 /// Names the cluster, or the standalone server, at the other end of a leafnode link. Neither interest nor messages
 /// return to the site that they came from, over whichever link.

@@ -22,7 +22,7 @@ pub struct Mesh {
     /// Outbound gateways, which carry messages.
     gateways: RwLock<Vec<Arc<Link>>>,
     /// Interest is announced on routes as far as these permit publishing.
-    route_permissions: RwLock<Permissions>,
+    pub(crate) route_permissions: RwLock<Permissions>,
 }
 
 impl Mesh {
@@ -70,33 +70,8 @@ impl Mesh {
         }
     }
 
-    pub fn announce_all(&self, link: &Link, accounts: &[Arc<Account>]) {
-        for account in accounts {
-            account.announce_all(link, |subject| {
-                self.may_announce(link, subject).then_some(true)
-            });
-        }
-    }
-
     pub(crate) fn may_announce(&self, link: &Link, subject: &[u8]) -> bool {
         link.kind != LinkKind::Route || self.route_permissions.read().can_publish(subject)
-    }
-
-    /// Replaces the route permissions, and announces or withdraws the interest that this affects.
-    pub fn set_route_permissions(&self, new: Permissions, accounts: &[Arc<Account>]) {
-        let old = std::mem::replace(&mut *self.route_permissions.write(), new.clone());
-        if old.rules() == new.rules() {
-            return;
-        }
-        let listeners = self.listeners.read().clone();
-        for route in listeners.iter().filter(|link| link.kind == LinkKind::Route) {
-            for account in accounts {
-                account.announce_all(route, |subject| {
-                    let may = new.can_publish(subject);
-                    (may != old.can_publish(subject)).then_some(may)
-                });
-            }
-        }
     }
 
     pub(crate) fn gateway_to(&self, cluster: &Hash) -> Option<Arc<Link>> {

@@ -9,11 +9,11 @@ use std::{
 
 use budget::{Holding, Purpose, Reason};
 
-use super::account::Account;
-use crate::{
-    deliver::latency::Measurement, import_chain::Service, sharing::remote_latency::RemoteLatency,
-    sharing_rules::ResponseKind,
+use super::{
+    account::Account,
+    latency::{Measurement, RemoteLatency},
 };
+use crate::{import_chain::Service, sharing_rules::ResponseKind};
 
 /// Limit on one account's pending responses. Each requesting account has an equal share; a request beyond it gets no
 /// responders.

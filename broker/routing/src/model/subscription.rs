@@ -17,13 +17,12 @@ use super::{
     connection::Connection,
     counts::Holder,
     delivery::Handler,
+    imports::{ServiceLink, StreamLink},
     link::{Link, Site},
+    message::Encoded,
+    shadows::Shadow,
 };
-use crate::{
-    deliver::{Encoded, service::ServiceLink},
-    interest::shadows::{Shadow, StreamLink},
-    policy::LinkKind,
-};
+use crate::policy::LinkKind;
 
 /// Shared handle of a [`Subscription`]. Two handles are equal when they are the same subscription.
 #[derive(Clone)]

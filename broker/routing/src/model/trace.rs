@@ -1,8 +1,7 @@
-//! Message tracing (ADR-41). A message is traced if it has the header `Nats-Trace-Dest`, or a `traceparent` in an
-//! account that enables it. Every server that the message reaches reports what it did with it.
+//! The record of a traced message on this server. [`crate::trace`] starts it.
 //!
 //! - `trace` (here): one traced message and its events.
-//! - [`request`]: whether a message is traced.
+//! - [`request`]: the headers and settings that request a trace.
 //! - [`report`]: the format of the report.
 
 pub mod report;
@@ -16,10 +15,12 @@ use wire::headers;
 
 use self::{
     report::{Event, Report},
-    request::{DESTINATION, HOP, ORIGIN_ACCOUNT, Request},
+    request::{DESTINATION, HOP, Request},
 };
-use super::{account::Account, connection::Connection, delivery::OriginKind, subscription::Sub};
-use crate::{deliver::Message, protocol_log, router::Router};
+use super::{
+    account::Account, connection::Connection, delivery::OriginKind, message::Message,
+    subscription::Sub,
+};
 
 /// The value of [`DESTINATION`] that disables tracing on every server. No subject has a space.
 const DISABLED: &str = "trace disabled";
@@ -45,103 +46,6 @@ pub struct Trace {
     /// This server's position on the message's path, such as `1.2`; empty where it was published.
     hop: String,
     report: Mutex<Report>,
-}
-
-/// An inbound message that may request a trace.
-pub struct Arrival<'a> {
-    pub router: &'a Router,
-    pub connection: &'a Connection,
-    pub message: &'a Message<'a>,
-    /// Bytes of its headers and payload.
-    pub size: usize,
-}
-
-/// How to deliver a message that may request a trace.
-pub enum TraceDecision {
-    /// Deliver it without a trace.
-    NotTraced,
-    Traced(Arc<Trace>),
-    /// Deliver it with this header block, which disables tracing on other servers.
-    Disabled(Vec<u8>),
-    /// Drop it: it is a dry run that cannot be traced.
-    Dropped,
-    /// Drop it: its sender may not publish to this trace destination.
-    Denied(Vec<u8>),
-}
-
-impl Router {
-    /// Sets the watcher of finished traces. A second call replaces the first.
-    pub fn on_trace(&self, watcher: TraceWatcher) {
-        self.trace_watcher.store(Some(Arc::new(watcher)));
-    }
-}
-
-impl Arrival<'_> {
-    /// Logs why the message is not traced.
-    pub(crate) fn log_error(&self, reason: fmt::Arguments<'_>) {
-        self.router
-            .log_error(|| format!("{} - {reason}", protocol_log::name(self.connection)));
-    }
-
-    /// Decides whether the message is traced. `may_publish` checks its sender's publish permissions.
-    pub fn decide(&self, may_publish: impl Fn(&[u8]) -> bool) -> TraceDecision {
-        let Message {
-            account,
-            header_len,
-            ..
-        } = self.message;
-        let block = &self.message.body[..*header_len];
-        let Some(request) = Request::parse(block) else {
-            return TraceDecision::NotTraced;
-        };
-        let unless_dry_run = |decision| match request.is_dry_run {
-            true => TraceDecision::Dropped,
-            false => decision,
-        };
-        if request.names_an_account {
-            self.log_error(format_args!(
-                "Message tracing disabled because of header {ORIGIN_ACCOUNT:?}"
-            ));
-            return unless_dry_run(TraceDecision::Disabled(disabled(block)));
-        }
-        let destination = match request.destination {
-            Some(subject) => subject.to_vec(),
-            None => {
-                let Some(setting) = account.message_trace.load_full() else {
-                    return TraceDecision::NotTraced;
-                };
-                if self.connection.kind == OriginKind::Client && !setting.samples() {
-                    return TraceDecision::Disabled(disabled(block));
-                }
-                setting.destination.clone().into_bytes()
-            }
-        };
-        if !is_valid_publish(&destination) {
-            let destination = String::from_utf8_lossy(&destination);
-            self.log_error(format_args!(
-                "Destination {destination:?} is not valid, won't be able to trace events"
-            ));
-            return unless_dry_run(TraceDecision::NotTraced);
-        }
-        if !may_publish(&destination) {
-            return TraceDecision::Denied(destination);
-        }
-        TraceDecision::Traced(Arc::new(Trace {
-            watcher: self.router.trace_watcher.load_full(),
-            account: Arc::clone(account),
-            destination,
-            is_dry_run: request.is_dry_run,
-            hop: match self.connection.kind {
-                OriginKind::Client => String::new(),
-                _ => request.hop.to_owned(),
-            },
-            report: Mutex::new(Report::new(
-                request.headers,
-                self.size,
-                Event::ingress(self.connection, account, &self.message.subject),
-            )),
-        }))
-    }
 }
 
 /// The bytes to forward for a message that names a trace destination but is not traced here; `None` if it names none.
@@ -186,6 +90,32 @@ pub enum Missed {
 }
 
 impl Trace {
+    /// Starts the trace of a message that arrived on `connection` with `size` bytes of headers and payload.
+    pub(crate) fn new(
+        connection: &Connection,
+        message: &Message<'_>,
+        size: usize,
+        request: Request<'_>,
+        destination: Vec<u8>,
+        watcher: Option<Arc<TraceWatcher>>,
+    ) -> Trace {
+        Trace {
+            watcher,
+            account: Arc::clone(message.account),
+            destination,
+            is_dry_run: request.is_dry_run,
+            hop: match connection.kind {
+                OriginKind::Client => String::new(),
+                _ => request.hop.to_owned(),
+            },
+            report: Mutex::new(Report::new(
+                request.headers,
+                size,
+                Event::ingress(connection, message.account, &message.subject),
+            )),
+        }
+    }
+
     /// Whether this is a dry run: the message is neither delivered nor stored.
     pub fn is_dry_run(&self) -> bool {
         self.is_dry_run

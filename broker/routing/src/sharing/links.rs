@@ -1,4 +1,4 @@
-//! Authorized imports at run time.
+//! Activates and deactivates imports when definitions or activation tokens change.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -10,11 +10,10 @@ use subject::Renaming;
 
 use crate::{
     batch,
-    deliver::service::ServiceLink,
     import_chain::Service,
-    interest::shadows::StreamLink,
     model::{
         account::Account,
+        imports::{ActiveImport, Binding, ServiceLink, StreamLink},
         subscription::{NewSub, Sub, Target},
     },
     router::Router,
@@ -23,25 +22,6 @@ use crate::{
         definitions::{Definitions, Pair},
     },
 };
-
-/// The authorized imports of one account.
-#[derive(Default)]
-pub struct Links {
-    by_exporter: BTreeMap<String, Vec<Link>>,
-}
-
-struct Link {
-    import: Import,
-    /// The [`terms`] of the export that allows it.
-    terms: Export,
-    binding: Binding,
-}
-
-enum Binding {
-    Stream(Arc<StreamLink>),
-    /// The subscription for requests in the importing account.
-    Service(Sub),
-}
 
 /// The changes to one importer that remain after its pairs are linked.
 #[derive(Default)]
@@ -156,7 +136,7 @@ impl Router {
                 if let Binding::Stream(stream) = &binding {
                     update.new_streams.push(stream.clone());
                 }
-                new.push(Link {
+                new.push(ActiveImport {
                     import: import.clone(),
                     terms,
                     binding,

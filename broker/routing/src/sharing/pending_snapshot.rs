@@ -1,10 +1,11 @@
 //! An account's pending responses, for monitoring.
 
 use crate::{
-    deliver::{latency::TraceHeaders, responses::Responses},
     model::{
         account::Account,
+        latency::TraceHeaders,
         pending::{PendingResponse, Token},
+        responses::Responses,
     },
     sharing_rules::Latency,
 };

@@ -4,57 +4,27 @@
 //! records its arrival. When a local client responds, the server publishes the elapsed time on a subject below the
 //! reply subject. An account's messages share one connection, so the measurement arrives right before the response.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Weak},
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use wire::headers::SERVICE_REPLY;
 
 use crate::{
     batch,
-    client_info::{self, ClientInfo},
     model::{
         account::Account,
         delivery::{Delivery, Handler, OriginKind, Publish},
-        registry::Registry,
+        latency::{MARK, RemoteLatency, RemoteMeasurements},
         subscription::{NewSub, Sub, Target},
     },
     publisher::Publisher,
-    reserved,
+    request_info, reserved,
     router::Router,
 };
 
-/// The suffix of a measured request's reply subject.
-pub(crate) const MARK: &[u8] = b".T";
 /// The reply subjects of all measured requests.
 const MEASURED: &[u8] = b"_R_.*.*.T";
 /// Limit on requests that await a response. Unanswered ones accumulate; at the limit all are dropped.
 const REQUESTS_MAX: usize = 8192;
-
-/// The measurement of the responder's server.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct RemoteLatency {
-    /// Nanoseconds from the request to the response, without the round trip to the client.
-    pub service: u64,
-    pub responder: ClientInfo,
-}
-
-/// The arrival times of one account's measured requests from other servers.
-pub struct RemoteMeasurements {
-    registry: Weak<Registry>,
-    account: Weak<Account>,
-    requests: Mutex<HashMap<Box<[u8]>, Instant>>,
-}
-
-/// Whether a reply subject belongs to a measured request.
-#[inline]
-pub fn is_measured(reply: &[u8]) -> bool {
-    reply.ends_with(MARK) && reply.starts_with(SERVICE_REPLY.as_bytes())
-}
 
 impl Router {
     /// Records the arrival of a measured request from another server.
@@ -104,7 +74,7 @@ impl Handler for RemoteMeasurements {
         else {
             return;
         };
-        let responder = client_info::of_sender(&registry, response.origin, &account, true);
+        let responder = request_info::of_sender(&registry, response.origin, &account, true);
         let part = RemoteLatency {
             service: measured_ns.saturating_sub(responder.rtt),
             responder,

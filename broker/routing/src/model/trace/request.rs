@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wire::headers;
 
 use super::DISABLED;
-use crate::{model::account::Account, router::Router};
+use crate::model::account::Account;
 
 /// Names the subject that reports go to.
 pub(super) const DESTINATION: &str = "Nats-Trace-Dest";
@@ -15,7 +15,7 @@ const ONLY: &str = "Nats-Trace-Only";
 pub(super) const HOP: &str = "Nats-Trace-Hop";
 /// A legacy header between servers that names the account for reports. Only a client sends it now, to redirect reports
 /// into another account.
-pub(super) const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
+pub(crate) const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
 /// The W3C Trace Context header, matched case-insensitively.
 const TRACEPARENT: &str = "traceparent";
 
@@ -29,19 +29,11 @@ pub struct MessageTrace {
 }
 
 impl MessageTrace {
-    pub(super) fn samples(&self) -> bool {
+    pub(crate) fn samples(&self) -> bool {
         match self.sampling_percent {
             percent @ 1..100 => rand::random_range(0..100) < percent,
             _ => true,
         }
-    }
-}
-
-impl Router {
-    /// Sets whether and how an account traces messages that carry a `traceparent` header.
-    pub fn set_message_trace(&self, account: &str, setting: Option<MessageTrace>) {
-        let account = self.known_account(account);
-        account.message_trace.store(setting.map(Into::into));
     }
 }
 
@@ -70,7 +62,7 @@ fn is_traceparent(line: &[u8]) -> bool {
 
 /// The trace request in a message's headers.
 #[derive(Debug, PartialEq)]
-pub(super) struct Request<'a> {
+pub(crate) struct Request<'a> {
     /// All headers of the message that have a value.
     pub headers: BTreeMap<String, Vec<String>>,
     /// The subject for reports; `None` = the account's setting.

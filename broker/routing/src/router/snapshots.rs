@@ -1,0 +1,94 @@
+//! The router's queries about its connections and subscriptions, for monitoring and events.
+
+use std::sync::Arc;
+
+use super::Router;
+use crate::{
+    client_info::ClientInfo,
+    model::{account::Account, connection::Connection},
+    snapshot::{ConnectionSnapshot, SubscriptionSnapshot, snapshot, sub_snapshot, subscriptions},
+};
+
+impl Router {
+    /// The live client connections, by id.
+    pub fn connections(&self) -> Vec<ConnectionSnapshot> {
+        let clients: Vec<_> = self.clients.lock().values().cloned().collect();
+        snapshots(&clients)
+    }
+
+    /// The live client connections of one account, by id.
+    pub fn connections_of(&self, account: &str) -> Vec<ConnectionSnapshot> {
+        let account = self.existing_account(account);
+        account.map_or(Vec::new(), |account| snapshots(&self.members(&account)))
+    }
+
+    /// One live client connection.
+    pub fn connection(&self, cid: u64) -> Option<ConnectionSnapshot> {
+        self.registry.client(cid)
+    }
+
+    /// One live leafnode connection.
+    pub fn leaf_connection(&self, id: u64) -> Option<ConnectionSnapshot> {
+        self.registry.leaf(id)
+    }
+
+    /// Records that an account's auth callout refused a client or leafnode, and why.
+    pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
+        let client = self.clients.lock().get(&cid).cloned();
+        let client = client.or_else(|| self.leaf_connections.lock().get(&cid).cloned());
+        if let Some(client) = client {
+            let mut facts = client.facts.lock();
+            facts.refused_by = account.into();
+            facts.refused_for = reason.into();
+        }
+    }
+
+    /// The subscriptions of one client.
+    pub fn subscriptions_of(&self, cid: u64) -> Vec<SubscriptionSnapshot> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.map_or(Vec::new(), |client| subscriptions(&client, usize::MAX))
+    }
+
+    /// The JWT that one live client presented; see [`crate::snapshot::jwt`].
+    pub fn jwt_of(&self, cid: u64) -> Option<String> {
+        self.registry.jwt_of(cid)
+    }
+
+    /// The certificates that one live client presented, in DER, its own first.
+    pub fn certificates_of(&self, cid: u64) -> Vec<Vec<u8>> {
+        let client = self.clients.lock().get(&cid).cloned();
+        client.map_or(Vec::new(), |client| client.certificates())
+    }
+
+    /// The local subscriptions of one account, its handlers included.
+    pub fn subscriptions(&self, account: &Account) -> Vec<SubscriptionSnapshot> {
+        let mut list = Vec::new();
+        let tag = account.tag();
+        account.with_list(|index| {
+            index.for_each(|_, _, sub| {
+                if sub.is_local() {
+                    list.push(sub_snapshot((account.name(), &tag), sub));
+                }
+            });
+        });
+        list
+    }
+
+    /// All details of a client of this server; `None` if it has disconnected.
+    pub fn client_info(&self, connection: u64) -> Option<ClientInfo> {
+        let mut info = ClientInfo::detailed(&self.connection(connection)?);
+        info.add_location(&self.registry);
+        Some(info)
+    }
+
+    /// A connection's details and JWT, without its server and cluster.
+    pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
+        self.registry.describe(connection)
+    }
+}
+
+fn snapshots(clients: &[Arc<Connection>]) -> Vec<ConnectionSnapshot> {
+    let mut list: Vec<_> = clients.iter().map(|client| snapshot(client)).collect();
+    list.sort_unstable_by_key(|snapshot| snapshot.cid);
+    list
+}
