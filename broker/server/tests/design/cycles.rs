@@ -2,19 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::exceptions::{self, List};
+use crate::exceptions;
 use crate::imports::{self, Graph};
 use crate::workspace::{CRATES, Crate};
-
-/// The modules that are still part of a cycle, by their paths below `src`. Add none.
-const EXCEPTIONS: List<'_> = &[
-    ("messages", "archival file message_store store"),
-    (
-        "routing",
-        "account backlog backpressure batch connection deliver delivery ingress interest link mappings mesh outbound \
-         protocol_log publisher router sharing snapshot subs subscription trace",
-    ),
-];
 
 fn is_in_cycle(graph: &Graph<'_>, module: &str) -> bool {
     let mut reached = BTreeSet::new();
@@ -25,29 +15,25 @@ fn is_in_cycle(graph: &Graph<'_>, module: &str) -> bool {
     reached.contains(module)
 }
 
-fn problems(crates: &[Crate], list: List<'_>) -> Vec<String> {
-    let mut violations = BTreeSet::new();
+fn problems(crates: &[Crate]) -> Vec<String> {
+    let mut problems = Vec::new();
     for one in crates {
         for target in &one.targets {
             let graph = imports::graph(target);
-            for file in target.iter().filter(|it| it.module.len() == 1) {
-                if is_in_cycle(&graph, &file.module[0]) {
-                    let module = file.path.trim_end_matches(".rs").trim_end_matches("/mod");
-                    violations.insert((one.name.clone(), module.to_owned()));
-                }
-            }
+            let cyclic = graph.keys().filter(|it| is_in_cycle(&graph, it));
+            problems.extend(cyclic.map(|it| format!("{}: {it} is part of a cycle", one.name)));
         }
     }
-    exceptions::compare(&violations, list, "is part of a cycle")
+    problems
 }
 
 #[test]
 fn no_module_is_part_of_a_cycle() {
-    exceptions::assert_none(&problems(&CRATES, EXCEPTIONS));
+    exceptions::assert_none(&problems(&CRATES));
 }
 
 #[test]
-fn a_planted_cycle_and_a_stale_exception_are_reported() {
+fn a_planted_cycle_is_reported() {
     let planted = [Crate::planted(
         "planted",
         &[
@@ -59,10 +45,7 @@ fn a_planted_cycle_and_a_stale_exception_are_reported() {
         ],
     )];
     assert_eq!(
-        problems(&planted, &[("planted", "a b user")]),
-        [
-            "planted: c is part of a cycle",
-            "planted: remove the exception user"
-        ]
+        problems(&planted),
+        ["a", "b", "c"].map(|it| format!("planted: {it} is part of a cycle"))
     );
 }

@@ -4,10 +4,7 @@ use crate::exceptions;
 use crate::imports;
 use crate::workspace::{CRATES, Crate};
 
-/// Each module may use those before it. Those that a `+` joins are one layer, and may use each other.
-///
-/// Only the core of `routing` is such a layer. `Account`, `Sub`, `Connection` and `Link` point to each other,
-/// and delivery re-enters itself: imports and trace reports publish new messages.
+/// Each module may use those before it.
 const LAYERS: [(&str, &str); 5] = [
     (
         "replicas",
@@ -25,9 +22,9 @@ const LAYERS: [(&str, &str); 5] = [
     ),
     (
         "routing",
-        "claimed remote_counts liveness lookups traffic memory permission policy rate rate_limits reply_routes worklist \
-         account + backlog + backpressure + outbound + batch + connection + deliver + delivery + ingress + interest + link + mappings + mesh + \
-         protocol_log + publisher + router + sharing + snapshot + subs + subscription + trace",
+        "claimed client_info import_chain remote_counts liveness lookups traffic memory permission policy rate rate_limits reply_routes \
+         link_filter mappings sharing_rules worklist outbound model protocol_log batch backpressure backlog link_codec interest \
+         snapshot request_info deliver router trace ingress publisher sharing link",
     ),
     (
         "server",
@@ -38,12 +35,7 @@ const LAYERS: [(&str, &str); 5] = [
 ];
 
 fn problems(one: &Crate, layers: &str) -> Vec<String> {
-    let layers = layers.replace(" + ", "+");
-    let rank = |module: &str| {
-        layers
-            .split(' ')
-            .position(|layer| layer.split('+').any(|it| it == module))
-    };
+    let rank = |module: &str| layers.split(' ').position(|it| it == module);
     let mut problems = Vec::new();
     for (module, used) in one.targets.iter().flat_map(|it| imports::graph(it)) {
         let Some(own) = rank(module) else {
@@ -72,15 +64,15 @@ fn a_planted_use_and_an_unlisted_module_are_reported() {
     let planted = Crate::planted(
         "planted",
         &[
-            ("lib.rs", "mod low; mod peer; mod high; mod new;"),
-            ("low.rs", "use crate::{high, peer};"),
-            ("peer.rs", "use crate::low;"),
+            ("lib.rs", "mod low; mod middle; mod high; mod new;"),
+            ("low.rs", "use crate::high;"),
+            ("middle.rs", "use crate::low;"),
             ("high.rs", ""),
             ("new.rs", ""),
         ],
     );
     assert_eq!(
-        problems(&planted, "low + peer high"),
+        problems(&planted, "low middle high"),
         ["planted: low uses high", "planted: new is in no layer"]
     );
 }
