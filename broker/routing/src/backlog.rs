@@ -1,7 +1,8 @@
 //! The rules for a connection's unsent bytes.
 //!
-//! On the way to its own `max_pending`, consumers wait and publishers are slowed down, and there it is closed, as in
-//! nats-server. While its account's queues are congested, publishers wait until it has made progress.
+//! As a connection's backlog approaches `max_pending`, consumers wait and publishers are slowed down. Beyond that limit
+//! the connection is closed, as in nats-server. While its account's queues are congested, publishers wait until the
+//! connection has made progress.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -27,11 +28,11 @@ use crate::{
 
 /// A small backlog is checked in steps of this, so that shared counters stay off the path of a single message.
 const CHECK_STEP_BYTES: usize = 16 * 1024;
-/// A publisher is slowed down a little when a target has more than this part of its allowed backlog,
+/// A publisher is slowed down slightly when a target's backlog exceeds `max_pending` divided by this.
 const BEHIND_SHARE: usize = 32;
-/// and a lot when it has three quarters of it.
+/// A publisher is slowed down heavily when a target's backlog exceeds this fraction of `max_pending`.
 const CRITICAL_SHARE: (usize, usize) = (3, 4);
-/// JetStream waits for a connection that has this much unsent, or a quarter of its limit.
+/// JetStream waits for a connection whose unsent bytes exceed this, or a quarter of its limit if that is less.
 const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
 
 /// The state of the connections that a message would go to.
@@ -43,7 +44,7 @@ pub struct Backlog {
 }
 
 impl Account {
-    /// Whether a sender that can wait should, before it sends more to `subject`.
+    /// The backlog of the receivers of `subject`. A sender that can wait checks it before sending more.
     pub fn backlog(&self, subject: &[u8]) -> Backlog {
         self.at_recipient(subject, |account, subject| {
             let (matches, mut is_remote) = (account.matches(subject), false);
@@ -130,7 +131,8 @@ fn apply_backpressure(
         target.set_full(true);
     }
     let is_scarce = holds_scarce_memory(out);
-    // Only senders that cannot wait flood an account. A link of all accounts is kept until no memory is left at all.
+    // Only senders that cannot wait flood an account. A link that all accounts share is closed only when the whole pool
+    // is exhausted.
     out.lacked_memory |= is_scarce
         && out.writer == Writer::Blocked
         && out.share().is_flooded()
@@ -167,7 +169,8 @@ impl Drain for Connection {
         }
     }
 
-    /// A publisher's requests must not time out while it is decided whether this connection is [lagging](Outbound::is_lagging).
+    /// Detecting a [lagging](Outbound::is_lagging) connection takes time, and a waiting publisher's requests must not
+    /// time out meanwhile.
     fn releases_overdue(&self, _: Duration) -> bool {
         true
     }
@@ -187,7 +190,7 @@ fn is_near_max_pending(out: &Outbound, target: &Connection) -> bool {
     out.pending() > target.max_pending / CRITICAL_SHARE.1 * CRITICAL_SHARE.0
 }
 
-/// Whether a target whose publishers do not wait for it has to miss messages.
+/// Whether messages to a target must be dropped, given that its publishers do not wait for it.
 pub(crate) fn is_critical(out: &Outbound, target: &Connection) -> bool {
     is_near_max_pending(out, target) || out.writer == Writer::Blocked && holds_scarce_memory(out)
 }

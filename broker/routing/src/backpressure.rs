@@ -16,7 +16,7 @@ use crate::{
     model::{account::Account, delivery::OriginKind, message::Message, subscription::Sub},
 };
 
-/// Notices that one read may cause. A subscription that is left out causes one with a later message.
+/// Limit on the notices of one read. A subscription beyond the limit gets its notice with a later message.
 const NOTICES_MAX: usize = 64;
 
 /// How far behind the slowest subscriber of a read is.
@@ -43,7 +43,7 @@ pub struct Notice {
 #[derive(Default)]
 pub struct Feedback {
     pub lag: Lag,
-    /// That of the longest queue.
+    /// The ticket of the longest queue. Urgent tickets take precedence.
     pub ticket: Option<Ticket>,
     /// Empty unless the messages came over a link.
     pub notices: Vec<Notice>,
@@ -55,7 +55,7 @@ thread_local! {
     static FEEDBACK: RefCell<Feedback> = RefCell::default();
 }
 
-/// Runs `read` as one [batch](batch::run), and returns what its messages have met.
+/// Runs `read` as one [batch](batch::run), and returns the backpressure that its messages encountered.
 pub fn watch<R>(read: impl FnOnce() -> R) -> (R, Feedback) {
     /// Clears the thread's state even after a panic, so that its next connection inherits nothing.
     struct Watch;
@@ -71,7 +71,7 @@ pub fn watch<R>(read: impl FnOnce() -> R) -> (R, Feedback) {
     (batch::run(read), FEEDBACK.take())
 }
 
-/// Whether the reader has to wait before its next message, although that has been read already.
+/// Whether the reader must wait before it processes the next message in its buffer.
 #[inline]
 pub fn must_stop() -> bool {
     IS_URGENT.get() && is_still_urgent()
@@ -79,7 +79,7 @@ pub fn must_stop() -> bool {
 
 #[cold]
 fn is_still_urgent() -> bool {
-    // A socket may have taken its backlog at once.
+    // The socket may already have accepted the whole backlog.
     FEEDBACK.with_borrow_mut(|feedback| {
         feedback.ticket.take_if(|ticket| ticket.is_ready());
         IS_URGENT.set(feedback.ticket.is_some());
@@ -87,8 +87,9 @@ fn is_still_urgent() -> bool {
     IS_URGENT.get()
 }
 
-/// Whether a message has to wait before it is published, because it would go to a paused link that has its fill. Other
-/// messages make only their successors wait, so each of many publishers would get one large message past the pause.
+/// Whether a message must wait before it is published, because it would go to a paused link whose window is full.
+/// Backpressure normally delays only the following messages, which would let every publisher send one large message
+/// despite the pause.
 #[cold]
 pub fn must_wait_before(account: &Account, subject: &[u8], bytes: usize) -> bool {
     if !IS_WATCHED.get() || account.pauses.is_empty() {
@@ -110,7 +111,7 @@ pub(crate) fn note_lag(lag: Lag) {
     }
 }
 
-/// Has the publisher of a message wait, because the queue that `sub` leads to is full.
+/// Makes the publisher of a message wait, because the queue that `sub` leads to is full.
 #[cold]
 pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
     // A sender does not choose who imports its messages or calls its service, so those accounts must not stop it. They may
@@ -137,7 +138,7 @@ pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
                 ticket: ticket.clone(),
             });
         }
-        // A consumer has flow control of its own, whose requests and answers must not wait on a paused link.
+        // A consumer has its own flow control, whose requests and responses must not wait on a paused link.
         if message.is_from_consumer() && !message.account.share().is_congested() {
             return;
         }

@@ -45,7 +45,7 @@ use crate::{
     policy, reserved,
 };
 
-/// Room for verb, sizes and separators of one encoded message besides its variable parts.
+/// The bytes reserved for the verb, sizes and separators of one encoded message.
 const LINE_OVERHEAD_BYTES: usize = 48;
 
 /// The trace of a message, if it has one. Nearly all messages use [`NoTrace`], for which the tracing code is compiled
@@ -227,7 +227,8 @@ fn to_client<F: MaybeTrace>(
         }
         return false;
     };
-    // Before the request is queued: another thread may flush it, and the response arrive, at once.
+    // Grant the response before the request is queued: another thread may flush it, and the response may arrive
+    // immediately.
     if let Some(reply) = message.reply {
         target.allow_reply(&reply);
         out.consumer_deliveries += u64::from(reserved::is_consumer_reply(&reply));
@@ -254,8 +255,8 @@ fn to_client<F: MaybeTrace>(
     true
 }
 
-/// Whether a connection that is not in the open state accepts a message. One that is too far behind drops those of
-/// clients, which would otherwise have to stall.
+/// Whether a connection that is not in the open state accepts a message. A connection that is too far behind drops
+/// messages from clients, so that those clients need not stall.
 #[cold]
 fn accepts_when_behind(message: &Message<'_>, target: &Connection) -> bool {
     if target.is_closed() {

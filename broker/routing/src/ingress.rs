@@ -67,7 +67,7 @@ impl Refusal {
     }
 }
 
-/// Uses up a response grant if only that allows the message.
+/// Checks whether a principal may publish a message. Consumes a response grant if no other permission allows it.
 #[inline(always)]
 pub fn authorize(principal: Principal<'_>, envelope: Envelope<'_>) -> Result<(), Refusal> {
     let subject = envelope.subject;
@@ -106,8 +106,8 @@ fn authorize_link(link: &Link, envelope: Envelope<'_>) -> Result<(), Refusal> {
     }
 }
 
-/// Whether a reply subject, without the markers that its own link defines, would instruct a server. A leafnode passes on
-/// those of its consumers and imports, so it may use more of them than a client.
+/// Whether a server would treat a reply subject as a command, once the link's own markers are removed. A leafnode
+/// forwards the reply subjects of its consumers and imports, so it may use more reserved subjects than a client.
 fn is_forged_reply(reply: &[u8]) -> bool {
     matches!(reply.first(), Some(b'$' | b'_'))
         && (reserved::is_subject(reply)
@@ -127,7 +127,7 @@ fn check_permissions(
             .iter()
             .any(|denied| subject::matches(denied.as_bytes(), shown))
     };
-    // No list matches an empty token, but a mapping does.
+    // Permission lists never match an empty token, but a mapping can, so such subjects are refused.
     if shown.is_some_and(is_denied) || subject::tokens(subject).any(<[u8]>::is_empty) {
         return Err(Refusal::Filtered);
     }

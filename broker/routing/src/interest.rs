@@ -90,7 +90,7 @@ impl Account {
         true
     }
 
-    /// Replaces a remote subscription by one that differs in its weight alone, in one step.
+    /// Atomically replaces a remote subscription with one that differs only in its weight.
     pub(crate) fn replace(&self, old: &Sub, new: &Sub) {
         let mut index = self.index.write();
         index.remove(old);
@@ -102,7 +102,8 @@ impl Account {
         self.drop_shadows(old);
     }
 
-    /// Counts a mapping, which is no subscription but needs leafnodes to send its messages.
+    /// Counts the source of a mapping as interest, so that leafnodes forward its messages although it has no
+    /// subscription.
     pub(crate) fn count_ingress(&self, subject: &[u8], weight: i64) {
         let change = Change {
             subject,

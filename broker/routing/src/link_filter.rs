@@ -29,13 +29,13 @@ impl Filter {
         self.permissions.rules().is_none() || self.permissions.can_subscribe(subject, queue)
     }
 
-    /// Whether this subject, or all that this filter matches, stays on its side whatever the permissions are.
+    /// Whether a subject, or every subject that a wildcard matches, is blocked regardless of permissions.
     #[inline]
     pub fn is_blocked(&self, subject: &[u8]) -> bool {
         covers(&self.blocked, subject) || self.blocks_reserved && reserved::is_subject(subject)
     }
 
-    /// Whether the peer may learn of interest in `subject`: it could send something that matches.
+    /// Whether interest in `subject` may be announced, which requires that the peer may send a matching message.
     pub fn allows_announcing(&self, subject: &[u8]) -> bool {
         if reserved::is_link_control(subject) {
             return true;

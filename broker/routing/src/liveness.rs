@@ -1,8 +1,8 @@
-//! Decides when the path of a connection between brokers is dead. Pure.
+//! Detects a dead network path between brokers. This module does no I/O and reads no clock.
 //!
-//! Both ends ping at a short interval whatever else they send, so a working path is never silent for long. A peer that
-//! pings rarely, such as nats-server or an older release, is heard only through its pongs. Those wait behind the data
-//! that was sent before the ping, so it is given time for that data.
+//! Both ends ping at a short interval regardless of other traffic, so a working path is never silent for long. A peer
+//! that pings rarely, such as nats-server or an older release, may send nothing but pongs. A ping queues behind the
+//! data sent before it, so the timeout for such a peer includes the time to transfer that data.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -53,7 +53,7 @@ struct Pings {
 #[derive(Debug, Default)]
 pub struct Liveness {
     unanswered: VecDeque<Pings>,
-    /// Bytes that a pong has shown to have arrived.
+    /// The bytes whose arrival a pong has confirmed.
     confirmed_bytes: u64,
     pings_received: u32,
     has_answered: bool,
@@ -121,7 +121,7 @@ impl Liveness {
         self.silence += sample.step;
         let mut limit = timeouts.silence + self.delay.max(self.recovery);
         if !self.peer_pings_often(timeouts.ping_interval) {
-            // The write deadline decides about a full socket.
+            // A full socket is handled by the write deadline.
             if sample.is_blocked {
                 self.silence = Duration::ZERO;
                 return false;

@@ -29,7 +29,7 @@ pub(crate) const CHUNK_BYTES: usize = 288 * 1024;
 const POOL_CHUNKS: usize = 8;
 /// Smaller chunks are cheaper to allocate than to keep.
 const POOL_CHUNK_MIN_BYTES: usize = 4 * 1024;
-/// Larger ones held one large message and are given back to the system.
+/// Larger chunks held a single large message, and are freed instead of pooled.
 const POOL_CHUNK_MAX_BYTES: usize = 2 * CHUNK_BYTES;
 /// First allocation of a queue when the pool is empty.
 const FIRST_CHUNK_BYTES: usize = 1024;
@@ -102,9 +102,9 @@ pub struct Outbound {
     /// While there is a backlog: the time by which `sent` has to reach this value.
     progress_due: Option<(Instant, u64)>,
     pub writer: Writer,
-    /// Set while [`Writer::Blocked`]: when the socket last accepted bytes,
+    /// While [`Writer::Blocked`]: when the socket last accepted bytes.
     blocked_since: Option<Instant>,
-    /// and when the oldest chunk began to wait.
+    /// While [`Writer::Blocked`]: when the oldest chunk began to wait.
     chunk_since: Option<Instant>,
     pub messages: u64,
     pub bytes: u64,
@@ -182,7 +182,7 @@ impl Outbound {
         self.sent + self.pending as u64
     }
 
-    /// The same up to where [`Outbound::prepend`] puts its bytes.
+    /// Bytes queued since the connection began, up to the position where [`Outbound::prepend`] inserts.
     pub fn front_offset(&self) -> u64 {
         let begun = self.full.front().filter(|chunk| !chunk.is_untouched());
         self.sent + begun.map_or(0, |chunk| chunk.rest().len() + chunk.after_rest().len()) as u64

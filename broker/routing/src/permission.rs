@@ -122,8 +122,8 @@ impl ReplyGrants {
         self.compact();
     }
 
-    /// Drops stale entries once they outweigh the live ones, which pays for the pass, and returns
-    /// the memory of a past burst.
+    /// Drops stale entries once they outweigh the live ones, which amortises the cost of the pass, and frees the memory
+    /// of a past burst.
     fn compact(&mut self) {
         if self.stale_bytes > self.live_bytes.max(STALE_BYTES_MIN) {
             self.queue.retain(|(reply, serial)| {

@@ -53,7 +53,7 @@ impl<'a> Publisher<'a> {
         Publisher::as_principal(account, Principal::Server)
     }
 
-    /// For the wills of devices.
+    /// A publisher for MQTT wills, whose permissions were checked when the device submitted them.
     pub fn deferred(account: &'a Arc<Account>) -> Publisher<'a> {
         Publisher::as_principal(account, Principal::Deferred)
     }

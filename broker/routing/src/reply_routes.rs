@@ -88,7 +88,7 @@ pub fn without_gateway_prefix(subject: &[u8]) -> &[u8] {
     ReplyPrefix::split(subject).map_or(subject, |(_, plain)| plain)
 }
 
-/// Tenths of a second on a clock of this process that starts above 0.
+/// The time in tenths of a second, on a process-local clock that is never 0.
 pub(crate) fn ticks() -> u32 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     (START.elapsed().as_millis() / 100) as u32 + 1
@@ -108,7 +108,7 @@ pub struct ReplyRoutes {
 #[derive(Default)]
 struct Table {
     prefixes: HashMap<Arc<[u8]>, (ReplyPrefix, Instant)>,
-    /// Oldest first. A subject that was used again since is in it once more.
+    /// Oldest first. A subject appears once for each time that it was remembered.
     order: VecDeque<(Arc<[u8]>, Instant)>,
     bytes: usize,
 }

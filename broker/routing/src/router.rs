@@ -154,14 +154,14 @@ impl Router {
 
     // Accounts.
 
-    /// The account of that name, made if there is none yet.
+    /// Returns the named account. Creates it if necessary, and restores it if it was removed.
     pub fn account(&self, name: &str) -> Arc<Account> {
         let account = self.known_account(name);
         account.set_removed(false);
         account
     }
 
-    /// The account of that name, which stays removed if it was.
+    /// Returns the named account, and creates it if necessary. A removed account stays removed.
     pub fn known_account(&self, name: &str) -> Arc<Account> {
         if let Some(account) = self.accounts.read().get(name) {
             return account.clone();
@@ -204,7 +204,7 @@ impl Router {
             .to_vec()
     }
 
-    /// Registers a new client. Returns the number of the others.
+    /// Registers a new client. Returns the number of other clients.
     pub fn add_client(&self, client: &Arc<Connection>) -> usize {
         let reminder = client
             .reminder

@@ -1,4 +1,4 @@
-//! Lets a periodic task visit only the objects that have asked for it, so that idle ones cost nothing.
+//! Lets a periodic task visit only the objects that have requested a visit, so that idle ones cost nothing.
 
 use std::sync::{
     Arc,
@@ -43,7 +43,7 @@ impl<K: Clone> Worklist<K> {
 }
 
 impl<K> Reminder<K> {
-    /// Asks for a visit. Call it after the change that needs one.
+    /// Requests a visit. Call it after making the change that needs one.
     pub fn set(&self) {
         if !self.entry.is_listed.swap(true, Ordering::AcqRel) {
             self.list.0.lock().push(self.entry.clone());

@@ -17,7 +17,7 @@ pub(super) const TARGETS_PER_THREAD: usize = 64;
 /// The targets that a thread takes at a time.
 const CLAIMED_AT_ONCE: usize = 8;
 
-/// Arranges for up to so many threads to call [`SharedFlush::run`]. It must not block, and may do nothing.
+/// Arranges for up to the given number of threads to call [`SharedFlush::run`]. It must not block, and may do nothing.
 pub type FlushSpawner = fn(&Arc<SharedFlush>, usize);
 
 static SPAWNER: OnceLock<FlushSpawner> = OnceLock::new();

@@ -27,14 +27,14 @@ use crate::{
 #[derive(Clone, Copy)]
 pub(super) struct Hop<'a> {
     pub link: &'a Link,
-    /// The interest that it serves. A reply that names its way needs none.
+    /// The subscription that the hop serves. `None` for a reply that is routed by its prefix.
     sub: Option<&'a Sub>,
     queue: Option<&'a [u8]>,
     /// The link belongs to an account that imports the message.
     import: Option<&'a StreamLink>,
 }
 
-/// Few clusters have more servers, so this is rarely allocated.
+/// Few clusters need more than four hops per message, so this rarely allocates.
 pub(super) type Hops<'a> = SmallVec<[Hop<'a>; 4]>;
 
 impl<'a> Hop<'a> {
@@ -79,7 +79,7 @@ impl<'a> Hop<'a> {
         })
     }
 
-    /// Has the publisher wait if the other server has paused this interest.
+    /// Makes the publisher wait if the other server has paused this interest.
     #[inline]
     fn follow_pause(&self, message: &Message<'_>) {
         if let Some(sub) = self.sub
@@ -206,7 +206,8 @@ fn send_on<F: MaybeTrace>(
     true
 }
 
-/// Drops a message at which the peer would close the link. The receiver of a consumer gets a notice in its place.
+/// Drops a message so large that the peer would close the link. If a consumer sent it, the receiver gets a notice
+/// instead.
 #[cold]
 fn refuse_oversized(message: &Message<'_>, hop: &Hop<'_>, queues: &[&[u8]]) -> bool {
     let link = hop.link;
@@ -231,6 +232,6 @@ fn refuse_oversized(message: &Message<'_>, hop: &Hop<'_>, queues: &[&[u8]]) -> b
     if link.has_headers {
         send_on(&notice, hop, queues, super::NoTrace);
     }
-    // It counts as a delivery, so that the consumer repeats it at its usual pace.
+    // It counts as a delivery, so that the consumer redelivers it on its normal schedule.
     true
 }

@@ -54,7 +54,7 @@ struct Event<'a> {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     header: &'a TraceHeaders,
     start: String,
-    /// Nanoseconds, as the next two.
+    /// In nanoseconds, like `system` and `total`.
     service: u64,
     system: u64,
     total: u64,
@@ -141,7 +141,8 @@ fn publish(account: &Arc<Account>, subject: &str, payload: &[u8]) {
     batch::run(|| deliver::deliver_uncached(&message, NoTrace));
 }
 
-/// Whether a request is measured, and then the headers that asked for it, if any did.
+/// Returns `None` unless the request is sampled. Otherwise returns the tracing headers that selected it, which may be
+/// empty.
 pub(crate) fn sampled(sampling: Sampling, block: &[u8]) -> Option<TraceHeaders> {
     if let Sampling::Percent(percent) = sampling
         && (percent >= 100 || rand::random_range(0..100) < percent)

@@ -22,7 +22,7 @@ use crate::{
     reserved::SYSTEM_QUEUE,
 };
 
-/// Leafnodes that are drawn for one message before all of them are checked for eligibility.
+/// Limit on the random leafnode picks for one message, before falling back to a scan of all leafnodes.
 const DRAWS_MAX: usize = 16;
 
 thread_local! {
@@ -81,7 +81,8 @@ fn to_local_member<F: MaybeTrace>(
     accepts(start) || (start + 1..count).chain(0..start).any(accepts)
 }
 
-/// Draws from all leafnodes until one is eligible. That gives the distribution of [`by_weight`] without visiting each.
+/// Picks leafnodes at random until one is eligible. This gives the same distribution as [`by_weight`] without visiting
+/// each one.
 fn draw_leafnode<'a>(message: &Message<'_>, queue: &QueueMatch<'a, Sub>) -> Option<Hop<'a>> {
     (0..queue.count(Location::Leafnode).min(DRAWS_MAX)).find_map(|_| {
         let sub = queue.by_weight(Location::Leafnode, |sub| sub.weight.into(), random_below)?;

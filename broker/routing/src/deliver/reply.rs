@@ -14,7 +14,8 @@ use crate::{
     reserved,
 };
 
-/// A detour through another server of a clustered spoke ends as soon as this one can reach the requester itself.
+/// Whether a reply must follow its prefix. In a clustered spoke, the detour through another server is skipped once this
+/// server can reach the requester through its own hub link.
 #[cold]
 pub(super) fn needs_redirect(
     message: &Message<'_>,

@@ -146,7 +146,8 @@ impl Handler for Listener {
             trace.served(&expected.account, response.routed, &expected.reply);
             trace::disabled(response.headers())
         });
-        // With that reply subject, the sender's own header would pass for a server's.
+        // With this reply subject, a request info header from the sender would be trusted as if a server had written
+        // it.
         let current = block.as_deref().unwrap_or(response.headers());
         if headers::request_info(current, back.as_deref().unwrap_or_default()).is_some() {
             block = Some(headers::without(current, |name| {

@@ -1,5 +1,5 @@
-//! Retained messages between the MQTT session stores of one account. Their subject is not the one that permissions and
-//! exports name, so no other subscriber receives them.
+//! Retained messages between the MQTT session stores of one account. They travel on an internal subject, to which the
+//! permissions and exports of the topic do not apply, so no other subscriber may receive them.
 
 use subject::{Location, Matches};
 use wire::mqtt::RETAINED_QUEUE;

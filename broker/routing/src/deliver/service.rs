@@ -70,14 +70,15 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     {
         return false;
     }
-    // The same for a response that this server sends directly. Its own requests all have a reply subject.
+    // The same applies to a response that this server sends directly. The server's own requests all have a reply
+    // subject.
     if message.origin.kind == Origin::SYSTEM.kind
         && message.reply.is_none()
         && reserved::is_api_request(&subject)
     {
         return false;
     }
-    // The request's new reply subject would hide that from `Handler::reads_consumers`.
+    // The new reply subject would hide that a consumer sent the request, and so bypass `Handler::reads_consumers`.
     if reserved::is_server_api(&subject)
         && import_chain::includes(Some(&chain), Crossing::FromConsumer)
     {
@@ -209,7 +210,7 @@ fn with_request_info(
         ),
     };
     let block = headers::with_trusted(block, headers::REQUEST_INFO, info);
-    // That can move a client's capture mark to the front, where it would pass for a device's.
+    // Rewriting the headers can move a client's capture mark to the front, where it would be mistaken for a device's.
     wire::mqtt::without_capture_mark(&block, payload)
         .unwrap_or_else(|| trace::with_block(block, payload))
 }

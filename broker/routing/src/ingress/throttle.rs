@@ -14,7 +14,8 @@ use crate::{
     reserved,
 };
 
-/// Acknowledgements and answers to flow control are free up to this size: delaying them only causes redeliveries.
+/// Acknowledgements and flow control responses up to this size are exempt, because delaying them only causes
+/// redeliveries.
 const FREE_ACK_BYTES: usize = 256;
 /// The number of acks that are exempt for each message that a consumer has delivered to the connection. It is bounded
 /// because any client can publish to ack subjects.

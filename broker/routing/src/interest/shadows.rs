@@ -47,7 +47,7 @@ impl Account {
         for link in links {
             added.insert(&link.local, table.insert(&link));
         }
-        // Before the subscriptions are listed: one that is entered later sees it.
+        // Set before the subscriptions are listed, so that a subscription added later creates its own shadows.
         self.shadows.any.store(true, Ordering::Release);
         let mut subs = Vec::new();
         self.with_list(|list| {

@@ -57,7 +57,7 @@ impl InboundByAccount {
             };
             self.last = position;
         }
-        // These links have no permissions to violate, and what they filter is dropped.
+        // Routes and gateways have no permissions to violate, and filtered messages are dropped silently.
         let _ = self.accounts[self.last].receive(router, link, message);
     }
 
@@ -161,7 +161,8 @@ impl Inbound {
     }
 }
 
-/// Services trust the header that names the sender of an imported request. A spoke may speak only for its own account.
+/// Services trust the header that names the sender of an imported request, so a spoke may name only its own account
+/// there.
 #[inline]
 fn attribute_to_spoke(
     link: &Link,

@@ -1,7 +1,7 @@
 //! Reports the pull requests that were last forwarded on a route that has failed.
 //!
-//! A stream's leader that fails cannot answer those that were on their way to it, nor those that it had not reported to the
-//! other replicas yet. Only the forwarding server knows them all, so it sends a [`LostPull`] for each to the next leader.
+//! When a stream's leader fails, the pulls in flight to it are lost, as are those that it had not yet reported to the
+//! other replicas. Only the forwarding server knows them all, so it sends a [`LostPull`] for each to the next leader.
 
 use std::{
     collections::HashSet,
@@ -26,7 +26,7 @@ use crate::{
     reserved::SYSTEM_QUEUE,
 };
 
-/// The fields of a pull request that tell when it is finished, or that a server requires.
+/// The fields of a pull request that determine when it is finished, or that a server requires.
 #[derive(Default, Deserialize, Serialize)]
 #[serde(default)]
 struct Request {
@@ -93,7 +93,8 @@ impl Interrupted {
         })
     }
 
-    /// Sends the notice, unless the reader needs none. False while the stream has no leader, and no replica that waits for one.
+    /// Sends the notice if the reader needs one. Returns false while the stream has neither a leader nor a replica that
+    /// is waiting for one.
     pub fn try_report(&self) -> bool {
         let (account, (subject, reply, _)) = (&self.pull.account, self.pull.parts());
         if !account.has_interest(reply) || self.is_finished() {
@@ -122,13 +123,14 @@ impl Interrupted {
         })
     }
 
-    /// How many messages the reader has had since it sent the pull.
+    /// The number of messages that the reader has received since it sent the pull.
     fn received_since(&self) -> Option<u64> {
         let now = received(&self.pull.account, self.pull.parts().1)?;
         Some(now.saturating_sub(self.pull.received_before?))
     }
 
-    /// The count may include messages for an earlier pull. Even then, a reader that has had a whole batch is back where it pulls.
+    /// The count may include messages for an earlier pull. That is harmless: a reader that has received a whole batch
+    /// pulls again.
     fn is_finished(&self) -> bool {
         let Some(count) = self.received_since() else {
             return self.had_expired;

@@ -18,7 +18,8 @@ pub struct RemoteSubscriptions {
     link: Arc<Link>,
     /// By site, account, subject and queue.
     entries: HashMap<Box<[u8]>, Entry>,
-    /// Interest is served as far as these permit subscribing. Unlike the link's filter they can change.
+    /// Interest is served only for subjects that these permissions allow subscribing to. Unlike the link's filter, they
+    /// can change.
     permissions: Permissions,
 }
 
@@ -111,8 +112,8 @@ impl RemoteSubscriptions {
         self.count();
     }
 
-    /// Pauses or resumes the publishers to an interest. A leafnode that dialled this server may be anybody with permission to
-    /// subscribe, so it cannot.
+    /// Pauses or resumes the publishers to an interest. Ignored for a leafnode that dialled this server, because any
+    /// user with permission to subscribe could be behind it.
     pub fn set_paused(&self, interest: &Interest<'_>, is_paused: bool) {
         if let Some(entry) = self.entries.get(&key(interest))
             && self.link.is_trusted()

@@ -38,8 +38,8 @@ pub(crate) fn restrict_inbound(
     ))
 }
 
-/// The same for a request from this side, if the link has permissions. Devices here may publish what the peer may
-/// receive.
+/// Like [`restrict_inbound`], for a request from this side; `None` if the link has no permissions. Devices here may
+/// publish what the peer may receive.
 #[cold]
 pub(crate) fn restrict_outbound(
     link: &Link,

@@ -38,7 +38,7 @@ use crate::{
 /// No limit, in the fields of [`AccountLimits`].
 pub const UNLIMITED: i64 = -1;
 
-/// Connections of an account's management user to one server that no limit of the account counts.
+/// The connections per server that an account's management user may open outside the account's limits.
 const RESERVED_CONNECTIONS: usize = 8;
 
 /// The limits on an account's connections. Negative = no limit.
@@ -78,7 +78,7 @@ pub struct Account {
     pub(crate) last_subscribed: AtomicU32,
     loop_marker: OnceLock<String>,
     pub(crate) watches: Watches,
-    /// Removed, and kept because other servers' interest in it still lives here.
+    /// The account was removed. It is kept because it still holds the interest of other servers.
     removed: AtomicBool,
     limits: [AtomicI64; 4],
     /// The display name, if it differs from the name.
@@ -219,7 +219,8 @@ impl Account {
         self.memory.share()
     }
 
-    /// Checks whether a connection may add a subscription. `is_at_limit` if it has as many as it is allowed.
+    /// Checks whether a connection may add a subscription. `is_at_limit` means that it has reached its subscription
+    /// limit.
     pub fn admit_subscription(&self, is_at_limit: bool) -> Result<(), wire::Error> {
         let (reason, error) = match is_at_limit {
             true => (Reason::MaxSubscriptions, wire::Error::MaxSubscriptions),
@@ -337,8 +338,9 @@ impl Account {
         self.index.read().list.matches(subject)
     }
 
-    /// The same through a cache of this account. If `applies_mappings` and a mapping matches, returns the mapped subject
-    /// instead. That is never cached, and a new mapping invalidates the caches.
+    /// Like [`Account::matches`], but through a match cache. If `applies_mappings` is set and a mapping matches,
+    /// returns the mapped subject as the error. Mapped subjects are never cached, and a new mapping invalidates the
+    /// caches.
     #[inline]
     pub(crate) fn cached_matches<'c>(
         &self,
@@ -384,7 +386,7 @@ impl Account {
         all.any(|sub| reply_routes::is_recent(sub.since.load(Ordering::Relaxed), now))
     }
 
-    /// Runs `f` with the list, which does not change meanwhile.
+    /// Runs `f` with the subscription list, under the index's read lock.
     pub fn with_list<R>(&self, f: impl FnOnce(&Sublist<Sub>) -> R) -> R {
         f(&self.index.read().list)
     }

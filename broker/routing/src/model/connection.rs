@@ -50,7 +50,7 @@ pub mod traits {
     pub const HEADERS: u16 = 1;
     /// Receives its own messages.
     pub const ECHO: u16 = 2;
-    /// May answer requests it is sent (`allow_responses`).
+    /// May respond to the requests that it receives (`allow_responses`).
     pub const REPLIES: u16 = 4;
     /// Understands INFO at any time.
     pub const ASYNC_INFO: u16 = 8;
@@ -117,12 +117,12 @@ pub struct Connection {
     pub last_in_ms: AtomicU64,
     /// Microseconds from `started_at` to the last ping sent to it.
     pub last_ping_us: AtomicU64,
-    /// Milliseconds from `started_at` to the end of the present stage: without a login the auth
-    /// timeout, after it the login's expiry.
+    /// The current deadline, in milliseconds from `started_at`: the auth timeout before the login, and the login's
+    /// expiry after it.
     deadline_ms: AtomicU64,
     /// An MQTT client is closed when it has been silent for this long; 0 = never.
     silence_limit_ms: AtomicU32,
-    /// Has the deadlines of a client computed again. Links are checked periodically instead.
+    /// Triggers a recalculation of a client's deadlines. Links are checked periodically instead.
     pub(crate) reminder: OnceLock<Reminder<u64>>,
     is_mqtt: AtomicBool,
     pub pings_out: AtomicU32,
@@ -288,7 +288,8 @@ impl Connection {
         self.deadlines_changed();
     }
 
-    /// Also to be called when the socket is full, which starts the write deadline.
+    /// Schedules a recalculation of the deadlines. Also call it when the socket becomes full, which starts the write
+    /// deadline.
     pub fn deadlines_changed(&self) {
         if let Some(reminder) = self.reminder.get() {
             reminder.set();
@@ -304,7 +305,7 @@ impl Connection {
         self.state.load(Ordering::Acquire) == state::OPEN
     }
 
-    /// Notes whether it is too far behind for more messages.
+    /// Records whether the connection is too far behind to accept more messages.
     pub fn set_full(&self, is_full: bool) {
         let (from, to) = match is_full {
             true => (state::OPEN, state::FULL),
@@ -379,7 +380,7 @@ impl Connection {
         }
     }
 
-    /// Asks the connection's task to end it. The first reason counts.
+    /// Signals the connection's task to close it. Only the first reason is recorded.
     pub fn close(&self, reason: CloseReason) {
         self.reason.lock().get_or_insert(reason);
         self.state.store(state::CLOSED, Ordering::Release);
@@ -419,13 +420,14 @@ impl Connection {
         self.waker.register(waker);
     }
 
-    /// Drops the socket and the unsent bytes. An idle publisher's match cache may refer to this connection for long.
+    /// Drops the socket and the unsent bytes, because an idle publisher's match cache may keep this connection alive
+    /// for a long time.
     pub fn release(&self) {
         self.socket.write().take();
         self.out.lock().clear();
     }
 
-    /// The connection's own task saw a full socket drain.
+    /// Called by the connection's own task when a full socket becomes writable again.
     pub fn unblock(&self) {
         let mut out = self.out.lock();
         if out.writer == Writer::Blocked {
@@ -457,7 +459,7 @@ impl Connection {
 
     #[cold]
     pub(crate) fn grant_reply(&self, reply: &[u8]) {
-        // A response there would be a request that its sender has no permission for.
+        // A response to an API subject would be an API request that the responder has no permission for.
         if !reserved::is_api_request(reply)
             && let Some(grants) = self.replies.lock().as_mut()
         {

@@ -101,11 +101,11 @@ impl Holder {
     }
 }
 
-/// Interest that a link's protocol keeps apart although subject and queue are the same.
+/// Distinguishes interests that a link announces separately although their subject and queue are the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Label<'a> {
     Plain,
-    /// On a route: that of a leafnode at this site.
+    /// On a route: the interest of a leafnode at this site.
     Site(&'a Site),
     /// See `ingress_group` of [`Dialect::Leaf`].
     Ingress,
@@ -122,7 +122,7 @@ pub struct Counts {
 #[derive(Default)]
 struct Others {
     totals: [u64; Holder::ALL.len()],
-    /// The part of the totals that has a site, sorted.
+    /// The counts that belong to a site, sorted by site and holder. They are included in `totals`.
     sites: Vec<(Site, Holder, u64)>,
 }
 
@@ -177,7 +177,8 @@ impl Counts {
         found.unwrap_or(0)
     }
 
-    /// Whether others hold this plain interest too, so that a change just made alters no leafnode's announcement.
+    /// Whether other subscribers hold the same plain interest, so that the latest change affects no announcement to a
+    /// leafnode.
     pub fn is_redundant(&self, holder: Holder, change: i64) -> bool {
         if !holder.is_leafnode() {
             return self.total(holder) > change.max(0).unsigned_abs();

@@ -13,12 +13,13 @@ pub trait Handler: Send + Sync + 'static {
     fn deliver(&self, delivery: &Delivery<'_>);
     /// A dry run of a traced message, see [`Delivery::trace`]. It must have no side effects.
     fn dry_run(&self, _: &Delivery<'_>) {}
-    /// What the sender of the last message has to wait for, if the handler's queue is full.
+    /// The ticket that the sender of the last message must wait on, if the handler's queue is full.
     fn backpressure(&self) -> Option<Ticket> {
         None
     }
-    /// Whether it receives the deliveries of JetStream consumers. Their users choose both [`Delivery::subject`] and
-    /// [`Delivery::routed`] without a permission check, so a handler that executes requests must not.
+    /// Whether the handler receives the deliveries of JetStream consumers. A consumer's user chooses both
+    /// [`Delivery::subject`] and [`Delivery::routed`] without a permission check, so a handler that executes requests
+    /// must return false.
     fn reads_consumers(&self) -> bool {
         false
     }

@@ -27,8 +27,8 @@ pub struct StreamLink {
 }
 
 impl StreamLink {
-    /// The subject that a message has in the importing account. `None` for a request or answer that came in through a
-    /// service import: it is not passed on.
+    /// The subject that a message has in the importing account. `None` for a request or response that arrived through a
+    /// service import, because those are not forwarded.
     pub(crate) fn imported<'a>(&self, message: &Message<'a>) -> Option<Cow<'a, [u8]>> {
         match &self.renaming {
             _ if message.chain.is_some() => None,

@@ -64,7 +64,7 @@ pub enum Dialect {
         /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
         /// announce those subjects as this queue group.
         ingress_group: Option<Box<[u8]>>,
-        /// The peer closes the link at a message with more bytes of headers and payload.
+        /// The peer's limit on the bytes of headers and payload. It closes the link if a message exceeds it.
         max_message: AtomicUsize,
     },
     Gateway {
@@ -87,7 +87,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Whether it is a route to nats-server, which names a site plainly and knows no passes.
+    /// Whether this is a route to nats-server, whose origin field holds only a site name and no pass count.
     #[inline]
     pub(crate) fn is_nats_server_route(&self) -> bool {
         matches!(

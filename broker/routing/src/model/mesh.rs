@@ -21,7 +21,7 @@ pub struct Mesh {
     pub(crate) listeners: RwLock<Vec<Arc<Link>>>,
     /// Outbound gateways, which carry messages.
     gateways: RwLock<Vec<Arc<Link>>>,
-    /// Interest is announced on routes as far as these permit publishing.
+    /// Interest is announced on routes only for subjects that these permissions allow publishing to.
     pub(crate) route_permissions: RwLock<Permissions>,
 }
 

@@ -13,8 +13,9 @@ use crate::{
     reserved,
 };
 
-/// How often a message may be forwarded again by servers whose members of its queue group have left. Each further pass
-/// needs that server's last member to leave at the same moment, so a higher limit would only prolong loops.
+/// Limit on how often a message is forwarded again because the chosen server has no member of its queue group left.
+/// Each further pass requires another server to lose its last member at the same moment, so a higher limit would only
+/// prolong loops.
 pub const PASSES_MAX: u8 = 4;
 
 /// A message being routed in an account.

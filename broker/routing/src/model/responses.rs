@@ -36,8 +36,8 @@ impl Account {
         self.at_recipient(subject, is_reachable) == Some(true)
     }
 
-    /// Calls `ask` with the account and subject where a message on `subject` ends up on this server, if it does
-    /// anywhere.
+    /// Follows `subject` through pending responses, and calls `ask` with the final account and subject on this server.
+    /// Returns `None` if the response is no longer expected.
     pub fn at_recipient<T>(
         &self,
         subject: &[u8],

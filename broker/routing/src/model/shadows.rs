@@ -19,7 +19,7 @@ pub struct Shadow {
 /// The shadows of one account's subscriptions, which are in other accounts.
 #[derive(Default)]
 pub struct Shadows {
-    /// Whether there can be any; read without the lock.
+    /// Whether the account imports any stream. It is read without the lock.
     pub(crate) any: AtomicBool,
     pub(crate) table: Mutex<ShadowTable>,
 }

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use super::subscription::Sub;
 
-/// Sorted by length of the sid, then by the sid itself: clients count upwards, so a new
-/// subscription nearly always goes to the back, the oldest leaves at the front, and four of them cost four pointers.
+/// Sorted by the length of the sid, then by the sid. Clients assign increasing sids, so insertions are nearly always at
+/// the back and the oldest subscription is at the front. Each entry costs one pointer.
 #[derive(Default)]
 pub struct SubTable {
     sorted: VecDeque<Sub>,

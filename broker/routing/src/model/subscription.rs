@@ -70,8 +70,7 @@ pub struct Remote {
 
 pub struct Subscription {
     pub target: Target,
-    /// Subject, queue and sid, one after the other: one small allocation where three would cost
-    /// more than the bytes themselves.
+    /// Subject, queue and sid, concatenated. The overhead of three separate allocations would exceed their contents.
     text: FieldBuf,
     subject_len: u32,
     queue_len: u32,
@@ -153,7 +152,7 @@ impl Subscription {
         )
     }
 
-    /// The link that its messages leave on, and the import that they cross before, if it is not served on this server.
+    /// For a subscriber on another server: the link that its messages leave on, and any import that they cross first.
     #[inline]
     pub fn remote(&self) -> Option<(&Remote, Option<&StreamLink>)> {
         match &self.target {
@@ -220,7 +219,8 @@ impl Subscription {
         })
     }
 
-    /// The same for a message that may come from a consumer. Its `stored` subject need not be allowed but must not be denied.
+    /// Like [`Subscription::denies`], for a message that may come from a consumer. Its `stored` subject need not be
+    /// allowed, but must not be denied.
     #[inline]
     pub fn denies_delivery(&self, subject: &[u8], stored: Option<&[u8]>) -> bool {
         self.filter.is_set.load(Ordering::Relaxed) && self.filter_denies(subject, stored)
@@ -256,8 +256,8 @@ impl Subscription {
     }
 
     /// Counts one delivery. The caller holds the target's outbound lock, so the counter needs no atomic addition.
-    /// `None` = the limit was reached before this message, or the subscription has ended: a message after the PONG to
-    /// its owner's next PING would be lost.
+    /// Returns `None` if the limit was already reached or the subscription has ended. A client that unsubscribes and
+    /// then pings stops reading at the PONG, so a later message would be lost.
     pub fn count_delivery(&self) -> Option<Counted> {
         if self.is_closed() {
             return None;
@@ -280,7 +280,7 @@ impl Subscription {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Counted {
     More,
-    /// The subscription asked for no message after this one.
+    /// This delivery reached the subscription's auto-unsubscribe limit.
     Last,
 }
 

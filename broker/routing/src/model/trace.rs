@@ -180,7 +180,7 @@ impl Trace {
         self.note(Event::client(client, sub, &self.account, Some(why)));
     }
 
-    /// The message for the next server: header block and payload, and how long the former is.
+    /// The message for the next server: the length of its header block, and its headers and payload.
     pub fn next_hop(&self, message: &Message<'_>) -> (usize, Vec<u8>) {
         let (block, payload) = message.body.split_at(message.header_len);
         let hops = {

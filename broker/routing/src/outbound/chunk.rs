@@ -19,7 +19,7 @@ pub struct Chunk {
     pub(super) inserts: Vec<Insert>,
     /// The body of the last message, if other queues have it too.
     pub(super) payload: Option<Payload>,
-    /// The bytes of both that are written already.
+    /// The number of bytes already written, counting the chunk's own bytes and then the shared body.
     start: usize,
 }
 
@@ -31,7 +31,7 @@ impl Chunk {
         }
     }
 
-    /// The memory that it holds alone.
+    /// The memory that the chunk owns, excluding shared bodies.
     pub(super) fn capacity(&self) -> usize {
         self.bytes.capacity() + self.inserts.capacity() * size_of::<Insert>()
     }

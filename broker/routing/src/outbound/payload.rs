@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap, ops::Range, sync::Arc};
 
 use budget::{Attribution, Share, SharedCharge};
 
-/// Smaller bodies are always copied, because a reference to one takes nearly as much.
+/// Smaller bodies are always copied, because a reference would take nearly as much memory.
 const SHARED_BYTES_MIN: usize = 64;
 /// A body below this size is shared only in a wide fan-out, and only by recipients with a full socket. It is copied again
 /// shortly before it is written, so that one write carries many messages.
@@ -20,7 +20,7 @@ struct SharedCopy {
     memory: SharedCharge,
 }
 
-/// One account's hold on that.
+/// One account's reference to a shared body, and its memory charge.
 struct AccountCopy {
     copy: Arc<SharedCopy>,
     _memory: Attribution,
@@ -48,7 +48,7 @@ struct FanOut {
     addresses: Range<usize>,
     has_recipient: bool,
     copy: Option<Arc<SharedCopy>>,
-    /// By the address of the account's share, which each keeps alive.
+    /// Keyed by the address of the account's share. Each entry keeps that share alive, so the address is not reused.
     held: BTreeMap<usize, Arc<AccountCopy>>,
 }
 

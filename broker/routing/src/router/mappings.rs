@@ -25,7 +25,8 @@ impl Router {
         account.mappings.compiled.store(compiled);
         let written = (!mappings.is_empty()).then(|| Arc::new(mappings.to_vec()));
         let before = account.mappings.written.swap(written);
-        // The new ones first, so that leafnodes keep forwarding the subjects that stay mapped.
+        // Count the new mappings before removing the old ones, so that leafnodes keep forwarding the subjects that stay
+        // mapped.
         batch::run(|| {
             for (list, change) in [
                 (Some(mappings), 1),

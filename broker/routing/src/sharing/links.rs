@@ -39,7 +39,7 @@ impl Router {
         self.link(affected, &definitions);
     }
 
-    /// Checks the imports again whose activation token has begun or ended.
+    /// Rechecks the imports whose activation token has become valid or has expired.
     pub fn check_activations(&self) {
         let mut definitions = self.sharing.lock();
         let affected = definitions.take_transitions(now_s());
@@ -99,7 +99,7 @@ impl Router {
                     Binding::Stream(stream) => old_streams.push(stream),
                 }
             }
-            // The new ones first, so that no message is missed.
+            // Add the new streams before removing the old ones, so that no message is missed.
             account.add_stream_links(update.new_streams);
             account.remove_stream_links(&old_streams);
         }

@@ -25,7 +25,7 @@ pub struct Definitions {
     accounts: BTreeMap<String, Definition>,
     /// The positions among the importer's imports.
     pairs: BTreeMap<Pair, Vec<usize>>,
-    /// The Unix seconds in which an activation token begins or ends.
+    /// The Unix times, in seconds, at which an activation token becomes valid or expires.
     transitions: BTreeMap<i64, BTreeSet<Pair>>,
     checked_s: i64,
 }
@@ -79,7 +79,7 @@ impl Definitions {
         affected
     }
 
-    /// Returns the pairs of both.
+    /// Returns the pairs of the old and the new imports.
     fn replace_imports(
         &mut self,
         importer: &str,
@@ -112,7 +112,8 @@ impl Definitions {
         old.iter().chain(new).map(pair).collect()
     }
 
-    /// The pairs with an activation token that has begun or ended since the last call. The clock may go back.
+    /// The pairs with an activation token that has become valid or expired since the last call. The clock may go
+    /// backwards.
     pub(crate) fn take_transitions(&mut self, now_s: i64) -> BTreeSet<Pair> {
         let last_s = std::mem::replace(&mut self.checked_s, now_s);
         let passed = self

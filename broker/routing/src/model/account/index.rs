@@ -19,13 +19,13 @@ pub(crate) struct Index {
     pub counts: BTreeMap<Box<[u8]>, Counts>,
     pub counted: Counted,
     pub leaves: Vec<Arc<Link>>,
-    /// How many of them are sent the interest of other leafnodes.
+    /// The number of `leaves` that are sent the interest of other leafnodes.
     pub unisolated_leaves: usize,
     pub inserts: u64,
     pub removes: u64,
 }
 
-/// The subscriptions that are counted. A server pays only for those that some link could need.
+/// Which subscriptions are counted. To save memory, a server counts only those that a link could need.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Counted {
     None,

@@ -56,7 +56,7 @@ impl Pauses {
 #[derive(Default)]
 struct Pause(Mutex<Line>);
 
-/// The publishers that wait, as positions in the bytes that they sent during pauses.
+/// The queue of waiting publishers. Each is identified by its offset in the bytes sent during pauses.
 #[derive(Default)]
 struct Line {
     sent: u64,
@@ -73,7 +73,7 @@ impl Line {
     }
 
     fn released_at(&self, now: Instant) -> u64 {
-        // Counted from 1, so that even the shortest resumption moves the line.
+        // Counted from 1, so that even the shortest resumption releases some bytes.
         let ms = |since| now.saturating_duration_since(since).as_millis() as u64 + 1;
         let bytes = self.resumed_at.map_or(0, ms) * RESUMED_BYTES_PER_MS;
         self.released + bytes.min(self.sent.saturating_sub(self.released))

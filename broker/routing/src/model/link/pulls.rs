@@ -91,13 +91,13 @@ impl Forwarded {
     }
 }
 
-/// How many messages the reader's subscription has had. `None` if the reader is behind a link or an import.
+/// The number of messages delivered to the reader's subscription. `None` if the reader is behind a link or an import.
 pub(crate) fn received(account: &Account, reply: &[u8]) -> Option<u64> {
     let matches = account.matches(reply);
     let of_clients = matches
         .plain()
         .filter(|sub| matches!(sub.target, Target::Client(_)));
-    // Shorter subjects are wildcards of observers.
+    // The longest subject is the reader's. Shorter ones are wildcard subscriptions of other clients.
     let reader = of_clients.max_by_key(|sub| sub.subject().len())?;
     Some(reader.delivered())
 }
