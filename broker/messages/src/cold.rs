@@ -4,12 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::sync::Arc;
 
-/// What a read does that would wait for the disk.
+/// How a read behaves if it would have to wait for the disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Wait,
     Fail,
-    /// It fails, and joins [`MISSES`].
+    /// The read fails, and is added to [`MISSES`].
     Collect,
 }
 
@@ -23,8 +23,8 @@ pub fn without_waiting<T>(work: impl FnOnce() -> T) -> T {
     with_mode(Mode::Fail, work)
 }
 
-/// As [`without_waiting`], for `work` that does not return such errors. If there were any, its result is void and is
-/// replaced by their reads.
+/// Like [`without_waiting`], for `work` that does not return cold-read errors. If any occurred, the result is discarded
+/// and the pending reads are returned instead.
 pub fn collect_cold<T>(work: impl FnOnce() -> T) -> Result<T, Vec<ColdRead>> {
     let outer = MISSES.take();
     let result = with_mode(Mode::Collect, work);
@@ -77,7 +77,7 @@ pub struct ColdRead(Arc<dyn DiskRead>);
 pub struct Loaded(Arc<dyn DiskRead>);
 
 impl ColdRead {
-    /// Within [`collect_cold`], this also collects it.
+    /// Inside [`collect_cold`], the new read is also added to the collected reads.
     pub(crate) fn new(read: Arc<dyn DiskRead>) -> ColdRead {
         if MODE.get() == Mode::Collect {
             MISSES.with_borrow_mut(|misses| {

@@ -1,4 +1,4 @@
-//! What can go wrong in a store.
+//! The errors of a message store.
 
 use std::io;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use crate::cold::{ColdRead, DiskRead};
 /// An error of a message store.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The stored bytes of this message do not match their checksum or are missing. The message
-    /// still counts in [`State`](crate::State); [`repair`](crate::MessageStore::repair) puts it
-    /// right with a copy from elsewhere, removing it ends the matter too.
+    /// The stored bytes of this message are missing or fail their checksum. The message still counts in
+    /// [`State`](crate::State) until it is removed. [`repair`](crate::MessageStore::repair) restores it from another
+    /// copy.
     #[error("message {seq} is corrupt on disk; restore it from a replica or delete it")]
     Damaged { seq: u64 },
-    /// The message is not on this disk. [`Archival::download`](crate::Archival::download) tells what to
-    /// bring back to read it; all but its content is known meanwhile.
+    /// The message's content is not on this disk, although its metadata is.
+    /// [`Archival::download`](crate::Archival::download) returns the segment to download.
     #[error("message {seq} is archived and must be fetched first; retry the request")]
     Archived { seq: u64 },
     /// The read would wait for the disk. Occurs only within [`without_waiting`](crate::without_waiting) and
@@ -34,28 +34,29 @@ pub enum Error {
     /// and the next checkpoint tries again.
     #[error("disk is full; free space in the store directory")]
     Full,
-    /// The state beside the messages is too large for a checkpoint. The log has to be kept.
+    /// The state that is saved with the messages is too large for a checkpoint, so the log cannot be truncated.
     #[error(
         "checkpoint of {size_bytes} bytes would exceed the limit of {limit_bytes}, so the WAL \
          cannot be truncated; delete consumers or messages with a per-message TTL"
     )]
     CheckpointTooLarge { size_bytes: u64, limit_bytes: u64 },
-    /// The store directory is not what a store wrote, and no earlier generation is usable either.
+    /// The manifest is invalid, and no earlier generation is usable either.
     #[error("invalid store manifest: {reason}")]
     Manifest { reason: String },
-    /// The index of a segment can be neither read nor rebuilt. Reopening the store recovers what the records still tell.
+    /// The index of a segment can be neither read nor rebuilt. Reopening the store recovers what it can from the
+    /// records.
     #[error("cannot read the stream's index, so the stream must be reopened: {reason}")]
     Index { reason: String },
-    /// Not what [`Reference::encode`](crate::Reference::encode) wrote, or given to a store in memory.
+    /// The bytes were not written by [`Reference::encode`](crate::Reference::encode), or were passed to a memory store.
     #[error("cannot store a reference to archived messages")]
     InvalidReference,
     /// A newer release wrote one of the files. Nothing was changed.
     #[error(transparent)]
     Newer(#[from] NewerFormat),
-    /// To repair means to put back the message with the same sequence that was damaged.
+    /// A repair was requested for a message that is not corrupt.
     #[error("message {seq} is not corrupt, so there is nothing to repair")]
     NotDamaged { seq: u64 },
-    /// The device failed to sync, so nothing written since can be trusted. The log has it all.
+    /// An fsync failed, so nothing written since can be trusted. The log still has all of the data.
     #[error("message store fsync failed; check the disk")]
     SyncFailed,
     #[error("message store I/O error: {0}")]

@@ -1,13 +1,13 @@
 //! Messages in segment files.
 //!
-//! A block of the index is a segment file. New records collect in the [`Tail`] and reach the file
-//! through the [`Backlog`] in large writes, never synced; [`checkpoint`] makes them durable and writes a manifest, and
-//! [`open`] returns to what the manifest says. A segment is only ever extended, so whatever was
-//! written after the last checkpoint lies behind what the manifest names and is ignored. A finished segment
-//! may be compressed; [`repack`] does that beside the store. An old one may go elsewhere: [`archive`].
+//! Each block of the index is a segment file. New records collect in the [`Tail`] and reach the file through the
+//! [`Backlog`] in large, unsynced writes. [`checkpoint`] makes them durable and writes a manifest, and [`open`]
+//! restores the state in that manifest. Segments only grow, so anything written after the last checkpoint lies beyond
+//! the manifest's lengths and is ignored. [`repack`] compresses finished segments in the background, and [`archive`]
+//! moves old ones to object storage.
 //!
-//! Which messages there are, of which subjects, how large and how old is known without their records: rules
-//! decide by it, and must decide the same when the log is applied again after a record was damaged.
+//! The index has each message's sequence, subject, size and timestamp without reading its record. Stream rules depend
+//! on these, and must reach the same decisions when the log is replayed after a record was corrupted.
 //!
 //! ```text
 //! manifest.0, manifest.1          the last two checkpoints, in turns
@@ -110,7 +110,7 @@ pub struct FileOptions {
     pub borrow_bytes_min: usize,
     /// Memory for the indexes of the newest segments. Those of older ones are read from disk.
     pub index_bytes: u64,
-    /// What each subject adds to that.
+    /// Additional index memory for each subject.
     pub index_bytes_per_subject: u64,
 }
 
@@ -118,11 +118,11 @@ impl Default for FileOptions {
     fn default() -> Self {
         FileOptions {
             segment_size_bytes: 8 << 20,
-            // Thousands of streams may each have as much in memory. Where files have frames, this is one.
+            // Small, because thousands of streams may each buffer this much. It equals one frame in a framed file.
             write_size_bytes: 60 << 10,
             borrow_bytes_min: 32 << 10,
             index_bytes: 1 << 20,
-            // About six messages, and less than the subject itself takes.
+            // Enough for about six messages, and less than the memory of the subject itself.
             index_bytes_per_subject: 96,
         }
     }
@@ -150,32 +150,32 @@ pub struct FileRecords {
     is_checkpoint_overdue: bool,
     /// The memory that grows with the segments, as it was last measured.
     segments_bytes: u64,
-    /// The size of their live runs in a manifest, likewise.
+    /// The size of the segments' live runs in a manifest, as last measured.
     live_runs_bytes: u64,
     damaged: Mutex<BTreeSet<u64>>,
-    /// Those of the damaged messages that nobody has any more.
+    /// The corrupt messages of which no replica has an intact copy.
     given_up: Mutex<BTreeSet<u64>>,
-    /// What the damaged messages of unknown size take together, by segment, so that
-    /// [`State::bytes`](crate::State::bytes) comes out right when they are repaired or removed. The
-    /// first one has the whole, the others nothing.
+    /// Per segment, the total size of the corrupt messages whose own sizes are unknown. It keeps
+    /// [`State::bytes`](crate::State::bytes) correct when they are repaired or removed. The first such message is
+    /// charged the total, and the others nothing.
     assumed_bytes: BTreeMap<u64, u64>,
-    /// Good records for damaged ones, until their segment is rewritten.
+    /// Intact replacements for corrupt records, kept until their segment is rewritten.
     repaired: BTreeMap<u64, Bytes>,
     erasures: Vec<Erasure>,
-    /// Of the running checkpoint, or else the last one.
+    /// The generation of the running checkpoint, or else of the last one.
     generation: u64,
     /// Present while a checkpoint runs.
     captured: Option<checkpoint::Captured>,
     seal: Option<Bytes>,
     /// Segments without messages, to be deleted once no manifest names them.
     emptied: Vec<SegmentName>,
-    /// Segments replaced by a rewrite, to be deleted a checkpoint later still, because the manifest
-    /// before the last one names them and may be needed. With the generation that replaced them.
+    /// Segments that a rewrite replaced, each with the generation that replaced it. They are deleted one checkpoint
+    /// later than emptied ones, because recovery may need the previous manifest, which lists them.
     replaced: Vec<(u64, SegmentName)>,
-    /// Files of archived segments, to be given up with the second checkpoint after they were archived. With
-    /// the generation that first says so.
+    /// Files of archived segments, each with the first generation that lists it as archived. The second checkpoint
+    /// after archiving deletes them.
     archived_files: Vec<(u64, SegmentName)>,
-    /// Objects that no segment needs any more, in the same way.
+    /// Objects that no segment needs any more. They are released with the same delay as `archived_files`.
     left_objects: Vec<(u64, String)>,
     /// Objects that no manifest names any more.
     unused_objects: Vec<String>,
@@ -183,7 +183,7 @@ pub struct FileRecords {
     copies: Mutex<BTreeMap<u64, Arc<Block<Segment>>>>,
     /// Files were created since the directory was last synced.
     names_changed: bool,
-    /// Bytes of the files that the next checkpoint deletes, and the one after it.
+    /// The bytes that the next checkpoint will delete, and the bytes that the checkpoint after it will delete.
     doomed_bytes: [u64; 2],
 }
 
@@ -265,7 +265,7 @@ impl FileRecords {
         self.reader.remember_written(block.id, start, records);
     }
 
-    /// Queues the stored form of the records that the last block's file lacks, for the offset `end`.
+    /// Queues the encoded records that the last block's file still lacks, to be written at the offset `end`.
     fn queue_tail(&mut self, block: &mut Block<Segment>, end: u64, stored: Bytes) {
         let name = SegmentName::of(block);
         let data = &mut block.data;
@@ -281,7 +281,8 @@ impl FileRecords {
         self.tail.clear(block.entry_count());
     }
 
-    /// Frees what no manifest names of a dropped segment. The rest goes after the next checkpoint, which needs space itself.
+    /// Truncates a dropped segment to the part that a manifest refers to. This frees space for the next checkpoint,
+    /// after which the rest is deleted.
     fn truncate_dropped(&self, name: SegmentName, len: u64) {
         let path = self.dir.join(name.segment_file());
         let file = self.fs.open(&path, OpenMode::Update);
@@ -292,7 +293,7 @@ impl FileRecords {
         }
     }
 
-    /// Follows a record that the tail just took.
+    /// Called after a record has been appended to the tail.
     fn written(&mut self, block: &mut Block<Segment>, time_ns: i64) {
         if let Some(times) = &mut block.data.times {
             times.push(time_ns);
@@ -301,7 +302,7 @@ impl FileRecords {
             self.flush(block);
         }
         if !self.defers_writes && self.backlog.bytes() > 0 {
-            // What cannot be written stays queued, and `is_full` tells.
+            // After a failure the bytes stay queued, and `is_full` reports it.
             self.backlog.write().ok();
         }
     }
@@ -332,7 +333,7 @@ impl Records for FileRecords {
 
     const TAKES_DAMAGED: bool = true;
 
-    /// As nats-server accounts for a file store, which is also what a record takes here.
+    /// The size that nats-server counts for a message in a file store. It equals the size of the record.
     fn message_size(&self, subject_len: usize, headers_len: usize, payload_len: usize) -> u64 {
         record::size_bytes(subject_len, headers_len, payload_len)
     }
@@ -448,7 +449,7 @@ impl Records for FileRecords {
         self.repaired.remove(&found.seq);
         self.assumed_bytes.remove(&found.seq);
         if erase == Erase::Yes && block.data.place() == Place::SharedObjects {
-            // The stream replaces the object. A former file here goes with the next two checkpoints.
+            // The stream replaces the archived object. A leftover local file is deleted within two checkpoints.
             block.data.erasures += 1;
             self.reader.drop_content(block.id);
             return self.drop_copy_of(block);
@@ -477,7 +478,7 @@ impl Records for FileRecords {
         {
             self.truncate_dropped(SegmentName::of(&block), len);
         }
-        // A running checkpoint still has its messages.
+        // A running checkpoint still includes the segment's messages.
         if let Some(writer) = block
             .data
             .writer

@@ -25,7 +25,7 @@ pub struct Filters {
     patterns: Arc<[Bytes]>,
     index: Option<Arc<FilterIndex>>,
     is_literal: bool,
-    /// Locked only within one question to one store.
+    /// Locked only for the duration of one query.
     pub(crate) cursor: Mutex<Cursor>,
 }
 
@@ -102,7 +102,7 @@ impl Filters {
         }
     }
 
-    /// Whether each of the patterns matches only what one of `other` does.
+    /// Whether each pattern is covered by one of the patterns of `other`.
     pub fn is_within(&self, other: &Filters) -> bool {
         let is_covered = |ours: &Bytes| {
             let mut theirs = other.patterns.iter();

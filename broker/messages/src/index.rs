@@ -66,7 +66,7 @@ pub struct Position {
     pub(crate) entry: usize,
 }
 
-/// A message as its store needs to know it to find its bytes.
+/// The location of a message's bytes in its store.
 #[derive(Debug, Clone, Copy)]
 pub struct Located {
     pub(crate) seq: u64,
@@ -100,13 +100,13 @@ impl<D> Index<D> {
         }
     }
 
-    /// Opens a block behind all others.
+    /// Opens a new last block.
     pub(crate) fn open_block(&mut self, base_seq: u64, data: D) {
         let id = self.take_block_id();
         self.push_block(Block::new(id, base_seq, data));
     }
 
-    /// Puts an empty resident block behind all others.
+    /// Appends an empty resident block.
     pub(crate) fn push_block(&mut self, block: Block<D>) {
         self.resident.insert(block.base_seq);
         self.blocks.push_back(block);
@@ -133,13 +133,13 @@ impl<D> Index<D> {
         self.next_block_id
     }
 
-    /// Adds a message behind all others, in the last block.
+    /// Appends a message to the last block.
     pub(crate) fn append(&mut self, seq: u64, subject: &[u8], size_bytes: u32) {
         let id = self.subjects.intern(subject);
         self.append_to(seq, id, size_bytes);
     }
 
-    /// Adds a message whose subject is not known because its record is damaged.
+    /// Adds a message whose subject is not known because its record is corrupt.
     pub(crate) fn append_unknown(&mut self, seq: u64, size_bytes: u32) {
         self.append_to(seq, UNKNOWN_SUBJECT, size_bytes);
     }
@@ -176,7 +176,8 @@ impl<D> Index<D> {
         self.last_seq = seqs.end - 1;
     }
 
-    /// Adds a message that was dead when its block was written; it only keeps its room.
+    /// Appends the entry of a message that was already dead when its block was written. It only occupies its byte
+    /// range.
     pub(crate) fn append_dead(&mut self, seq: u64, size_bytes: u32) {
         let block = self
             .blocks
@@ -189,7 +190,7 @@ impl<D> Index<D> {
     #[inline]
     pub(crate) fn block_of(&self, seq: u64) -> Option<usize> {
         let last = self.blocks.len().checked_sub(1)?;
-        // Most of what is looked for is near the end.
+        // Most lookups are for recent messages.
         match self.blocks[last].base_seq <= seq {
             true => Some(last),
             false => self
@@ -259,7 +260,7 @@ impl<D> Index<D> {
         }
     }
 
-    /// Gives a subject to a message whose record was damaged. The block of such a message is never paged.
+    /// Gives a subject to a message whose record was corrupted. The block of such a message is never paged.
     pub(crate) fn identify(&mut self, found: Located, subject: &[u8]) {
         assert!(found.is_unknown());
         let id = self.subjects.intern(subject);
@@ -270,21 +271,21 @@ impl<D> Index<D> {
         self.epoch = new_epoch();
     }
 
-    /// Takes a block without messages out.
+    /// Removes and returns the block if it has no live messages.
     pub(crate) fn take_if_empty(&mut self, block: usize) -> Option<Block<D>> {
         let block = (self.blocks[block].live == 0).then(|| self.blocks.remove(block))??;
         self.resident.remove(&block.base_seq);
         Some(block)
     }
 
-    /// Takes everything out; `last_seq` stays.
+    /// Removes and returns all blocks. `last_seq` is unchanged.
     pub(crate) fn take_all(&mut self) -> VecDeque<Block<D>> {
         (self.live, self.subjects, self.epoch) = (SeqSet::default(), Subjects::new(), new_epoch());
         (self.resident, self.oldest_ids) = Default::default();
         std::mem::take(&mut self.blocks)
     }
 
-    /// Puts a resident block with the same messages in the place of a run of blocks.
+    /// Replaces a run of blocks with one resident block that has the same messages.
     pub(crate) fn replace_blocks(&mut self, run: Range<usize>, block: Block<D>) {
         let live: u32 = self.blocks.range(run.clone()).map(|old| old.live).sum();
         assert_eq!(

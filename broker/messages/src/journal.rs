@@ -2,7 +2,8 @@
 
 /// Limits of a journal. Recounting after it has overflowed costs about as much as this many changes.
 const RUNS_MAX: usize = 256 * 1024;
-/// Readers list removed sequences one by one, so these count towards the limit almost as they are.
+/// The longest run of removals. Runs are short because readers expand them, so each removed sequence should count
+/// towards the limit.
 const REMOVAL_RUN_MAX: u64 = 4;
 const SUBJECT_BYTES_MAX: usize = 8 << 20;
 

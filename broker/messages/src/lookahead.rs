@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-/// What a reader knows of the sequences in `from..=to`: all that match are in `matches`.
+/// A reader's cached search result: `matches` holds every matching sequence in `from..=to`.
 #[derive(Default)]
 pub struct Cursor {
-    /// Of the index that this is about.
+    /// The epoch of the index that was searched.
     pub epoch: u64,
     pub from: u64,
     pub to: u64,
     pub matches: VecDeque<u64>,
-    /// Messages scanned in vain since the last complete search.
+    /// The number of non-matching messages scanned since the last complete search.
     pub mismatches: usize,
 }
 

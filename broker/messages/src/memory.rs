@@ -79,7 +79,7 @@ impl Records for MemoryRecords {
     /// A record per entry, `None` where the entry is dead.
     type Data = Vec<Option<Record>>;
 
-    /// As nats-server accounts for a memory store: sequence and time beside the bytes.
+    /// The size that nats-server counts for a message in a memory store: its bytes plus the sequence and timestamp.
     fn message_size(&self, subject_len: usize, headers_len: usize, payload_len: usize) -> u64 {
         (subject_len + headers_len + payload_len + 16) as u64
     }

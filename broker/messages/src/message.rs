@@ -17,16 +17,16 @@ pub struct StoredMessage {
     pub payload: Bytes,
 }
 
-/// What is known of a message whose record is damaged.
+/// The metadata of a message whose record is corrupt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DamagedMessage {
     pub seq: u64,
     pub time_ns: i64,
-    /// `None` if that was lost, too.
+    /// `None` if the subject was lost too.
     pub subject: Option<Bytes>,
     /// What it adds to [`State::bytes`].
     pub size_bytes: u64,
-    /// Whether nobody has its content any more.
+    /// Whether no replica has an intact copy.
     pub is_lost: bool,
 }
 
@@ -53,12 +53,12 @@ pub struct State {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Erase {
     No,
-    /// A file store overwrites the record with zeros at the next checkpoint, or writes the segment
-    /// anew without it if it is compressed. What is encrypted is only forgotten.
+    /// A file store overwrites the record with zeros at the next checkpoint, or rewrites the segment without it if it
+    /// is compressed. An encrypted record is not overwritten.
     Yes,
 }
 
-/// How a file store keeps messages that nothing is added to any more.
+/// How a file store compresses finished segments.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Compression {
     #[default]

@@ -42,11 +42,10 @@ pub trait MessageStore: Archival + Send + Sync {
     /// While this is on, appends do not wait for the disk. The caller then has to write the [backlog](Self::backlog).
     fn defer_writes(&mut self, is_on: bool);
 
-    /// The writes that wait, if they are worth a system call.
+    /// The queued writes, if there are enough to be worth a system call.
     fn backlog(&self) -> Option<&Arc<Backlog>>;
 
-    /// Takes over what another store knows of a damaged message, which is then damaged here as well. Stores in
-    /// memory refuse it.
+    /// Appends another store's metadata for a corrupt message, which is then corrupt here too. Memory stores refuse it.
     fn append_damaged(&mut self, message: &DamagedMessage) -> Result<(), Error>;
 
     /// The subject of a message, without reading it. `None` if there is none, or its subject was lost to corruption.
@@ -75,7 +74,7 @@ pub trait MessageStore: Archival + Send + Sync {
     fn get(&self, seq: u64) -> Result<Option<StoredMessage>, Error>;
 
     /// Consecutive messages of any subject from `from_seq` on, in sequence order, for sequential
-    /// readers and snapshots. Ends early before a damaged message; fails if the first is damaged.
+    /// readers and snapshots. Ends early before a corrupt message; fails if the first is corrupt.
     fn read_batch(&self, from_seq: u64, limits: ReadLimits) -> Result<Vec<StoredMessage>, Error>;
 
     /// Removes one message; false if it was not there.
@@ -99,7 +98,7 @@ pub trait MessageStore: Archival + Send + Sync {
     /// checkpoint. For installing a snapshot.
     fn reset(&mut self);
 
-    /// Known without looking at any message.
+    /// The store's totals. This reads no message.
     fn state(&self) -> State;
 
     /// [`State::bytes`] alone.
@@ -108,7 +107,7 @@ pub trait MessageStore: Archival + Send + Sync {
     /// [`State::last_seq`] alone.
     fn last_seq(&self) -> u64;
 
-    /// Time of the first message that is not damaged; 0 if there is none or the read fails. Reads that message, if it is
+    /// Time of the first message that is not corrupt; 0 if there is none or the read fails. Reads that message, if it is
     /// another one than at the last call.
     fn first_time_ns(&self) -> i64;
 
@@ -140,8 +139,8 @@ pub trait MessageStore: Archival + Send + Sync {
     /// The first sequence at or after `from_seq` whose subject matches.
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
 
-    /// The same for a reader that can wait elsewhere. Repeated with the same `filters` after [`Error::Cold`], the search
-    /// continues where it stopped.
+    /// Like `next_matching`, but may fail with [`Error::Cold`] instead of waiting for the disk. When repeated with the
+    /// same `filters`, the search continues where it stopped.
     fn try_next_matching(&self, filters: &Filters, from_seq: u64) -> Result<Option<u64>, Error>;
 
     /// The last sequence at or before `up_to_seq` whose subject matches.
@@ -165,10 +164,9 @@ pub trait MessageStore: Archival + Send + Sync {
     /// among those.
     fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error>;
 
-    /// Makes everything so far durable together with `seal`, a value of the owner (such as the log
-    /// index applied last). If it fails, what a crash leaves is this checkpoint or the previous
-    /// one, whole in either case, and [`take_seal`](crate::FileStore::take_seal) tells which. A failed call can be
-    /// repeated.
+    /// Makes all changes so far durable, together with `seal`, an opaque value such as the last applied log index.
+    /// After a failure, a crash leaves either this checkpoint or the previous one intact, and
+    /// [`take_seal`](crate::FileStore::take_seal) shows which. A failed call can be retried.
     fn checkpoint(&mut self, seal: &[u8]) -> Result<(), Error> {
         for done in self.plan_rewrites().into_iter().map_while(Rewrite::run) {
             self.rewritten(done);
@@ -195,15 +193,15 @@ pub trait MessageStore: Archival + Send + Sync {
     /// called now and then, so that thousands of idle streams stay cheap.
     fn relax(&mut self);
 
-    /// Something that is not stored as it should be: work to be done without the store, whose
-    /// result is for [`repacked`](Self::repacked). `None` when there is nothing left to do.
+    /// A job that re-encodes a segment whose encoding is out of date, or `None` if there is none. The job runs without
+    /// the store. Pass its result to [`repacked`](Self::repacked).
     fn repack(&self, compression: Compression) -> Option<Repack>;
 
     /// Renames a file that the next change adopts, so that readers need not wait for that.
     fn name_file(&self, file: &mut crate::NewFile) -> Result<(), Error>;
 
-    /// Takes over what [`repack`](Self::repack) led to. False if the messages changed too much in
-    /// the meantime. The next two checkpoints give the former files up.
+    /// Adopts the result of a [`repack`](Self::repack) job. Returns false if the segment changed too much meanwhile.
+    /// The old files are deleted within two checkpoints.
     fn repacked(&mut self, repacked: Repacked) -> Result<bool, Error>;
 
     /// What the next checkpoint needs for its indexes. [`memory_bytes`](Self::memory_bytes) includes the reserved part.
@@ -213,18 +211,18 @@ pub trait MessageStore: Archival + Send + Sync {
     /// succeeds.
     fn is_full(&self) -> bool;
 
-    /// Sequences known to be damaged, ascending.
+    /// Sequences known to be corrupt, ascending.
     fn damaged(&self) -> Vec<u64>;
 
     /// What is known of a message that cannot be read; `None` if there is none.
     fn damaged_message(&self, seq: u64) -> Option<DamagedMessage>;
 
-    /// Notes that a damaged message is damaged on every replica, so that all may decide without it.
+    /// Records that a message is corrupt on every replica, so that all of them may proceed without it.
     fn give_up(&self, seq: u64);
 
-    /// Whether a damaged message was given up.
+    /// Whether a corrupt message was given up.
     fn is_given_up(&self, seq: u64) -> bool;
 
-    /// Puts back a damaged message with a copy from a replica.
+    /// Puts back a corrupt message with a copy from a replica.
     fn repair(&mut self, message: StoredMessage) -> Result<(), Error>;
 }

@@ -19,9 +19,9 @@ pub struct Store<R: Records> {
     pub(crate) index: Index<R::Data>,
     pub(crate) records: R,
     pub(crate) totals: Totals,
-    /// Sequence and time of the first message, as it was last asked for.
+    /// The cached sequence and timestamp of the first message.
     pub(crate) first_time: Mutex<(u64, i64)>,
-    /// Present while somebody collects it.
+    /// Present while journaling is on.
     pub(crate) journal: Mutex<Option<Journal>>,
 }
 
@@ -47,7 +47,7 @@ impl<R: Records> Store<R> {
         }
     }
 
-    /// Follows a change of the index that is not listed message by message.
+    /// Called after an index change that is not journaled message by message.
     pub(crate) fn overflow_journal(&mut self) {
         if let Some(journal) = self.journal.get_mut() {
             journal.overflow();
@@ -123,14 +123,14 @@ impl<R: Records> Store<R> {
             match self.time(found) {
                 Ok(time_ns) => return Ok(Some((found, time_ns))),
                 Err(Error::Damaged { .. }) => {}
-                // Expiry would take a skipped message for an old one.
+                // Do not skip the message, because expiry would treat it as old.
                 Err(error) => return Err(error),
             }
         }
         Ok(None)
     }
 
-    /// False only if no message up to the end of this block is reached.
+    /// Returns false only if no message up to the end of this block satisfies `is_reached`.
     pub(crate) fn may_reach(
         &self,
         block: usize,
@@ -149,7 +149,7 @@ impl<R: Records> Store<R> {
         }
     }
 
-    /// The first readable message of a block that is reached.
+    /// The first readable message of a block that satisfies `is_reached`.
     pub(crate) fn first_reached(
         &self,
         at: usize,

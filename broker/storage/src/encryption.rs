@@ -29,10 +29,10 @@ pub(crate) const SALT_SIZE_BYTES: usize = 16;
 const HEAD_SIZE_BYTES: usize = 4 + SALT_SIZE_BYTES + 8;
 const TAG_SIZE_BYTES: usize = 16;
 
-/// What a piece grows by when it is encrypted.
+/// The bytes that encryption adds to a piece.
 pub const OVERHEAD_BYTES: usize = HEAD_SIZE_BYTES + TAG_SIZE_BYTES;
 
-/// How pieces are encrypted. Both also prove that nobody changed them.
+/// The cipher for pieces. Both choices are authenticated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Cipher {
     #[default]
@@ -43,18 +43,18 @@ pub enum Cipher {
 /// The first byte of a shared key is the position of its cipher here.
 const SHARED_CIPHERS: [Cipher; 2] = [Cipher::ChaCha20Poly1305, Cipher::Aes256Gcm];
 
-/// A key made by the server, and what it is for.
+/// A key that the server generated, with its cipher.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DataKey {
     pub cipher: Cipher,
     pub bytes: [u8; KEY_SIZE_BYTES],
 }
 
-/// The data keys of a store, and what this start of the server encrypts with.
+/// A store's data keys, and the derived key that this run of the server encrypts with.
 pub struct Keys {
-    /// Tells this store from others.
+    /// Identifies the store.
     store: u64,
-    /// By number. The last one encrypts.
+    /// The data keys by number. The last one is used to encrypt.
     data: BTreeMap<u32, DataKey>,
     salt: [u8; SALT_SIZE_BYTES],
     key: LessSafeKey,
@@ -71,7 +71,7 @@ impl Cipher {
 }
 
 impl Keys {
-    /// `salt` must be random, and another one at every start.
+    /// `salt` must be random, and different at every start.
     pub(crate) fn new(
         store: u64,
         data: BTreeMap<u32, DataKey>,
@@ -118,7 +118,7 @@ impl Keys {
         key
     }
 
-    /// A number that tells the store of these keys from others.
+    /// The ID of the store that these keys belong to.
     pub fn store(&self) -> u64 {
         self.store
     }
@@ -134,7 +134,7 @@ impl Keys {
         self.seal_parts(context, &[content], out);
     }
 
-    /// The same for a content in several parts.
+    /// Like `seal`, for content in several parts.
     pub fn seal_parts(&self, context: &[u8], parts: &[&[u8]], out: &mut Vec<u8>) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         out.reserve(parts.iter().map(|part| part.len()).sum::<usize>() + OVERHEAD_BYTES);
@@ -148,12 +148,12 @@ impl Keys {
             Aad::from(context),
             &mut out[start..],
         );
-        // The only reason to fail is a length that no memory holds.
+        // Sealing fails only for a length that cannot fit in memory.
         let tag = sealed.expect("content of less than 64 GiB");
         out.extend_from_slice(tag.as_ref());
     }
 
-    /// The content of a sealed piece, unless it is damaged or of another store.
+    /// Decrypts a sealed piece. Returns `None` if it is corrupt or belongs to another store.
     pub fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (head, rest) = sealed.split_first_chunk::<HEAD_SIZE_BYTES>()?;
         let (number, rest_of_head) = head.split_first_chunk::<4>()?;
@@ -178,7 +178,7 @@ impl Keys {
 }
 
 impl DataKey {
-    /// The key of one start of the server.
+    /// Derives the key for one run of the server.
     fn derive(&self, salt: &[u8]) -> LessSafeKey {
         let algorithm = self.cipher.algorithm();
         let extracted = Salt::new(HKDF_SHA256, salt).extract(&self.bytes);
@@ -193,7 +193,7 @@ pub(crate) fn nonce(count: u64) -> Nonce {
     Nonce::assume_unique_for_key(bytes)
 }
 
-/// Whether a file that begins like this holds keys. It is not encrypted with any of them.
+/// Whether a file that starts with these bytes is a key file. Key files are not encrypted with a data key.
 pub(crate) fn is_key_file(start: &[u8]) -> bool {
     start.starts_with(KEY_FILE_MAGIC)
 }

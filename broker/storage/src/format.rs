@@ -25,7 +25,7 @@ impl Format {
         Format { name, newest }
     }
 
-    /// Refuses a newer version. Verify the checksum first, or corruption passes for one.
+    /// Refuses a newer version. Verify the checksum first, or corruption could be mistaken for a newer version.
     pub fn check(self, version: u32) -> Result<(), NewerFormat> {
         match version <= self.newest {
             true => Ok(()),
@@ -48,7 +48,7 @@ pub fn check_magic(name: &'static str, magic: &[u8; 8], content: &[u8]) -> Resul
 }
 
 impl NewerFormat {
-    /// The refusal inside an I/O error, if it is one.
+    /// Extracts this error from an I/O error that wraps it.
     pub fn of(error: &io::Error) -> Option<NewerFormat> {
         error.get_ref()?.downcast_ref().copied()
     }

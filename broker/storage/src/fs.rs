@@ -1,4 +1,4 @@
-//! The file system seam: everything the broker asks of a disk, as two object-safe traits.
+//! The file system abstraction: all disk operations of the broker, as two object-safe traits.
 
 use std::borrow::Cow;
 use std::io::{self, IoSlice};
@@ -44,7 +44,7 @@ pub struct DirEntry {
     pub is_dir: bool,
 }
 
-/// Room on the volume that holds a path, in bytes.
+/// The size and free space of the volume that holds a path, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     pub total: u64,
@@ -52,7 +52,7 @@ pub struct Space {
     pub free: u64,
 }
 
-/// A file apart from its names.
+/// A file's identity and link count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inode {
     /// Unique among the files that exist on a volume.
@@ -93,8 +93,8 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Takes an exclusive advisory lock on a file (created if absent). Fails with
     /// [`io::ErrorKind::WouldBlock`] when another holder has it.
     fn lock(&self, path: &Path) -> io::Result<LockGuard>;
-    /// What to encrypt content with before it is written, if at all. [`read_file`] and
-    /// [`write_file`] do so; who reads and writes parts of files has to do it himself.
+    /// The keys for encrypting content, if the store is encrypted. [`read_file`] and [`write_file`] apply them. Callers
+    /// that access parts of files must do so themselves.
     fn keys(&self) -> Option<&Keys> {
         None
     }
@@ -104,24 +104,23 @@ pub trait FileSystem: Send + Sync + 'static {
 pub trait File: Send + Sync {
     /// Reads up to `buf.len()` bytes; fewer means the end of the file, 0 that `offset` is past it.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Fills `buf` without waiting for the device. False if only [`File::read_at`] can tell what is there.
+    /// Fills `buf` without waiting for the device. Returns false if the caller must use [`File::read_at`] instead.
     fn read_cached_at(&self, _buf: &mut [u8], _offset: u64) -> bool {
         false
     }
     /// Writes all of `buf`, extending the file if needed.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
-    /// Writes all buffers one behind the other, extending the file if needed.
+    /// Writes all buffers consecutively, extending the file if needed.
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// Makes the content (and the length) durable. After an error the content is unknown: do not
-    /// call again and hope.
+    /// Makes the content and the length durable. After an error the content is unknown, and a retry proves nothing.
     fn sync_data(&self) -> io::Result<()>;
     /// Cuts the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Reserves room up to `len` bytes (extending the file with zeros), so that later writes below
     /// `len` do not run out of space. Fails with [`io::ErrorKind::StorageFull`] when there is none.
     fn allocate(&self, len: u64) -> io::Result<()>;
-    /// Where the last stretch ends that was ever written. The rest was reserved or skipped and is all
-    /// zeros, which is learnt here without reading them. The length of the file where nobody can tell.
+    /// The end of the last extent that was ever written. Everything after it is zeros, so it need not be read. Returns
+    /// the file's length if the file system cannot report extents.
     fn data_end(&self) -> io::Result<u64>;
     /// Replaces a range with zeros that take no space. The length stays. Not every file system can.
     fn punch_hole(&self, range: Range<u64>) -> io::Result<()>;
@@ -147,18 +146,18 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], offset: u64) -> io::Result
     Ok(())
 }
 
-/// In front of a whole file that is encrypted.
+/// The prefix of a file that is encrypted as a whole.
 const ENCRYPTED: &[u8; 8] = b"weirencr";
 
 /// Reads a whole file of at most `limit_bytes`; a longer one is an [`io::ErrorKind::InvalidData`]
-/// error, so that a damaged or foreign file cannot fill the memory. A file that is encrypted and
-/// damaged is returned as it is: its reader has a checksum of its own.
+/// error, so that a corrupt or foreign file cannot fill the memory. A file that is encrypted and
+/// corrupt is returned as it is: its reader has a checksum of its own.
 pub fn read_file(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::Result<Vec<u8>> {
     let room_bytes = limit_bytes.saturating_add(encryption_room(fs));
     Ok(decrypted(fs, read_plain(fs, path, room_bytes)?))
 }
 
-/// What a whole file may grow by when it is encrypted.
+/// The bytes that encryption may add to a whole file.
 fn encryption_room(fs: &dyn FileSystem) -> u64 {
     match fs.keys() {
         Some(_) => (ENCRYPTED.len() + encryption::OVERHEAD_BYTES) as u64,
@@ -166,15 +165,14 @@ fn encryption_room(fs: &dyn FileSystem) -> u64 {
     }
 }
 
-/// The content of a whole file, or the file as it is if it is not encrypted or damaged.
+/// Decrypts a whole file. Returns the bytes unchanged if the file is unencrypted or corrupt.
 fn decrypted(fs: &dyn FileSystem, bytes: Vec<u8>) -> Vec<u8> {
     let sealed = bytes.strip_prefix(ENCRYPTED).zip(fs.keys());
     let content = sealed.and_then(|(sealed, keys)| keys.open(ENCRYPTED, sealed));
     content.unwrap_or(bytes)
 }
 
-/// Writes a whole file again if it is not encrypted with the newest of the present keys. Whether it
-/// was necessary.
+/// Rewrites a whole file unless it is encrypted with the newest key. Returns whether it was rewritten.
 pub fn refresh_file(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::Result<bool> {
     let Some(keys) = fs.keys() else {
         return Ok(false);
@@ -195,7 +193,7 @@ pub fn refresh_file(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::R
         content => content?,
     };
     if content.starts_with(ENCRYPTED) || twice::is_twice(&content) {
-        // It is damaged; whoever needs it will find out.
+        // The file is corrupt, which its reader will detect.
         return Ok(false);
     }
     match is_twice {
@@ -263,7 +261,7 @@ pub(crate) fn write_plain_atomic(fs: &dyn FileSystem, path: &Path, bytes: &[u8])
     fs.sync_dir(parent(path))
 }
 
-/// Puts a file with these parts in the place of another, in one step. Durable once the directory is synced.
+/// Atomically replaces a file with these parts. The change is durable once the directory is synced.
 fn replace_file(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let tmp = temporary_path(path);
     let file = write_plain(fs, &tmp, parts)?;

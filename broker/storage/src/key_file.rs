@@ -30,20 +30,20 @@ const ENTRY_SIZE_BYTES: usize = 4 + 1 + KEY_SIZE_BYTES;
 const CHACHA: u8 = 0;
 const AES: u8 = 1;
 
-/// From here on another key comes without a new data key.
+/// Once there are this many data keys, rotating the configured key adds no new one.
 const DATA_KEYS_MAX: usize = 4096;
 
 /// How often a configured key is hashed, so that guessing a short one takes long. A tenth of a
 /// second or so.
 pub const STRETCHING_ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
-/// A damaged file must not keep the server busy for ever.
+/// A corrupt file must not keep the server busy for ever.
 const ROUNDS_MAX: u32 = 10_000_000;
 
-/// What a person configured.
+/// The configured encryption settings.
 #[derive(Clone)]
 pub struct Secrets {
     pub key: String,
-    /// The key before this one, while there may be a store that still has it.
+    /// The previous key, for stores that may still be encrypted with it.
     pub previous: Option<String>,
     pub cipher: Cipher,
     /// For new key files; [`STRETCHING_ROUNDS`] outside of tests.
@@ -71,25 +71,25 @@ pub enum Error {
     Io(PathBuf, io::Error),
 }
 
-/// What the file says.
+/// The decoded content of a key file.
 #[derive(Clone, PartialEq, Eq)]
 struct KeyFile {
     store: u64,
     data: BTreeMap<u32, DataKey>,
 }
 
-/// One of the two files as found.
+/// The state of one of the two key files.
 #[derive(PartialEq, Eq)]
 enum Found {
     Absent,
     Damaged,
-    /// Without the checksum.
+    /// The file's content, without its checksum.
     Whole(Vec<u8>),
 }
 
-/// Opens the keys of the store in `dir`, which are made if there are none, or puts a new configured
-/// key in force. `None` for a store that is not encrypted and is not to be. `entropy` must be
-/// random, and other bytes each time.
+/// Opens the keys of the store in `dir`. Creates them if there are none, and rotates them if the configured key is new.
+/// Returns `None` if the store is unencrypted and no key is configured. `entropy` must be random, and different for
+/// each call.
 pub fn open(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -154,8 +154,8 @@ fn find(fs: &dyn FileSystem, path: &Path) -> io::Result<Found> {
     })
 }
 
-/// What one of the files says, and whether the configured key opened it rather than the one before.
-/// After a crash in between there is one file of each, and the one of the new key has all keys.
+/// Decrypts one of the key files. Also returns whether the current key opened it, rather than the previous one. A crash
+/// during rotation leaves one file for each key, and the new key's file has all data keys.
 fn unlock(dir: &Path, found: &[Found], secrets: &Secrets) -> Result<(KeyFile, bool), Error> {
     let mut whole: Vec<&Vec<u8>> = found
         .iter()
@@ -244,8 +244,7 @@ impl KeyFile {
     }
 }
 
-/// The key that a configured one becomes. With a fresh salt it encrypts one file only, so that its
-/// nonce may always be the same.
+/// Derives an encryption key from a configured key. Each salt is used for one file only, so the nonce can be constant.
 fn stretch(key: &str, salt: &[u8; SALT_SIZE_BYTES], rounds: NonZeroU32) -> LessSafeKey {
     let mut bytes = [0; KEY_SIZE_BYTES];
     pbkdf2::derive(
@@ -264,7 +263,7 @@ fn random(entropy: &[u8; 32], purpose: &str) -> [u8; 32] {
     first_bytes(hmac::sign(&key, purpose.as_bytes()).as_ref())
 }
 
-/// The first bytes of more.
+/// The first `N` bytes of a longer slice.
 fn first_bytes<const N: usize>(bytes: &[u8]) -> [u8; N] {
     *bytes.first_chunk().expect("no more than 32 are needed")
 }

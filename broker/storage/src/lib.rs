@@ -1,16 +1,14 @@
-//! The file system seam and the write-ahead log that all streams share.
+//! The file system abstraction, and the write-ahead log that all streams share.
 //!
-//! Two things live here. [`fs`] is the only way any crate of the broker reaches a disk: a small
-//! object-safe trait with a real implementation ([`fs::DiskFs`]) and a simulated one
-//! ([`fs::SimFs`]) that crashes, tears writes, fills up and rots on command. [`wal`] is the one
-//! log per server through which every durable fact passes, so that a thousand busy groups cost
-//! one `fdatasync` per batch and not a thousand.
+//! [`fs`] is the only way in which any crate of the broker reaches a disk. It is a small object-safe trait with a real
+//! implementation ([`fs::DiskFs`]) and a simulated one ([`fs::SimFs`]) that can crash, tear writes, fill up and corrupt
+//! data. [`wal`] is the one log per server through which every durable change passes, so that a thousand busy groups
+//! cost one `fdatasync` per batch and not a thousand.
 //!
-//! [`encryption`] keeps others from reading any of it, with the keys from the [`key_file`].
+//! [`encryption`] encrypts both at rest, with the keys from the [`key_file`].
 //!
-//! This crate must not know what a stream, a vote or a message is: it stores bytes for numbered
-//! groups. Only [`wal::Wal::run_writer`] starts threads, and only the real disk reads a clock that the
-//! caller did not provide.
+//! This crate must not know what a stream, a vote or a message is: it stores bytes for numbered groups. Only
+//! [`wal::Wal::run_writer`] starts threads, and only the real disk reads a clock that the caller did not provide.
 //!
 //! Start with [`fs::FileSystem`], then [`wal::Wal`] and [`wal::Log`].
 

@@ -54,7 +54,7 @@ pub use open::LOCK_NAME;
 pub use options::{OnFatal, Options, SyncPolicy, monotonic_clock};
 pub use stats::{BUCKETS, Histogram, Stats};
 
-/// What its owner and encryption add to an entry at most.
+/// The most bytes that the log's owner and encryption add to an entry.
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 
 /// Names one log among those that share the files.
@@ -67,7 +67,7 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// A stretch of a segment whose bytes were durable once and are not readable any more.
+/// A range of a segment that was durable and is no longer readable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// Number of the segment file.
@@ -75,20 +75,20 @@ pub struct Damage {
     /// Where in the file, in bytes.
     pub offset: u64,
     pub len: u64,
-    /// Whose records were lost; `None` when that cannot be told, so any group may be affected.
+    /// The groups whose records were lost. `None` if they are unknown, so that any group may be affected.
     pub groups: Option<Vec<GroupId>>,
-    /// Groups whose log was dropped since, so that nothing of it is missing.
+    /// The groups whose log has been removed since, and which are therefore no longer affected.
     pub repaired: BTreeSet<GroupId>,
 }
 
-/// What a group lost to damage.
+/// Whether a group lost data to corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
     Nothing,
-    /// Records of groups that cannot be told were lost; nothing of this group is known to be
-    /// missing, but its latest entries or values may be.
+    /// Records of unknown groups were lost. This group has no known gap, but its latest entries or values may be
+    /// missing.
     Possible,
-    /// Entries or values of it were lost.
+    /// Entries or values of this group were lost.
     Certain,
 }
 
@@ -99,8 +99,8 @@ impl Damage {
         !self.repaired.contains(&group) && self.groups.as_ref().is_none_or(is_meant)
     }
 
-    /// Whether any group may still miss something. Which groups there are is not known here, so
-    /// damage to unknown ones counts until [`Wal::damage_handled`].
+    /// Whether any group may still be missing data. The set of groups is not known here, so corruption of unknown
+    /// groups counts until [`Wal::damage_handled`].
     fn is_open(&self) -> bool {
         let is_missed = |group: &GroupId| !self.repaired.contains(group);
         self.groups
@@ -115,12 +115,12 @@ pub struct Wal {
     core: Arc<Core>,
 }
 
-/// The log of one group. A handle: clones are cheap and mean the same log.
+/// The log of one group. Clones are cheap handles to the same log.
 ///
-/// `done` callbacks run on a writer's thread, within [`Log::write`] or, where no sync is waited for, within any
-/// call that changes a log; in the order of the calls that passed them, and exactly once when the call returned
-/// `Ok`. They must be quick, take no lock that is held during such calls, and call neither
-/// [`Wal::commit_pending`] nor [`Wal::close`]. A call that returns an error has changed nothing and drops `done`.
+/// `done` callbacks run on a writer thread, inside [`Log::write`], or, if no sync is awaited, inside any call that
+/// changes a log. They run in call order, exactly once for each call that returned `Ok`. They must be quick, take no
+/// lock that is held during such calls, and call neither [`Wal::commit_pending`] nor [`Wal::close`]. A call that
+/// returns an error has changed nothing and drops `done`.
 #[derive(Clone)]
 pub struct Log {
     core: Arc<Core>,
@@ -136,8 +136,8 @@ impl Wal {
         })
     }
 
-    /// Lets appends be answered while their segment is provisional, so that a roll delays none. After a crash, a release
-    /// that knows no provisional segments would miss them.
+    /// Lets appends be acknowledged while their segment is provisional, so that a segment roll does not delay them.
+    /// After a crash, a release without provisional segments would lose those appends.
     pub fn allow_provisional_segments(&self) {
         self.core.shared.lock().allows_provisional = true;
     }
@@ -157,8 +157,8 @@ impl Wal {
         kept.map(|(id, _)| *id).collect()
     }
 
-    /// Forgets all entries and values of a group at once, and what damage took of them; durable
-    /// with the next commit.
+    /// Removes all entries and values of a group at once, and clears its corruption. This is durable with the next
+    /// commit.
     pub fn remove(&self, group: GroupId) -> Result<(), Error> {
         let mut shared = self.core.shared.lock();
         shared.remove(group)?;
@@ -166,28 +166,27 @@ impl Wal {
         Ok(())
     }
 
-    /// Damage found by [`Wal::open`] or by a read. The segments concerned are kept, so that a
+    /// Corruption found by [`Wal::open`] or by a read. The segments concerned are kept, so that a
     /// restart finds it again, until all groups concerned were removed or [`Wal::damage_handled`].
     pub fn damaged(&self) -> Vec<Damage> {
         self.core.shared.lock().damage.clone()
     }
 
-    /// What a group lost to damage.
+    /// Whether a group lost data to corruption.
     pub fn loss(&self, group: GroupId) -> Loss {
         self.core.shared.lock().loss(group)
     }
 
-    /// Says that every affected group was repaired or given up, so that damaged segments may go.
-    /// Until the entries in them are purged, see [`Wal::groups_to_checkpoint`], a restart finds the
-    /// damage again.
+    /// Declares that every affected group was repaired or given up, so that corrupt segments may be deleted. A restart
+    /// finds the corruption again until their entries are purged; see [`Wal::groups_to_checkpoint`].
     pub fn damage_handled(&self) {
         let mut shared = self.core.shared.lock();
         shared.retire_damage();
         self.core.wake_helpers(&shared);
     }
 
-    /// Writes down what a group lost to damage, if anything, so that it is known without the segments concerned. To
-    /// be done for groups that nobody can repair now, before [`Wal::damage_handled`]. True once it is written.
+    /// Persists a group's loss, if any, so that it is still known once the corrupt segments are deleted. Call it before
+    /// [`Wal::damage_handled`] for groups that cannot be repaired now. Returns true once the record is written.
     pub fn remember_loss(&self, group: GroupId) -> Result<bool, Error> {
         let mut shared = self.core.shared.lock();
         let is_written = shared.remember_loss(group)?;
@@ -195,20 +194,21 @@ impl Wal {
         Ok(is_written)
     }
 
-    /// Copies some of what a group has in the oldest segment to the end of the log, so that the segment can be
-    /// reused although the group cannot checkpoint. To be called again as long as that is so.
+    /// Copies some of a group's entries from the oldest segment to the end of the log, so that the segment can be
+    /// reused although the group cannot checkpoint. Call it repeatedly while the group still holds that segment.
     pub fn move_entries(&self, group: GroupId) -> Result<(), Error> {
         self.core.move_entries(group)
     }
 
-    /// One group commit: takes the queue (up to `batch_limit_bytes`), writes it, syncs once, fires
-    /// the callbacks; then upkeep of the files. A driver calls it until it returns `false`: there
-    /// is then nothing to do, or the disk is full and the next attempt is worth it in a while.
+    /// Runs one group commit: writes the queue (up to `batch_limit_bytes`), syncs once, fires the callbacks, and
+    /// maintains the files. Call it until it returns `false`, which means that there is nothing to do, or that the disk
+    /// is full and the caller should retry later.
     pub fn commit_pending(&self) -> bool {
         self.core.commit_pending()
     }
 
-    /// Commits until [`Wal::close`]; blocks the calling thread, which must be its own, and runs two more.
+    /// Commits until [`Wal::close`]. It blocks the calling thread, which must be a dedicated one, and starts two more
+    /// threads.
     pub fn run_writer(&self) {
         self.core.run_writer()
     }
@@ -226,14 +226,14 @@ impl Wal {
             .is_some_and(|turn| core.flush(&turn, |writer| core.is_sync_due(writer)))
     }
 
-    /// When the log is larger than `size_limit_bytes`, or damaged segments are to go: the groups
+    /// When the log is larger than `size_limit_bytes`, or corrupt segments are to go: the groups
     /// whose entries keep the oldest segment from being reused. They should checkpoint and [`Log::purge_to`].
     pub fn groups_to_checkpoint(&self) -> Vec<GroupId> {
         self.core.shared.lock().groups_to_checkpoint()
     }
 
-    /// When the log is larger than this: the groups whose entries keep the oldest segment from being reused. A
-    /// restart reads all segments, also what is not needed any more in them.
+    /// The groups whose entries keep the oldest segment from being reused, if the log is larger than `size_bytes`. A
+    /// restart reads all segments, including their obsolete records.
     pub fn groups_in_oldest_segment(&self, size_bytes: u64) -> Vec<GroupId> {
         let shared = self.core.shared.lock();
         match shared.segments.size() > size_bytes {
@@ -247,7 +247,7 @@ impl Wal {
         self.core.shared.lock().groups_in_sealed_segments()
     }
 
-    /// Says that the checkpoints that were due have been written, or tried. See [`Wal::is_ahead_of_checkpoints`].
+    /// Records that the checkpoints that were due have been written or attempted. See [`Wal::is_ahead_of_checkpoints`].
     pub fn reviewed(&self) {
         let free_bytes = self.core.store.free_bytes();
         let mut shared = self.core.shared.lock();
@@ -255,12 +255,13 @@ impl Wal {
         self.core.publish_limits(&shared);
     }
 
-    /// Whether the log has grown by its size limit since it was last [reviewed](Wal::reviewed). Whoever can wait should.
+    /// Whether the log has grown by its size limit since it was last [reviewed](Wal::reviewed). Callers that can delay
+    /// their appends should then do so.
     pub fn is_ahead_of_checkpoints(&self) -> bool {
         self.core.is_ahead_of_checkpoints.load(Ordering::Relaxed)
     }
 
-    /// Under [`SyncPolicy::Interval`]: syncs early if that lets segments go. Blocks meanwhile.
+    /// Under [`SyncPolicy::Interval`]: syncs early if that allows segments to be reclaimed. Blocks meanwhile.
     pub fn sync_purges(&self) {
         let shared = self.core.shared.lock();
         let is_worth_it = shared.unsynced
@@ -292,13 +293,13 @@ impl Wal {
         !self.is_full() || self.core.shared.lock().has_space(need())
     }
 
-    /// Gives back to the disk most of what the log holds ready for itself, for others that have no room; `false` if that is
-    /// nothing. The log is full until it finds room again, for which it looks a little later.
+    /// Frees most of the preallocated spare segment, for other writers that lack space. Returns `false` if there is
+    /// nothing to free. The log is then full until it allocates a new spare, which it tries a little later.
     pub fn give_up_spare(&self) -> Result<bool, Error> {
         self.core.give_up_spare()
     }
 
-    /// What the log did so far.
+    /// The log's statistics.
     pub fn stats(&self) -> Stats {
         self.core.shared.lock().stats()
     }
@@ -343,7 +344,7 @@ impl Log {
         self.change(|shared| shared.append(self.group, first_index, entries, Box::new(done)))
     }
 
-    /// As [`Log::append`], but has nothing written before [`Log::write`], which must follow.
+    /// Like [`Log::append`], but starts no write. The caller must follow it with [`Log::write`].
     pub fn append_lazy(
         &self,
         first_index: u64,
@@ -355,8 +356,9 @@ impl Log {
             .map(drop)
     }
 
-    /// Has what was appended written. A caller that `rests` until it is durable may have to do that itself and
-    /// block for a sync, if syncs are quick and nobody else seems to have something for the same one.
+    /// Starts writing the appended entries. If the caller is idle until they are durable (`rests`), its thread may do
+    /// the write and the sync. That happens only if syncs are fast and no other appender seems likely to share this
+    /// one.
     pub fn write(&self, rests: bool) {
         let shared = self.core.shared.lock();
         if !shared.queue.is_empty() {
@@ -432,14 +434,14 @@ impl Log {
         (first_index..).zip(entries).map(prepare).collect()
     }
 
-    /// Makes a change and has it written.
+    /// Queues a change and starts writing it.
     fn change(&self, act: impl FnOnce(&mut Shared) -> Result<(), Error>) -> Result<(), Error> {
         let shared = self.queue(act)?;
         self.core.write_soon(shared, false);
         Ok(())
     }
 
-    /// Makes a change, or has the writer woken for the room it lacks.
+    /// Queues a change. If there is no space for it, wakes the writer to make some.
     fn queue(
         &self,
         act: impl FnOnce(&mut Shared) -> Result<(), Error>,

@@ -32,17 +32,17 @@ mod upload;
 #[cfg(test)]
 mod tests;
 
-/// Ends the name of what is known of a segment in shared objects. No object has such a name.
+/// The file name suffix for the metadata of a segment in shared objects. No object's name has this suffix.
 const SHARED_SUFFIX: &str = "-shared";
 
-/// What is known of the content of an archived segment.
+/// The metadata of an archived segment's content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Object {
-    /// Tells it from other attempts to archive a segment of the same name.
+    /// Distinguishes this upload from other attempts to archive a segment of the same name.
     pub(super) tag: u64,
-    /// Of the segment's file.
+    /// The size of the segment's file.
     pub(super) size_bytes: u64,
-    /// Of an own object.
+    /// The checksum of the object, if it is this store's own object.
     pub(super) crc: u32,
     /// See [`Place::SharedObjects`].
     pub(super) is_shared: bool,
@@ -69,7 +69,7 @@ impl Object {
     }
 }
 
-/// The file with what remains of a segment whose object has this name.
+/// The name of the local index file of the archived segment with this object name.
 pub(super) fn remains_file(object: &str) -> String {
     format!("{object}.arc")
 }
@@ -210,7 +210,8 @@ impl Archival for FileStore {
 }
 
 impl FileRecords {
-    /// Lets go of the copy, the remains and the own object of a block that is dropped or gets its content elsewhere.
+    /// Releases the downloaded copy, the local index and the own object of a block that is dropped or whose content
+    /// moves.
     pub(super) fn leave_archive(&mut self, block: &Block<Segment>) {
         if let Some(object) = block.data.archived {
             self.drop_copy_of(block);
@@ -219,7 +220,7 @@ impl FileRecords {
         }
     }
 
-    /// Whether a block has messages that are corrupt, or were until a moment ago.
+    /// Whether a block has messages that are corrupt, or are repaired but not rewritten yet.
     pub(super) fn has_corruption(&self, block: &Block<Segment>) -> bool {
         self.damaged.lock().range(block.seqs()).next().is_some()
             || self.repaired.range(block.seqs()).next().is_some()

@@ -1,6 +1,6 @@
-//! Bytes of segments that wait to be written, so that nothing has to wait for the disk while it has the store locked.
+//! Queues segment writes, so that no caller waits for the disk while it holds the store's lock.
 //!
-//! The store only queues. Whoever has a [`Backlog`] writes, and readers see queued bytes through an [`Overlay`]. What
+//! The store only queues. The holder of a [`Backlog`] writes, and readers see queued bytes through an [`Overlay`]. What
 //! cannot be written stays queued.
 
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ pub struct Backlog {
     segments: Mutex<VecDeque<Arc<SegmentWriter>>>,
     bytes: AtomicUsize,
     has_failed: AtomicBool,
-    /// Held while it writes.
+    /// Held during a write, so that only one runs at a time.
     turn: Mutex<()>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct SegmentWriter {
 
 #[derive(Default)]
 struct Queue {
-    /// With their offsets. They follow each other, and everything before them is in the file.
+    /// The queued chunks with their file offsets. They are contiguous, and all earlier bytes are in the file.
     parts: VecDeque<(u64, Bytes)>,
     file: Option<Arc<dyn File>>,
     /// Nothing more is queued, so the file is not kept open.
@@ -138,7 +138,7 @@ impl SegmentWriter {
         };
         let file = self.file()?;
         if offset == 0 {
-            // A file of an abandoned future may have had this name.
+            // A file with this name may be left over from writes that a crash rolled back.
             file.set_len(0)?;
         }
         let slices = Vec::from_iter(parts.iter().map(|(_, bytes)| IoSlice::new(bytes)));
@@ -153,7 +153,7 @@ impl SegmentWriter {
 /// A segment's file as it will be when its queue is written.
 pub(super) struct Overlay {
     writer: Arc<SegmentWriter>,
-    /// It may not exist yet.
+    /// Opened on demand, because the file may not exist yet.
     file: OnceLock<Arc<dyn File>>,
 }
 
@@ -171,8 +171,8 @@ impl Overlay {
         Ok(self.file.get_or_init(|| file))
     }
 
-    /// Copies the queued part of a read. Returns how many bytes before it are in the file, and the length of the whole;
-    /// `None` if the read ends before the queue.
+    /// Copies the queued part of a read. Returns the number of leading bytes that must come from the file, and the
+    /// total length. Returns `None` if the read ends before the queued bytes.
     fn copy_queued(&self, buf: &mut [u8], offset: u64) -> Option<(usize, usize)> {
         let parts = &self.writer.queue.lock().parts;
         let in_file = parts.front()?.0.saturating_sub(offset);

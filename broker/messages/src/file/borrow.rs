@@ -33,12 +33,12 @@ mod tests;
 /// How many WAL segments one segment borrows from. Each costs its readers an open file.
 pub(super) const LINKS_MAX: usize = 8;
 
-/// What a segment has borrowed.
+/// The payloads that a segment references in WAL files.
 #[derive(Debug, Clone)]
 pub(super) struct Borrowed {
-    /// `None` if it is corrupt, and with it the segment.
+    /// `None` if the map is corrupt, which makes the segment corrupt too.
     map: Option<Arc<RwLock<Map>>>,
-    /// Of its links, in order. A WAL segment with an unclaimed link is kept whole.
+    /// One claim for each hard link, in order. A WAL segment with an unclaimed link is kept whole.
     claims: Vec<Arc<Claim>>,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Lender {
     log: Log,
     /// The command that is being applied, with its index.
     command: Option<(u64, Bytes)>,
-    /// Asked for at the command's first large payload.
+    /// Requested when the command's first large payload is stored.
     loan: Option<Loan>,
 }
 
@@ -170,7 +170,7 @@ impl FileStore {
                     let path = self.records.dir.join(name.link_file(link));
                     log.claim(&path, map.wal_ranges(link)).ok()
                 };
-                // A crash may have left further links, of which nothing is needed.
+                // A crash may have left extra links, whose data is not needed.
                 *claims = (0..LINKS_MAX).map_while(claim).collect();
             }
         }
@@ -190,8 +190,9 @@ impl FileRecords {
         self.lender.as_mut()?.locate(payload)
     }
 
-    /// Finishes a segment that has borrowed from another WAL segment than this payload is in. A small one takes another
-    /// link instead, or at last copies, since compaction would copy all of it.
+    /// Finishes the segment if it borrows from a different WAL segment than the one with this payload. A small segment
+    /// stays open, because compaction would copy all of it. It adds a link instead, or copies the payload once it has
+    /// too many.
     pub(super) fn finish_for_loan(&mut self, block: &mut Block<Segment>, payload: &[u8]) {
         if let Some(borrowed) = &block.data.borrowed
             && !self.is_small(block)
@@ -203,7 +204,8 @@ impl FileRecords {
         }
     }
 
-    /// Writes the block's newest record without its payload. `None` if it has to go to the tail.
+    /// Writes the block's newest record without its payload. Returns `None` if the record must be copied to the tail
+    /// instead.
     pub(super) fn write_borrowing(
         &mut self,
         block: &mut Block<Segment>,

@@ -18,7 +18,7 @@ use storage::fs::{FileSystem, OpenMode, read_file, write_file};
 use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint};
 use crate::index::{Index, PagedSummary};
 
-/// Changes of up to this part of a segment's size stay in the manifest, which every checkpoint writes.
+/// Changes stay in the manifest, which every checkpoint rewrites, up to the segment size divided by this.
 const SEGMENT_PER_INLINE: u32 = 128;
 const PART_BYTES_MAX: u64 = 1 << 32;
 
@@ -113,7 +113,7 @@ impl StoredCatalog {
         for (name, summary) in subjects {
             index.subjects.restore_paged(name, summary);
         }
-        // They are in no part yet.
+        // The inline changes are not in any part yet.
         let mut from = Decoder {
             rest: &self.changes,
         };
@@ -177,17 +177,17 @@ impl Catalog {
         }
     }
 
-    /// The files that the manifest which was captured last does not need.
+    /// The files that the most recently captured manifest does not need.
     pub(super) fn obsolete_files(&self) -> impl Iterator<Item = String> {
         self.obsolete.iter().copied().map(part_file)
     }
 
-    /// Takes note of a checkpoint that is durable.
+    /// Records that a checkpoint has become durable.
     pub(super) fn checkpointed(&mut self) {
         self.obsolete.clear();
     }
 
-    /// Takes note that the last captured part may not have been written.
+    /// Records that the last captured part may not have been written.
     pub(super) fn invalidate(&mut self) {
         self.is_current = false;
     }
@@ -198,12 +198,12 @@ impl NewPart {
         self.content.len() as u64
     }
 
-    /// Its name is durable once the directory is synced.
+    /// Writes the part. Its directory entry is durable only after the directory is synced.
     pub(super) fn write(&self, fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
         let path = dir.join(part_file(self.id));
         let written = write_file(fs, &path, &self.content);
         let synced = written.and_then(|()| fs.open(&path, OpenMode::Write)?.sync_data());
-        // The manifest needs the space more.
+        // Remove a failed part, to leave its disk space for the manifest.
         synced.inspect_err(|_| drop(fs.remove_file(&path)))
     }
 }

@@ -1,10 +1,10 @@
-//! Making a store durable.
+//! Makes a store durable.
 //!
-//! First the segments, then the manifest that names them; only then may go what the manifest does not name any more.
-//! A crash in between leaves the previous manifest with all it names.
+//! A checkpoint syncs the segments, then writes the manifest that lists them, and only then deletes the files that are
+//! no longer listed. A crash in between leaves the previous manifest and all of its files.
 //!
-//! The store is needed only to capture the manifest and to take note of the result. In between it may change in any
-//! way: segments only grow, and whatever is dropped meanwhile is left to the next checkpoint.
+//! The store is needed only to capture the manifest and to record the result. It may change freely in between, because
+//! segments only grow, and whatever is dropped meanwhile is left to the next checkpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -41,7 +41,7 @@ pub struct Checkpointed {
 pub(super) struct Captured {
     /// The segments that it syncs, with [`Segment::written`].
     written: BTreeMap<SegmentName, u32>,
-    /// [`Segment::checkpointed_bytes`], which holds again if no manifest is written.
+    /// The previous values of [`Segment::checkpointed_bytes`], which are restored if no manifest is written.
     checkpointed_bytes: BTreeMap<SegmentName, u64>,
     /// How many of the emptied segments it deletes.
     emptied: usize,
@@ -53,7 +53,7 @@ impl Checkpoint {
         Checkpoint { files: None }
     }
 
-    /// The memory that it takes until it has run. Encryption takes a copy.
+    /// The memory that the checkpoint holds until it has run. Encryption needs an additional copy.
     pub fn memory_bytes(&self) -> u64 {
         self.files.as_ref().map_or(0, |files| {
             (files.manifest.content_bytes()
@@ -62,7 +62,7 @@ impl Checkpoint {
         })
     }
 
-    /// Makes it durable, which takes as long as the device does.
+    /// Makes the checkpoint durable. Blocks on disk I/O.
     pub fn run(mut self) -> Checkpointed {
         match self.files.take().map(Files::run).transpose() {
             Ok(cleanup) => Checkpointed {
@@ -73,7 +73,7 @@ impl Checkpoint {
         }
     }
 
-    /// Gives it up, because something that its seal refers to could not be stored.
+    /// Abandons the checkpoint, because data that its seal refers to could not be stored.
     pub fn fail(self, error: Error) -> Checkpointed {
         Checkpointed {
             outcome: Err(error),
@@ -93,9 +93,9 @@ fn position(index: &Index<Segment>, name: SegmentName) -> Option<usize> {
 /// Estimates of the subject indexes that the next checkpoint builds in memory.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub struct PendingIndexes {
-    /// Of the segments that were finished since the last checkpoint. This grows until the next one.
+    /// The index size of the segments that were finished since the last checkpoint. It grows until the next one.
     pub finished_bytes: u64,
-    /// Of the segment that takes messages, which is part of every checkpoint.
+    /// The index size of the open segment, which every checkpoint includes.
     pub growing_bytes: u64,
     /// Roughly the size of the list of segments, which is also part of every checkpoint.
     pub segment_list_bytes: u64,
@@ -138,7 +138,7 @@ impl FileRecords {
         seal: Bytes,
     ) -> Result<Checkpoint, Error> {
         if self.captured.take().is_some() {
-            // It was dropped without being run.
+            // The previous checkpoint was dropped without being run.
             self.undo_capture();
         }
         if self.sync_failed {
@@ -149,7 +149,7 @@ impl FileRecords {
             self.flush(block);
         }
         self.generation += 1;
-        // A segment that was dropped or rewritten takes its records along.
+        // Erasures are obsolete once their segment has been dropped or rewritten.
         self.erasures
             .retain(|erasure| position(index, erasure.segment).is_some());
         let (catalog, catalog_part) = self.catalog.capture(index, self.options.segment_size_bytes);
@@ -368,13 +368,15 @@ impl FileRecords {
             .collect()
     }
 
-    /// Those items, each with the first generation that does without it, that neither of the last two manifests needs.
+    /// The items that neither of the last two manifests needs. Each item is paired with the first generation that does
+    /// not need it.
     pub(super) fn due<'a, T>(&self, items: &'a [(u64, T)]) -> impl Iterator<Item = &'a T> {
         let due = items.iter().filter(|(since, _)| *since < self.generation);
         due.map(|(_, item)| item)
     }
 
-    /// The others wait for their segment to be rewritten, or to come back from the archive.
+    /// The erasures that can overwrite a record in place. The others wait until their segment is rewritten or restored
+    /// from the archive.
     fn erasures_in_place(&self, index: &Index<Segment>) -> Vec<Erasure> {
         let is_in_place = |erasure: &Erasure| {
             let data = position(index, erasure.segment).map(|at| &index.blocks[at].data);

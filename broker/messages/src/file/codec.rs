@@ -4,7 +4,7 @@ use bytes::BufMut;
 use primitives::varint;
 use storage::format::{NewerFormat, check_magic};
 
-/// Appends an integer in as many bytes as it needs, seven bits each.
+/// Appends an integer as a varint.
 pub(super) fn put_varint(out: &mut Vec<u8>, value: u64) {
     varint::put(out, value);
 }
@@ -15,13 +15,13 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// Appends the checksum of all that is there.
+/// Appends the checksum of the buffer's content.
 pub(super) fn put_checksum(out: &mut Vec<u8>) {
     let crc = crc32fast::hash(out);
     out.put_u32_le(crc);
 }
 
-/// Takes the checksum off the end, if it is right.
+/// Verifies and strips the trailing checksum.
 pub(super) fn checked(bytes: &[u8]) -> Option<&[u8]> {
     let (content, crc) = bytes.split_last_chunk()?;
     (crc32fast::hash(content) == u32::from_le_bytes(*crc)).then_some(content)
@@ -39,7 +39,7 @@ pub(super) fn refuse_newer(
     }
 }
 
-/// Takes values off the front of bytes; `None` when they do not fit.
+/// Decodes values from the front of a byte slice. Methods return `None` if the input is too short or invalid.
 pub(super) struct Decoder<'a> {
     pub(super) rest: &'a [u8],
 }

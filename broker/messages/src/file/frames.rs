@@ -6,10 +6,9 @@
 //! head: crc u32 | content crc u32 | stored size u32 | start u32 | size u32 | how u8 | zero [3]
 //! ```
 //!
-//! Integers are little-endian. `start` and `size` are the place of the content among the records as
-//! they would lie without frames, which is how the index counts. The first checksum covers the rest
-//! of the head, the second what is stored. The head stands on both sides, so that a damaged one is
-//! passed from the other side and costs nothing but, at most, its own frame.
+//! Integers are little-endian. `start` and `size` locate the content among the unframed records, as the index counts
+//! them. The first checksum covers the rest of the head, and the second the stored content. The head is repeated after
+//! the content, so a scan can pass a corrupt head from the other side and lose at most that one frame.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -26,11 +25,11 @@ use super::segment::Segment;
 const CONTENT_SIZE_BYTES: u32 = 64 << 10;
 const HEAD_SIZE_BYTES: usize = 24;
 
-/// What `how` says.
+/// The bits of the `how` field.
 const S2: u8 = 1;
 const ENCRYPTED: u8 = 2;
 
-/// What the frames of a segment are like. One without compression and key needs no frames.
+/// The compression and encryption of a segment's frames. A segment with neither has no frames.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Form {
     pub(super) compression: Compression,
@@ -42,7 +41,7 @@ pub(super) struct Form {
 /// The frames of a segment file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Frames {
-    /// In order, also in the file.
+    /// The frames in record order, which is also their order in the file.
     pub(super) list: Vec<Frame>,
     /// Valid bytes of the file.
     pub(super) end: u64,
@@ -56,12 +55,12 @@ pub(super) struct Frame {
     pub(super) size_bytes: u32,
     /// Where its first head begins in the file.
     pub(super) at: u64,
-    /// Without the heads.
+    /// The stored size, excluding both heads.
     pub(super) stored_bytes: u32,
 }
 
 impl Form {
-    /// What frames are to be like that are written now.
+    /// The form for newly written frames.
     pub(super) fn new(compression: Compression, keys: Option<&Keys>) -> Form {
         let key = keys.map_or(0, Keys::current);
         Form { compression, key }
@@ -72,8 +71,8 @@ impl Form {
     }
 }
 
-/// Puts records that begin at `start` among all of the segment into frames that end at `cuts`. The
-/// bytes for the file, where they are to be written at `at`, and the frames.
+/// Packs records into frames that end at `cuts`. `start` is the offset of the records in the segment, and `at` is the
+/// file offset at which the frames will be written. Returns the bytes to write and the frames.
 pub(super) fn pack(
     records: &[u8],
     start: u32,
@@ -87,7 +86,7 @@ pub(super) fn pack(
         form: Form::new(compression, keys),
         ..Frames::default()
     };
-    // Its tables are large.
+    // Create the encoder only if needed, because its tables are large.
     let mut encoder = match compression {
         Compression::None => None,
         Compression::S2 => Some(minlz::s2::Encoder::default()),
@@ -127,8 +126,7 @@ pub(super) fn pack(
     (out, frames)
 }
 
-/// Where frames for the records of a block from `start` on end, each of them with at least one
-/// record.
+/// The end offsets of the frames for a block's records from `start` on. Each frame has at least one record.
 pub(super) fn cuts(block: &Block<Segment>, start: u32) -> Vec<u32> {
     let entries = block.entries();
     let records =
@@ -139,7 +137,7 @@ pub(super) fn cuts(block: &Block<Segment>, start: u32) -> Vec<u32> {
     )
 }
 
-/// The same for records that begin at `start` and have these ends.
+/// The end offsets of the frames for records that begin at `start` and end at `ends`.
 pub(super) fn cuts_at(mut start: u32, ends: impl Iterator<Item = u32>) -> Vec<u32> {
     let (mut cuts, mut previous) = (Vec::new(), start);
     for end in ends {
@@ -154,14 +152,14 @@ pub(super) fn cuts_at(mut start: u32, ends: impl Iterator<Item = u32>) -> Vec<u3
 }
 
 impl Frames {
-    /// Adds frames that were written behind these.
+    /// Appends frames that were written after the existing ones.
     pub(super) fn extend(&mut self, behind: Frames) {
         self.list.extend(behind.list);
         self.end = behind.end;
         self.form.key = self.form.key.min(behind.form.key);
     }
 
-    /// The frame with a record.
+    /// The frame that contains a record.
     pub(super) fn holding(&self, record: &Range<u32>) -> Option<&Frame> {
         let behind = self.list.partition_point(|f| f.start <= record.start);
         let frame = self.list[..behind].last()?;
@@ -174,8 +172,7 @@ impl Frames {
         missing.map_or(u64::MAX, |frame| u64::from(frame.start))
     }
 
-    /// Looks for the frames of a file, whose content has `size_bytes` in all. Those found are not
-    /// checked beyond their heads.
+    /// Scans a file for frames whose content totals `size_bytes`. Only their heads are validated.
     pub(super) fn find(bytes: &[u8], size_bytes: u32) -> Vec<Frame> {
         let head_at = |at: usize| Head::parse(bytes.get(at..)?);
         let mut list: Vec<Frame> = Vec::new();
@@ -208,8 +205,7 @@ impl Frames {
         list
     }
 
-    /// The records of a whole file as they would lie without frames, with zeros where a frame is
-    /// damaged.
+    /// Decodes a whole file into plain records. A corrupt frame becomes zeros.
     pub(super) fn unpack(&self, bytes: &[u8], size_bytes: u32, keys: Option<&Keys>) -> Vec<u8> {
         let mut all = vec![0; size_bytes as usize];
         for frame in &self.list {
@@ -236,7 +232,7 @@ impl Frame {
         u64::from(self.start) + u64::from(self.size_bytes)
     }
 
-    /// The content of the frame at the start of `bytes`, if it is sound.
+    /// The content of the frame at the start of `bytes`, if it is intact.
     pub(super) fn unpack(&self, bytes: &[u8], keys: Option<&Keys>) -> Option<Vec<u8>> {
         let stored = HEAD_SIZE_BYTES..HEAD_SIZE_BYTES + self.stored_bytes as usize;
         let heads = [bytes, bytes.get(stored.end..)?].map(Head::parse);

@@ -1,4 +1,4 @@
-//! What a checkpoint says: which segments there are, how far they are valid and what lives in them.
+//! The manifest of a checkpoint: the segments, their valid lengths and their live messages.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,18 +19,18 @@ use super::segment::{SegmentName, TableId};
 const MAGIC: &[u8; 8] = b"weirmsg5";
 /// Written unless a segment is in shared objects.
 const MAGIC_WITHOUT_SHARING: &[u8; 8] = b"weirmsg4";
-/// Written if none has borrowed payloads either.
+/// Written if no segment is in shared objects or has borrowed payloads.
 const MAGIC_WITHOUT_BORROWING: &[u8; 8] = b"weirmsg3";
-/// The format before the index of growing segments was in here.
+/// The format from before the manifest included the index of open segments.
 const MAGIC_WITHOUT_INDEX: &[u8; 8] = b"weirmsg2";
 /// The format before segments had frames.
 const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weirmsg1";
 
-/// Begins the list of paged segments, with their catalog. It ends the manifest, where older releases do not read. They
-/// also write none, so it is never out of date.
+/// Starts the list of paged segments and their catalog. The list is at the end of the manifest, where older releases
+/// ignore it. They drop it when they write a manifest, so it is never stale.
 const PAGING_MAGIC: &[u8; 8] = b"weirpag2";
 
-/// Stands for the time of a table that has none.
+/// The placeholder for the time of a table without timestamps.
 const NO_TIME: i64 = i64::MIN;
 
 /// An empty file that exists while the name of the newest manifest may not be durable.
@@ -39,8 +39,8 @@ const IN_DOUBT: &str = "checkpoint.pending";
 /// Longest manifest that is written, since none that is longer is read back.
 const MANIFEST_SIZE_BYTES_MAX: u64 = 1 << 30;
 
-/// A checkpoint. Each is in its file twice, since the log before it goes; and they are written to two files in
-/// turns, so that the previous one is there if the last one turns out to be beyond use.
+/// The description of a checkpoint. Its file holds two copies, because the log before it is truncated. Checkpoints
+/// alternate between two files, so that the previous one survives if the latest is unreadable.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Manifest {
     pub(super) generation: u64,
@@ -52,9 +52,9 @@ pub(super) struct Manifest {
     /// In order; the last one may take more records unless it is finished.
     pub(super) segments: Vec<ManifestSegment>,
     pub(super) damaged: Vec<u64>,
-    /// Those of them that nobody has any more.
+    /// The corrupt messages of which no replica has an intact copy.
     pub(super) given_up: Vec<u64>,
-    /// To be carried out after this checkpoint, again if need be.
+    /// The erasures to apply after this checkpoint. They may be repeated.
     pub(super) erasures: Vec<Erasure>,
     /// Without it, no segment counts as paged.
     pub(super) catalog: Option<StoredCatalog>,
@@ -68,15 +68,15 @@ pub(super) struct ManifestSegment {
     pub(super) is_finished: bool,
     /// See [`super::borrow`].
     pub(super) has_borrowed: bool,
-    /// `None` if the records lie in the file one behind the other.
+    /// `None` if the file holds plain records without frames.
     pub(super) framed: Option<Framed>,
     /// The object that has its bytes, if they are not in a file beside the manifest.
     pub(super) archived: Option<Object>,
-    /// Accounted size of the live messages, damaged ones included.
+    /// Accounted size of the live messages, corrupt ones included.
     pub(super) live_bytes: u64,
     /// See [`super::live_runs`].
     pub(super) live_runs: Vec<u8>,
-    /// What its sidecar would say, if there is none yet to be relied on.
+    /// The segment's index, if it has no durable sidecar yet.
     pub(super) index: Option<Bytes>,
     pub(super) paged: Option<(Paged, TableId)>,
 }
@@ -104,15 +104,14 @@ pub(super) struct Framed {
 pub(super) struct Found {
     /// The newest readable one.
     pub(super) manifest: Option<Manifest>,
-    /// The one before, which may name other files. It lacks its seal and its indexes.
+    /// The previous manifest, which may list other files. Its seal and indexes are dropped.
     pub(super) previous: Option<Manifest>,
     /// One of the two files is there but not readable. It may have been the newest.
     pub(super) one_is_damaged: bool,
 }
 
 impl Manifest {
-    /// # Errors
-    /// Also if it would be too long to be read back.
+    /// Writes the manifest. Fails on an I/O error, or if the manifest would be too long to read back.
     pub(super) fn write(&self, fs: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
         let encoded = self.encode();
         let mut parts = encoded.parts();
@@ -127,8 +126,8 @@ impl Manifest {
         Ok(())
     }
 
-    /// Makes the manifest of a process that died within a checkpoint durable. Whoever acts on its seal must not see it
-    /// vanish in a later power failure.
+    /// Makes a manifest durable if its process died during the checkpoint. Otherwise a later power failure could roll
+    /// back a seal that the caller has already acted on.
     pub(super) fn settle(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
         match fs.exists(&dir.join(IN_DOUBT))? {
             true => fs.sync_dir(dir),
@@ -168,7 +167,7 @@ impl Manifest {
         })
     }
 
-    /// Releases the file that it was read from.
+    /// Drops the fields that keep the manifest file's buffer in memory.
     fn without_contents(mut self) -> Manifest {
         (self.seal, self.catalog) = (Bytes::new(), None);
         self.segments.iter_mut().for_each(|it| it.index = None);
@@ -181,7 +180,7 @@ impl Manifest {
         indexes.chain([&self.seal]).map(|it| it.len() as u64).sum()
     }
 
-    /// Without the checksum.
+    /// Encodes everything except the checksum.
     fn encode(&self) -> Encoded<'_> {
         let (mut out, mut fields) = (Vec::new(), Vec::new());
         out.put_slice(match self.segments.iter().any(|it| it.has_borrowed) {
@@ -364,7 +363,7 @@ impl Manifest {
 /// An encoded manifest that refers to its large fields instead of copying them.
 struct Encoded<'a> {
     own: Vec<u8>,
-    /// Each with the offset in `own` at which it belongs.
+    /// The large fields, each with the offset in `own` at which it belongs.
     fields: Vec<(usize, &'a [u8])>,
 }
 
@@ -396,7 +395,7 @@ fn path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("manifest.{}", generation % 2))
 }
 
-/// What a segment is.
+/// The flags of a segment.
 const FINISHED: u8 = 1;
 const ARCHIVED: u8 = 2;
 const BORROWED: u8 = 4;

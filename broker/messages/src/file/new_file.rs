@@ -1,4 +1,4 @@
-//! A segment's file that was written beside the store, until the store adopts it.
+//! A segment file that a background job wrote, and that the store has not adopted yet.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ pub struct NewFile {
 }
 
 impl FileRecords {
-    /// Gives the file its name in the block with this ID, unless it has that name or belongs to another store.
+    /// Renames the file for the block with this ID, unless it already has that name or belongs to another store.
     pub(super) fn rename_new(&self, file: &mut NewFile, block_id: u64) -> io::Result<()> {
         let name = SegmentName {
             block_id,

@@ -60,13 +60,13 @@ impl FileStore {
         manifests.chain(sidecar).flat_map(size).sum()
     }
 
-    /// The seal of the checkpoint at which it was opened. It can be large, so the store gives it away.
+    /// Takes the seal of the checkpoint that the store was opened at. The store keeps no copy, because it can be large.
     pub fn take_seal(&mut self) -> Option<Bytes> {
         self.records.seal.take()
     }
 
     /// Opens the store in a directory, which is created if absent, as of its last successful
-    /// checkpoint. Damage to messages does not prevent opening; see
+    /// checkpoint. Corrupt messages do not prevent opening; see
     /// [`MessageStore::damaged`](crate::MessageStore::damaged).
     ///
     /// Only one store may use a directory at a time.
@@ -138,7 +138,7 @@ fn files(manifest: &Manifest) -> impl Iterator<Item = String> + '_ {
     }))
 }
 
-/// The live sequences of a segment, which must lie behind `after_seq`.
+/// The live sequences of a segment, which must all be greater than `after_seq`.
 fn live_seqs(
     manifest: &Manifest,
     segment: &ManifestSegment,
@@ -193,8 +193,8 @@ impl FileRecords {
         Orphans(orphans)
     }
 
-    /// Notes what the next checkpoint lets go, when the previous manifest does not count any more: files
-    /// of segments that were archived last, and objects that were given up last.
+    /// Records the files and objects that only the previous manifest needs, so that the next checkpoint releases them.
+    /// These are the files of newly archived segments, and newly unused objects.
     fn follow_archived(&mut self, manifest: &Manifest, previous: Option<&Manifest>) {
         let objects = |manifest: &Manifest| -> BTreeSet<String> {
             let segments = manifest.segments.iter();
@@ -268,7 +268,8 @@ impl FileRecords {
                 erasures: erasures.count() as u32,
                 is_created: true,
                 is_synced: true,
-                // Its map may name payloads beyond this checkpoint, so no others may take their place.
+                // A borrowing segment takes no more records, because its map may list payloads written after this
+                // checkpoint.
                 is_finished: segment.is_finished || segment.has_borrowed,
                 borrowed: segment.has_borrowed.then(load_map).transpose()?,
                 archived: segment.archived,
@@ -324,11 +325,11 @@ impl FileRecords {
             && self.fs.keys().is_some()
             && block.data.frames.is_none()
         {
-            // Nothing may be added to it without being encrypted.
+            // Finish the unencrypted segment, so that new records go to an encrypted one.
             block.data.is_finished = true;
         }
         index.last_seq = manifest.last_seq;
-        // The damaged generation may have used more ids, and its files are still there.
+        // The corrupt generation may have used more ids, and its files are still there.
         let margin = if distrust { ABANDONED_IDS_MAX } else { 0 };
         index.next_block_id = manifest.next_block_id + margin;
         self.damaged
@@ -343,7 +344,8 @@ impl FileRecords {
 }
 
 impl FileRecords {
-    /// Marks the messages that the file of the last block, a paged one, is too short for. Replicas then repair them.
+    /// Marks as corrupt the messages that lie beyond the end of the last block's file, so that they are repaired from
+    /// replicas. The block must be paged.
     fn check_length(&self, index: &Index<Segment>) -> Result<(), Error> {
         let Some(block) = index.blocks.back().filter(|it| it.data.archived.is_none()) else {
             return Ok(());
@@ -372,7 +374,7 @@ impl FileRecords {
         Ok(())
     }
 
-    /// Gives the damaged messages of unknown size in the last block what the others leave.
+    /// Assigns the last block's unaccounted bytes to its corrupt messages of unknown size.
     fn assume_bytes(&mut self, index: &Index<Segment>, live_bytes: u64, unknown: &[u64]) {
         let Some(block) = index.blocks.back().filter(|_| !unknown.is_empty()) else {
             return;
@@ -392,12 +394,12 @@ struct Loader<'a> {
     index: &'a mut Index<Segment>,
     damaged: &'a mut BTreeSet<u64>,
     live: Live,
-    /// Damaged messages of which only the sequence is known.
+    /// Corrupt messages of which only the sequence is known.
     unknown: Vec<u64>,
 }
 
 impl Loader<'_> {
-    /// Returns the damaged messages of which only the sequence is known.
+    /// Returns the corrupt messages of which only the sequence is known.
     fn load(
         mut self,
         fs: &dyn FileSystem,
@@ -426,7 +428,7 @@ impl Loader<'_> {
             Some(_) => IndexPlace::Manifest,
             None => IndexPlace::Sidecar,
         };
-        // The sidecar of a segment that grows, as there once were, may be older than the manifest.
+        // Older releases wrote sidecars for open segments. Such a sidecar may be older than the manifest.
         let has_sidecar = segment.is_finished && !distrust;
         let sidecar = match in_manifest {
             None if has_sidecar => Sidecar::read(fs, dir, segment.name)?,
@@ -478,7 +480,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Puts in what an index says that was found at `place`. The file has `file_len` bytes.
+    /// Loads the entries of an index that was found at `place`. The segment's file has `file_len` bytes.
     fn place_indexed(&mut self, known: Contents<'_>, place: IndexPlace, file_len: u64) {
         let data = &mut self.block().data;
         data.index = place;
@@ -522,8 +524,8 @@ impl Loader<'_> {
                             self.damaged.insert(seq);
                         }
                     }
-                    // A live message whose subject the sidecar does not have would be a
-                    // contradiction; it counts as damaged rather than as gone.
+                    // The manifest lists the message as live, but the sidecar has no subject for it. Treat it as
+                    // corrupt, not as removed.
                     _ if self.live.take(seq) => self.place_unknown(seq, run.size_bytes),
                     _ => self.index.append_dead(seq, run.size_bytes),
                 }
@@ -531,7 +533,7 @@ impl Loader<'_> {
         }
     }
 
-    /// The id of a subject of the sidecar, which gets one when its first message is found.
+    /// The ID of one of the sidecar's subjects. It is assigned when the subject's first message is loaded.
     fn subject_id(&mut self, ids: &mut [u32], names: &[&[u8]], place: usize) -> u32 {
         if ids[place] == UNKNOWN_SUBJECT {
             let previous = ids[place.saturating_sub(1)];
@@ -547,7 +549,7 @@ impl Loader<'_> {
         for record in &records {
             let gap = record.offset as u32 - self.block().end_offset;
             if !self.place_gap(record.seq, gap) {
-                // Nothing belongs between this record and the one before, so one of them lies.
+                // No sequence fits in the gap before this record, so this record or the previous one is wrong.
                 self.live.take(record.seq);
                 self.place_unknown(record.seq, gap + record.size as u32);
             } else if self.live.take(record.seq) {
@@ -566,8 +568,8 @@ impl Loader<'_> {
         self.block().data.times = Some(Box::new(times_of(self.block(), &records)));
     }
 
-    /// Accounts for bytes that are no record: they were the live messages not found below `seq`,
-    /// or else an erased one. False if there is no sequence to give them to.
+    /// Accounts for bytes that are not a valid record. They belong to the missing live messages below `seq`, or else to
+    /// an erased message. Returns false if there is no sequence to assign them to.
     fn place_gap(&mut self, seq: u64, gap_bytes: u32) -> bool {
         if self.place_missing_below(seq, gap_bytes) || gap_bytes == 0 {
             return true;
@@ -585,8 +587,8 @@ impl Loader<'_> {
         fits
     }
 
-    /// Adds the live messages below `seq` that were not found, the first of them with the bytes in
-    /// their place. True if there was one.
+    /// Adds the live messages below `seq` that were not found, and assigns `gap_bytes` to the first. Returns whether
+    /// there were any.
     fn place_missing_below(&mut self, seq: u64, gap_bytes: u32) -> bool {
         let mut size_bytes = gap_bytes;
         let mut any = false;
@@ -604,7 +606,7 @@ impl Loader<'_> {
     }
 }
 
-/// When the messages of a block were stored: those without a record when the one before was.
+/// The timestamps of a block's messages. A message without a record gets the timestamp of the previous one.
 fn times_of(block: &Block<Segment>, records: &[Scanned<'_>]) -> Times {
     let mut time_ns = records.first().map_or(0, |first| first.time_ns);
     let mut records = records.iter().peekable();

@@ -1,6 +1,7 @@
 //! Decides which segments keep their index in memory, and moves it out and back in.
 //!
-//! The newest do, up to a budget. So a small stream is never paged, nor is a bucket with a few messages for each key.
+//! The newest segments stay in memory, up to a budget. So a small stream is never paged, nor is a bucket with a few
+//! messages for each key.
 
 use super::frames::{Frame, Frames};
 use super::segment::{IndexPlace, Segment, TableId};
@@ -11,9 +12,9 @@ use crate::Error;
 use crate::index::table::Pager;
 use crate::index::{Block, Index};
 
-/// What a resident segment counts for at least. Even one that takes no memory costs a read when the store is opened.
+/// The minimum charge for a resident segment. Even one that takes no memory costs a read when the store is opened.
 const RESIDENT_BYTES_MIN: u64 = 4 << 10;
-/// What every segment takes beside its [`Block`], in allocations of its own.
+/// The heap memory of a segment in addition to its [`Block`].
 const SEGMENT_EXTRA_BYTES: usize = 96;
 
 fn resident_bytes(block: &Block<Segment>) -> u64 {
@@ -90,7 +91,7 @@ impl FileRecords {
         }
         let Some(table) = table else {
             if block.data.archived.is_none() {
-                // The next checkpoint writes a new one.
+                // The next checkpoint writes a new sidecar.
                 block.data.index = IndexPlace::Manifest;
             }
             return;

@@ -1,4 +1,4 @@
-//! Presents something that can only be read as a file.
+//! Adapts a read-only source to the file interface.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;

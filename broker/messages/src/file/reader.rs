@@ -32,14 +32,15 @@ mod tests;
 
 /// A reader that skips at most this much counts as sequential. Copying more costs more than another system call.
 const CACHED_SKIP_BYTES_MAX: u32 = 8 << 10;
-/// The same for reads that wait for the disk.
+/// The largest skip that still counts as sequential, for reads that wait for the disk.
 const COLD_SKIP_BYTES_MAX: u32 = 64 << 10;
 /// The second slow read in a region of a plain segment reads all of it, which is one operation of a cloud volume.
 const REGION_BYTES: u32 = 256 << 10;
 /// Regions overlap by this much. Larger records are always read alone.
 const REGION_RECORD_BYTES_MAX: u32 = 16 << 10;
 const REGION_DISTANCE_BYTES: u32 = REGION_BYTES - REGION_RECORD_BYTES_MAX;
-/// Slow reads that a store remembers. Reads that are scattered over far more regions than these seldom grow.
+/// The number of regions with slow reads that a store remembers. Reads scattered over far more regions rarely trigger a
+/// whole-region read.
 const SLOW_REGIONS_MAX: usize = 256;
 
 /// The read side of one store.
@@ -60,7 +61,7 @@ struct Extent {
     /// The record follows the one read before. Scans bypass the shared cache, which they would flush.
     is_scan: bool,
     is_region: bool,
-    /// Of the buffers, when the read was planned.
+    /// The generation of the buffers when the read was planned.
     generation: u64,
 }
 
@@ -153,7 +154,7 @@ impl Reader {
                 extent.range = region.clone();
             }
             let load = buffers.begin_load(block.id, &record, &extent.range);
-            // It may have joined the load of another reader.
+            // The read may have joined another reader's load, which has its own range.
             extent.range = load.range.clone();
             extent.is_region = fits_region && extent.range == region;
             let read = RecordRead {
@@ -258,7 +259,7 @@ impl Reader {
         self.buffers.lock().forget(block_id);
     }
 
-    /// The same for its table.
+    /// Drops the cached pages and the open file of a block's table.
     pub(super) fn forget_table(&self, block_id: u64) {
         self.buffers.lock().forget(pages::table_key(block_id));
     }
@@ -270,7 +271,7 @@ impl Reader {
 }
 
 impl Extent {
-    /// Its offset in the file, and room for its stored bytes.
+    /// The extent's offset in the file, and a buffer for its stored bytes.
     fn buffer(&self) -> (u64, Vec<u8>) {
         match &self.frame {
             Some(frame) => (frame.at, vec![0; (frame.end() - frame.at) as usize]),
@@ -304,7 +305,7 @@ impl DiskRead for RecordRead {
     }
 
     fn note_slow(&self) {
-        // Sequential readers have their read-ahead.
+        // Larger reads are not recorded, because sequential readers already have read-ahead.
         if self.size_bytes() <= REGION_RECORD_BYTES_MAX as usize {
             let region = (self.extent.block_id, region_start(self.extent.range.start));
             let regions_max =

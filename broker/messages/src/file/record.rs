@@ -39,7 +39,7 @@ pub(super) fn encode(message: NewMessage<'_>) -> Bytes {
     buffer.freeze()
 }
 
-/// Appends the record of a message to an empty buffer, which may have room.
+/// Appends the record of a message to an empty buffer, which may have spare capacity.
 pub(super) fn encode_to(message: NewMessage<'_>, buffer: &mut BytesMut) {
     put_head(message, buffer);
     buffer.put_slice(message.payload);
@@ -57,7 +57,7 @@ pub(super) fn encode_head(message: NewMessage<'_>) -> Bytes {
     buffer.freeze()
 }
 
-/// All but the checksum and the payload.
+/// Encodes everything except the checksum and the payload.
 fn put_head(message: NewMessage<'_>, buffer: &mut BytesMut) {
     let NewMessage {
         seq,
@@ -83,7 +83,7 @@ fn put_head(message: NewMessage<'_>, buffer: &mut BytesMut) {
     buffer.put_slice(headers);
 }
 
-/// What a record says of itself.
+/// The header fields of a record.
 pub(super) struct Head {
     pub(super) size: usize,
     pub(super) seq: u64,
@@ -94,7 +94,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Reads the head of a record at the start of `bytes`, if it makes sense within them.
+    /// Parses the header at the start of `bytes`, if it is valid and the record fits within them.
     pub(super) fn parse(bytes: &[u8]) -> Option<Head> {
         let fixed: &[u8; FIXED_SIZE_BYTES] = bytes.first_chunk()?;
         let size = u32_at(fixed, 4) as usize;

@@ -1,9 +1,8 @@
-//! Storing finished segments another way, beside a store that goes on.
+//! Re-encodes finished segments in the background while the store keeps running.
 //!
-//! The work is done on files alone: a segment that is finished does not change, except that
-//! messages are erased from it. The new file holds the same records in the same order under another
-//! name, so all that the index has to learn is that name. Until a checkpoint says so, too, the old
-//! file counts.
+//! The job needs only files, because a finished segment does not change except for erasures. The new file holds the
+//! same records in the same order, so the index only needs its new name. The old file stays authoritative until a
+//! checkpoint records that name.
 
 use std::io;
 use std::path::PathBuf;
@@ -21,7 +20,7 @@ use super::frames::{self, Form, Frames};
 use super::new_file::NewFile;
 use super::segment::{IndexPlace, Segment, SegmentName, means_missing};
 
-/// A segment to be stored anew. [`Repack::run`] may take a while.
+/// A segment to re-encode. [`Repack::run`] may take a while.
 pub struct Repack {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
@@ -35,7 +34,7 @@ pub struct Repack {
     compression: Compression,
 }
 
-/// A segment that was stored anew, for [`MessageStore::repacked`](crate::MessageStore::repacked).
+/// A segment that was re-encoded, for [`MessageStore::repacked`](crate::MessageStore::repacked).
 pub struct Repacked {
     segment: SegmentName,
     erasures: u32,
@@ -44,7 +43,7 @@ pub struct Repacked {
 }
 
 impl Repack {
-    /// Reads the segment and writes it anew, durably.
+    /// Reads the segment, and writes and syncs the new file.
     pub fn run(self) -> Result<Repacked, Error> {
         let records = self.read()?;
         let keys = self.fs.keys();
@@ -74,7 +73,7 @@ impl Repack {
         })
     }
 
-    /// The records as they are, damaged ones included, with zeros for what is not there.
+    /// Reads the raw records, corrupt ones included. Missing bytes become zeros.
     fn read(&self) -> io::Result<Vec<u8>> {
         let valid_bytes = self.frames.as_ref().map(|frames| frames.end);
         let valid_bytes = valid_bytes.unwrap_or(u64::from(self.size_bytes));
@@ -95,7 +94,7 @@ impl Repack {
     }
 
     fn write(&self, path: &std::path::Path, bytes: &[u8]) -> io::Result<()> {
-        // Never a file that another attempt, of a store that is closed by now, still writes to.
+        // Fail if the file exists, because a job of a store that has since been closed may still be writing it.
         let file = self.fs.open(path, OpenMode::CreateNew)?;
         file.write_all_at(bytes, 0)?;
         file.sync_data()
@@ -135,7 +134,7 @@ impl FileRecords {
         let data = &block.data;
         let present = data.frames.as_ref().map_or(Form::default(), |f| f.form);
         let wanted = Form::new(compression, self.fs.keys());
-        // What a checkpoint is about to rewrite is not worth it, nor is what was never written.
+        // Skip segments that were never written, and those that a checkpoint is about to rewrite.
         let is_here = data.is_created && data.archived.is_none();
         let is_settled = data.is_finished && is_here && !self.needs_rewrite(block);
         let name = SegmentName::of(block);
@@ -152,7 +151,7 @@ impl FileRecords {
         let is_same = |block: &Block<Segment>| {
             SegmentName::of(block) == done.segment
                 && block.data.erasures == done.erasures
-                // The name of its object has the block's id.
+                // An archived block must keep its ID, which is part of its object's name.
                 && block.data.archived.is_none()
         };
         let is_here = done.file.path.parent() == Some(&self.dir);

@@ -25,10 +25,11 @@ use super::{Erasure, FileRecords, record};
 /// Bytes copied per checkpoint, so that a checkpoint stays short. One segment may exceed it.
 const REWRITE_BYTES_MAX: u64 = 16 << 20;
 
-/// A finished segment smaller than this part of the usual size joins its neighbours.
+/// A finished segment is merged with its neighbours if it is smaller than the segment size divided by this.
 const SMALL_DIVISOR: u32 = 4;
 
-/// Segments in one rewrite, and in those of one checkpoint. Each may cost reads of its table.
+/// The maximum number of segments in one rewrite, and in all rewrites of one checkpoint. Each may cost reads of its
+/// table.
 const SOURCES_MAX: usize = 256;
 
 /// Dead bytes that the open segment may always have.
@@ -85,14 +86,14 @@ pub struct Rewritten {
 }
 
 struct Source {
-    /// Without its entries.
+    /// A copy of the block without its entries.
     block: Block<Segment>,
     records: Vec<LiveRecord>,
 }
 
 struct LiveRecord {
     seq: u64,
-    /// Its place in the source.
+    /// The record's byte range in the source segment.
     range: Range<u32>,
     repaired: Option<Bytes>,
     /// Known once it has been copied, unless it is corrupt.
@@ -210,7 +211,8 @@ impl FileRecords {
         rewrites
     }
 
-    /// Only finished segments are rewritten, so one that is mostly dead or has a repaired message has to be.
+    /// Finishes the open segment if it is mostly dead or has a repaired message, because only finished segments are
+    /// rewritten.
     fn finish_for_rewrite(&mut self, index: &mut Index<Segment>) {
         let is_wasteful = is_open_segment_wasteful(index);
         let Some(block) = index.blocks.back_mut() else {
@@ -253,7 +255,7 @@ impl FileRecords {
         let has_erased = !block.data.is_plain() && block.data.erasures > 0;
         let seqs = block.base_seq..=block.last_seq();
         if block.data.archived.is_some() {
-            // Its object is lost, and replicas had a copy of every message.
+            // The segment's object is lost. Rewrite it once every message has been repaired from replicas.
             return self.repaired.range(seqs).count() == block.live as usize;
         }
         is_sparse(block) || has_erased || self.repaired.range(seqs).next().is_some()

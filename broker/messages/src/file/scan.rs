@@ -47,8 +47,8 @@ fn intact_at(bytes: &[u8], offset: usize, seqs: RangeInclusive<u64>) -> Option<S
     })
 }
 
-/// Where to look after a damaged record: behind it if its size can be believed, so that bytes in a
-/// payload are not taken for a record, else at the next place where one is intact.
+/// The offset at which to resume after a corrupt record. If its size is plausible, the scan skips the record, so that
+/// payload bytes are not mistaken for a record. Otherwise it resumes at the next intact record.
 fn resume(bytes: &[u8], offset: usize, seqs: RangeInclusive<u64>) -> usize {
     if let Some(head) = Head::parse(&bytes[offset..]) {
         let behind = offset + head.size;

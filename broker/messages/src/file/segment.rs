@@ -1,4 +1,4 @@
-//! A segment file, as the store knows it beside its index.
+//! The state of a segment file, apart from its index.
 
 use std::io;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use super::times::Times;
 pub struct Segment {
     /// How much of the block is in the file, or queued for it.
     pub(super) written: u32,
-    /// From its first write until it is finished and synced.
+    /// Present from the segment's first write until it is finished and synced.
     pub(super) writer: Option<Arc<SegmentWriter>>,
-    /// `None` if the records lie in the file one behind the other.
+    /// `None` if the file holds plain records without frames.
     pub(super) frames: Option<Frames>,
     /// Present if the file lacks payloads that are in WAL segments. Never together with frames.
     pub(super) borrowed: Option<Borrowed>,
@@ -38,7 +38,7 @@ pub struct Segment {
     pub(super) erasures: u32,
     /// The encoded live runs of a finished block, until a message is removed.
     pub(super) live_runs: Option<Vec<u8>>,
-    /// Where the bytes are, if they are not only in the file.
+    /// The archived object, if the segment has one.
     pub(super) archived: Option<Object>,
 }
 
@@ -57,7 +57,7 @@ impl Segment {
     }
 }
 
-/// Where a store that is opened finds which messages a segment has.
+/// Where a segment's index is stored.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum IndexPlace {
     /// In the manifest.
@@ -65,11 +65,11 @@ pub(super) enum IndexPlace {
     Manifest,
     /// In a sidecar that is not durable yet. The next checkpoint makes it so.
     NewSidecar,
-    /// In a sidecar, or with what remains here of an archived segment.
+    /// In a sidecar, or in the local index file of an archived segment.
     Sidecar,
 }
 
-/// What is needed to read a table, and to tell it from others of the same name.
+/// The values needed to read a table and to distinguish it from others of the same name.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct TableId {
     /// The checksum of the sidecar that it was built from.
@@ -79,7 +79,7 @@ pub(super) struct TableId {
     pub(super) last_time_ns: Option<i64>,
 }
 
-/// What tells the files of one block from all others.
+/// Identifies the files of one block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SegmentName {
     pub(super) base_seq: u64,
@@ -106,13 +106,13 @@ impl SegmentName {
         format!("{:020}-{:08x}.map", self.base_seq, self.block_id)
     }
 
-    /// Every file that it has only while it is not archived.
+    /// The files that the segment has only while it is not archived.
     pub(super) fn files(self) -> impl Iterator<Item = String> {
         let links = (0..LINKS_MAX).map(move |link| self.link_file(link));
         links.chain([self.segment_file(), self.sidecar_file(), self.map_file()])
     }
 
-    /// Older releases delete a file of such a name, which no manifest of theirs needs.
+    /// The table's file name. Older releases delete such files, because their manifests do not list them.
     pub(super) fn table_file(self) -> String {
         format!("{:020}-{:08x}.table.idx", self.base_seq, self.block_id)
     }
@@ -122,8 +122,7 @@ impl SegmentName {
     }
 }
 
-/// Whether an error of reading says that the bytes are not there, rather than that the device did
-/// not answer.
+/// Whether a read error means that the bytes are missing, as opposed to a device failure.
 pub(super) fn means_missing(error: &io::Error) -> bool {
     matches!(
         error.kind(),

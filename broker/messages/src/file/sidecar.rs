@@ -1,12 +1,11 @@
-//! The index of a segment in a file of its own, so that opening does not read the segment.
+//! A segment's index in a separate file, so that opening the store does not read the segment.
 //!
-//! Messages that follow each other with one subject and one size are told together: a stream of such messages opens in
-//! the same time and memory, however many they are.
+//! Consecutive messages with the same subject and size are encoded as one run. A stream of such messages opens in
+//! constant time and memory.
 //!
-//! What a sidecar says is first a part of the manifest: of a segment that still grows, and of one that was
-//! finished since the last checkpoint. The sidecar is written behind that manifest, once, and later ones count on
-//! it when it is durable. So what it leaves out as dead was dead at whatever checkpoint a reopened store returns
-//! to. If it is damaged, the segment is scanned.
+//! The index of an open or newly finished segment is first stored in the manifest. The sidecar is written once, after
+//! that manifest, and later manifests rely on it once it is durable. So a message that it omits as dead is dead at any
+//! checkpoint that a reopened store can return to. If the sidecar is corrupt, the segment is scanned.
 
 use std::io;
 use std::ops::Range;
@@ -26,9 +25,9 @@ use super::segment::{Segment, SegmentName};
 use super::times::Times;
 
 const MAGIC: &[u8; 8] = b"weiridx4";
-/// The format that told no times.
+/// The format without timestamps.
 const MAGIC_WITHOUT_TIMES: &[u8; 8] = b"weiridx3";
-/// The format that told every message by itself.
+/// The format with one entry per message instead of runs.
 const MAGIC_WITHOUT_RUNS: &[u8; 8] = b"weiridx2";
 /// The format before segments had frames.
 const MAGIC_WITHOUT_FRAMES: &[u8; 8] = b"weiridx1";
@@ -41,9 +40,9 @@ pub(super) struct Sidecar {
     bytes: Vec<u8>,
 }
 
-/// What a sidecar says.
+/// The decoded content of a sidecar.
 pub(super) struct Contents<'a> {
-    /// Empty if the segment has none.
+    /// Empty if the segment has no frames.
     pub(super) frames: Vec<Frame>,
     /// The subjects.
     pub(super) names: Vec<&'a [u8]>,
@@ -52,12 +51,12 @@ pub(super) struct Contents<'a> {
     pub(super) times: Option<Times>,
 }
 
-/// Records that follow each other and are alike, or a single one.
+/// One or more consecutive records with the same subject and size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) first_seq: u64,
     pub(super) count: u32,
-    /// Of each record.
+    /// The size of each record.
     pub(super) size_bytes: u32,
     /// Place in the list of subjects; `None` if the message was removed, or nothing is known of it.
     pub(super) subject: Option<usize>,
@@ -68,12 +67,12 @@ impl Run {
         self.first_seq..self.first_seq + u64::from(self.count)
     }
 
-    /// Of all records together.
+    /// The total size of the run's records.
     pub(super) fn len_bytes(&self) -> u64 {
         u64::from(self.size_bytes) * u64::from(self.count)
     }
 
-    /// Counts the next record in, if it is like the others.
+    /// Extends the run by `next`, if that has the same subject and size and follows directly.
     fn take_in(&mut self, next: Run) -> bool {
         let is_alike = self.subject.is_some()
             && self.size_bytes as usize >= FIXED_SIZE_BYTES
@@ -133,7 +132,7 @@ pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     );
     let times = block.data.times.as_deref().map(Times::encode);
     put_bytes(&mut out, &times.unwrap_or_default());
-    // Growing step by step would take twice the memory.
+    // Reserve the exact size, because incremental growth could double the memory.
     let name_bytes: usize = names.iter().map(|name| LENGTH_BYTES_MAX + name.len()).sum();
     out.reserve_exact(name_bytes + records.len() + 2 * size_of::<u64>());
     put_varint(&mut out, names.len() as u64);
@@ -143,7 +142,7 @@ pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     out
 }
 
-/// Appends a run behind one that ended with the sequence `previous`; returns its own last sequence.
+/// Appends a run after one that ended at the sequence `previous`. Returns the new run's last sequence.
 fn put_run(out: &mut Vec<u8>, run: Run, previous: u64) -> u64 {
     let place = run.subject.map_or(0, |place| place as u64 + 1);
     put_varint(out, run.first_seq - previous);
@@ -156,7 +155,7 @@ fn put_run(out: &mut Vec<u8>, run: Run, previous: u64) -> u64 {
 }
 
 impl Sidecar {
-    /// Reads a sidecar; `None` unless it is sound.
+    /// Reads a sidecar. Returns `None` if it is missing or corrupt.
     pub(super) fn read(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -166,7 +165,7 @@ impl Sidecar {
         read_file(fs, &path, SIDECAR_SIZE_BYTES_MAX).map_or(Ok(None), Sidecar::of)
     }
 
-    /// The sidecar with this content; `None` unless it is sound.
+    /// Wraps the content of a sidecar file. Returns `None` if it is corrupt.
     pub(super) fn of(mut bytes: Vec<u8>) -> Result<Option<Sidecar>, NewerFormat> {
         refuse_newer("segment index", MAGIC, &bytes)?;
         let Some(content) = checked(&bytes) else {
@@ -186,7 +185,7 @@ impl Sidecar {
         self.bytes
     }
 
-    /// What it says, if it is that of this segment.
+    /// Decodes the sidecar. Returns `None` unless it is valid for this segment.
     pub(super) fn decode(&self, name: SegmentName, size_bytes: u32) -> Option<Contents<'_>> {
         let mut from = Decoder { rest: &self.bytes };
         let magic = from.take(MAGIC.len())?;
@@ -240,7 +239,7 @@ impl Sidecar {
     }
 }
 
-/// The run behind the sequence `previous`, or at it if that is the segment's first.
+/// Decodes the run that follows the sequence `previous`. A segment's first run may start at `previous`.
 fn run(from: &mut Decoder<'_>, previous: u64, has_runs: bool) -> Option<Run> {
     let first_seq = previous.checked_add(from.varint()?)?;
     let size_bytes = from.varint_u32()?;
@@ -250,7 +249,7 @@ fn run(from: &mut Decoder<'_>, previous: u64, has_runs: bool) -> Option<Run> {
         false => (place, false),
     };
     let count = if is_long { from.varint_u32()? } else { 1 };
-    // No count can be larger than the segment has room for.
+    // Records in a run have a minimum size, so the segment's size bounds the count.
     let is_possible = count == 1 || (count > 1 && size_bytes as usize >= FIXED_SIZE_BYTES);
     first_seq.checked_add(u64::from(count))?;
     is_possible.then_some(Run {

@@ -114,7 +114,7 @@ impl Tables {
 
     fn build(&self, source: TableSource, stored: Remains) -> Option<(TableId, Vec<Vec<u8>>)> {
         let contents = stored.index.decode(source.name, source.size_bytes)?;
-        // The sidecar's come first, so that archiving does not change the table.
+        // Prefer the sidecar's timestamps, so that archiving does not change the table.
         let times = contents.times.as_ref().map_or(stored.times, Times::to_vec);
         let rows = contents.runs.iter().flat_map(|run| {
             run.seqs().map(|seq| Row {
@@ -180,7 +180,7 @@ impl Tables {
         })
     }
 
-    /// A page whose file cannot be read.
+    /// Rebuilds the table to return a page that could not be read from its file.
     fn rebuild(&self, block: &Block<Segment>, number: u32) -> Result<Bytes, Error> {
         let (name, mut unwritten) = (SegmentName::of(block), self.unwritten.lock());
         let page = match &*unwritten {
@@ -217,7 +217,7 @@ impl Pager<Segment> for Tables {
     }
 
     fn inconsistent(&self, block: &Block<Segment>) -> Error {
-        // Without the file, the next opening meets the same failure and tries again.
+        // If the marker file cannot be created, the next opening meets the same failure and tries again.
         self.fs
             .open(&self.dir.join(REBUILD_FILE), OpenMode::Write)
             .ok();

@@ -6,8 +6,8 @@ use crate::store::NewMessage;
 
 use super::record;
 
-/// Room for the records to come grows from the first size to the second while messages arrive, so
-/// that an idle stream holds little.
+/// The buffer for new records grows from the minimum to the maximum size as messages arrive, so that an idle stream
+/// uses little memory.
 const CHUNK_SIZE_BYTES_MIN: usize = 1 << 10;
 const CHUNK_SIZE_BYTES_MAX: usize = 64 << 10;
 
@@ -39,7 +39,7 @@ impl Tail {
         self.len_bytes += size_bytes;
     }
 
-    /// Takes zeros in the place of a record that nobody has.
+    /// Appends zeros as a placeholder for a lost record.
     pub(super) fn push_void(&mut self, size_bytes: u32) {
         self.records.push(Bytes::from(vec![0; size_bytes as usize]));
         self.len_bytes += size_bytes as usize;
@@ -88,7 +88,7 @@ impl Tail {
         self.first_entry = next_entry;
     }
 
-    /// Gives memory back while nothing is happening.
+    /// Frees memory while the stream is idle.
     pub(super) fn shrink(&mut self) {
         if self.is_empty() {
             self.records = Vec::new();

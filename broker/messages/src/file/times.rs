@@ -1,8 +1,8 @@
-//! When the messages of a segment were stored, in few bytes.
+//! A compact encoding of the timestamps of a segment's messages.
 //!
-//! Rules decide by the age of messages, so it must be known of those, too, whose records are damaged. Expiry runs
-//! while the stream is locked, so it should not read records either. Times are therefore a part of the index: in memory
-//! while a segment is resident, and in its table while it is paged.
+//! Stream rules depend on a message's age, so it must be known even if the record is corrupt. Expiry runs while the
+//! stream is locked, so it should not read records either. Timestamps are therefore part of the index: in memory while
+//! a segment is resident, and in its table while it is paged.
 
 use crate::Error;
 use crate::index::{Block, Index, Located};
@@ -10,11 +10,11 @@ use crate::index::{Block, Index, Located};
 use super::codec::{Decoder, put_varint};
 use super::segment::Segment;
 
-/// A lookup decodes about this much.
+/// The distance between marks, which is about how much a lookup decodes.
 const MARK_DISTANCE_BYTES: usize = 256;
 
-/// The time of each entry of a block, in order: steps from one to the next, and behind a step of 0 how many
-/// entries have the same time.
+/// The delta-encoded timestamps of a block's entries, in order. A delta of 0 is followed by the number of entries that
+/// repeat the timestamp.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Times {
     steps: Vec<u8>,
@@ -25,7 +25,7 @@ pub(super) struct Times {
     marks: Vec<Mark>,
 }
 
-/// A place among the steps from which they can be decoded.
+/// A position in the deltas at which decoding can start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Mark {
     offset: usize,
@@ -62,7 +62,7 @@ impl Times {
         }
         put_repeated(&mut self.steps, std::mem::take(&mut self.repeated));
         let step = time_ns.wrapping_sub(self.last_ns);
-        // Small steps in either direction take few bytes.
+        // Zigzag encoding keeps small positive and negative deltas short.
         put_varint(&mut self.steps, ((step << 1) ^ (step >> 63)) as u64);
         self.last_ns = time_ns;
         self.mark_if_due(Mark {
@@ -115,7 +115,7 @@ impl Times {
         out
     }
 
-    /// The times of so many entries.
+    /// Decodes the timestamps of `count` entries.
     pub(super) fn decode(steps: &[u8], count: u64) -> Option<Times> {
         let mut times = Times {
             steps: steps.to_vec(),

@@ -33,7 +33,7 @@ impl Entry {
 pub struct Block<D> {
     /// Never used twice in a store.
     pub(crate) id: u64,
-    /// No sequence in this block is below, none of the block before is at or above.
+    /// A lower bound for this block's sequences. All sequences of the previous block are below it.
     pub(crate) base_seq: u64,
     contents: Contents,
     pub(crate) live: u32,
@@ -49,7 +49,7 @@ enum Contents {
     Paged(Paged),
 }
 
-/// What memory keeps of entries that are in a table.
+/// The in-memory summary of a block whose entries are in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Paged {
     pub(crate) entries: u32,
@@ -118,7 +118,7 @@ impl<D> Block<D> {
             .map_or_else(|| self.entries().len(), |paged| paged.entries as usize)
     }
 
-    /// The sequences among which its records are.
+    /// The sequence range that the block's records cover.
     pub(crate) fn seqs(&self) -> Range<u64> {
         self.base_seq..self.last_seq() + 1
     }
@@ -129,7 +129,7 @@ impl<D> Block<D> {
             .map_or_else(|| self.entries().memory_bytes() * 3 / 2, |_| 0)
     }
 
-    /// Whether a message fits by distance in sequence and in bytes.
+    /// Whether the message's sequence delta and end offset both fit in 32 bits.
     pub(crate) fn can_take(&self, seq: u64, size_bytes: u32) -> bool {
         seq - self.base_seq <= u64::from(u32::MAX)
             && self.end_offset.checked_add(size_bytes).is_some()
@@ -217,7 +217,7 @@ impl<D> Block<D> {
         let Some(first) = self.entries().get(0) else {
             return 0;
         };
-        // Without gaps the entry is where arithmetic says.
+        // If the block has no gaps, the entry's position follows from its sequence.
         let guess = delta.saturating_sub(first.seq_delta) as usize;
         match self.entries().get(guess) {
             Some(entry) if entry.seq_delta == delta => guess,
@@ -232,7 +232,7 @@ impl<D> Block<D> {
         (entry < self.entries().len() && self.seq_of(entry) == seq).then_some(entry)
     }
 
-    /// Gives back the room for entries that will not come.
+    /// Frees the unused capacity for entries.
     pub(crate) fn shrink(&mut self) {
         if let Contents::Resident(entries) = &mut self.contents {
             entries.shrink_to_fit();

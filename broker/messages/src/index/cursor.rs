@@ -18,7 +18,7 @@ use crate::{Error, Filters};
 pub(super) const FIRST_BUDGET: usize = 16;
 /// Least and most matches that one search buffers.
 const LOOKAHEAD: (usize, usize) = (16, 16 * 1024);
-/// The least for a search of a table, which costs more to begin.
+/// The minimum number of matches that a table search buffers. It is higher because such a search costs more to start.
 const TABLE_LOOKAHEAD_MIN: usize = 256;
 
 impl<D> Index<D> {
@@ -67,7 +67,7 @@ impl<D> Index<D> {
                 .is_some_and(|at| self.blocks[at].paged().is_some())
     }
 
-    /// Moves the cursor on, unless it stands before a resident message and the trie takes too many steps.
+    /// Advances the cursor. It stays put if it is at a resident message and the trie search exceeds its budget.
     fn search(&self, filters: &Filters, cursor: &mut Cursor) -> Result<(), Error> {
         let from_seq = cursor.to + 1;
         let budget = filters.literal().map_or(cursor.mismatches, |_| usize::MAX);
@@ -132,7 +132,7 @@ impl<D> Index<D> {
             let lookahead = postings
                 .names_visited
                 .clamp(TABLE_LOOKAHEAD_MIN, LOOKAHEAD.1) as u64;
-            // So many sequences hold `lookahead` matches if those are evenly spread.
+            // A span of this length holds `lookahead` matches if they are evenly spread.
             let span = ((end_seq - block.base_seq) * lookahead).div_ceil(total.max(1));
             let (mut seqs, mut found) = (
                 from_seq..end_seq.min(from_seq.saturating_add(span)),

@@ -1,21 +1,21 @@
-//! The entries of a block, column by column.
+//! The entries of a block, stored by column.
 //!
-//! Messages that follow each other mostly have sequences that do, and often one subject or one size. Such
-//! numbers are told by a rule and take no memory, so that a stream of equal messages needs next to nothing in
-//! memory, and any other at most 12 bytes a message.
+//! Consecutive messages usually have consecutive sequences, and often the same subject or size. Such values are stored
+//! as an arithmetic progression. A stream of uniform messages therefore needs almost no memory, and any other at most
+//! 12 bytes per message.
 
 use std::ops::Range;
 
 use super::block::Entry;
 
-/// Numbers of which the first ones are evenly spaced.
+/// A column of numbers that starts with an arithmetic progression.
 #[derive(Debug, Default)]
 struct Column {
     first: u32,
     step: u32,
-    /// How many numbers the two above tell.
+    /// The length of the progression that `first` and `step` describe.
     even: u32,
-    /// Those behind.
+    /// The numbers after the progression.
     rest: Vec<u32>,
 }
 
@@ -36,7 +36,7 @@ impl Column {
         }
     }
 
-    /// Adds evenly spaced numbers, as fast as one if that is how the column ends.
+    /// Appends evenly spaced numbers. This takes constant time if they continue the column's progression.
     fn push_evenly(&mut self, first: u32, step: u32, count: u32) {
         for at in 0..count {
             self.push(first.wrapping_add(step.wrapping_mul(at)));
@@ -47,7 +47,7 @@ impl Column {
         }
     }
 
-    /// Counts a number among the evenly spaced ones if it is the next of them.
+    /// Extends the progression by `value`, if that is its next term.
     fn goes_on_with(&mut self, value: u32) -> bool {
         let count = self.even as usize;
         match count {
@@ -60,7 +60,7 @@ impl Column {
         true
     }
 
-    /// The number that would go on evenly.
+    /// The next term of the progression.
     fn expected(&self) -> u32 {
         self.first.wrapping_add(self.step.wrapping_mul(self.even))
     }
@@ -132,7 +132,7 @@ impl Entries {
         range.map(|at| self.at(at))
     }
 
-    /// How many entries at the start have what none behind them has.
+    /// The number of leading entries that satisfy `has`, by binary search.
     pub(crate) fn partition_point(&self, has: impl Fn(Entry) -> bool) -> usize {
         let (mut from, mut to) = (0, self.len);
         while from < to {
@@ -173,7 +173,7 @@ impl Entries {
             .sum()
     }
 
-    /// Gives back the room for entries that will not come.
+    /// Frees the unused capacity of the columns.
     pub(super) fn shrink_to_fit(&mut self) {
         for column in [&mut self.seq_deltas, &mut self.offsets, &mut self.subjects] {
             column.rest.shrink_to_fit();

@@ -105,7 +105,7 @@ impl<D> Index<D> {
         Ok(())
     }
 
-    /// Lists those messages of a resident block under their subjects that were counted as paged.
+    /// Moves a resident block's messages from their subjects' paged counts to the subjects' sequence sets.
     pub(super) fn page_in_subjects<E>(&mut self, block: &Block<E>, seqs: Range<u64>) {
         let seq_of = |entry: &Entry| block.base_seq + u64::from(entry.seq_delta);
         let entries = block
@@ -116,7 +116,7 @@ impl<D> Index<D> {
         }
     }
 
-    /// Adds a paged block behind all others, when a store is opened. Its subjects are restored separately.
+    /// Adds a paged block at the end, when a store is opened. Its subjects are restored separately.
     pub(crate) fn append_paged(
         &mut self,
         mut block: Block<D>,
@@ -394,7 +394,7 @@ impl<D> Index<D> {
         Ok(count)
     }
 
-    /// Whether fewer blocks lie before a sequence than within a range that begins there.
+    /// Whether fewer blocks precede `seqs` than lie within it.
     pub(super) fn is_start_nearer(&self, seqs: &Range<u64>) -> bool {
         let blocks = self.blocks_within(seqs);
         blocks.start < blocks.len()

@@ -1,4 +1,4 @@
-//! What memory keeps of one subject's messages in paged blocks.
+//! The in-memory summary of one subject's messages in paged blocks.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -1,4 +1,4 @@
-//! The questions consumers ask, answered for any set of filters.
+//! Consumer queries for any set of filters.
 
 use subject::work;
 
@@ -8,7 +8,7 @@ use super::subjects::Node;
 use super::walk::{Visit, Walk};
 use crate::{Error, Filters};
 
-/// What a set of filters comes down to.
+/// The simplified form of a set of filters.
 enum Target<'a> {
     Nothing,
     Everything,
@@ -16,7 +16,7 @@ enum Target<'a> {
     Several,
 }
 
-/// A count of matches from one sequence on, as far as memory knows it.
+/// A count of the matches from one sequence on, using only the in-memory index.
 #[derive(Default)]
 struct Tally {
     /// Resident messages, or the complete result of a shortcut.
@@ -124,7 +124,7 @@ impl<D> Index<D> {
             Target::One(node) => return self.last_of(node, up_to_seq),
             Target::Several => {}
         }
-        // The trie and a scan race each other, as they do for the next message.
+        // Alternate between a trie search and a scan, as the search for the next message does.
         let mut budget = FIRST_BUDGET;
         loop {
             if let Some((last, unknown_end)) = self.search_last(filters, up_to_seq, budget) {
@@ -144,8 +144,8 @@ impl<D> Index<D> {
         }
     }
 
-    /// The last match that memory knows or 0, and the sequence below which a table may list a later one. `None` if
-    /// finding them takes more than `budget` steps.
+    /// Returns the last match in memory (or 0), and the sequence below which a table may list a later match. Returns
+    /// `None` if the search takes more than `budget` steps.
     fn search_last(
         &self,
         filters: &Filters,

@@ -6,7 +6,7 @@ use super::seq_set::SeqSet;
 #[derive(Debug, Default)]
 pub struct SeqList {
     seqs: SeqSet,
-    /// Of the whole list, as it was built.
+    /// The memory of the whole list when it was built.
     memory_bytes: u64,
 }
 

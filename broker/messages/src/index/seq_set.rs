@@ -12,9 +12,9 @@ const SMALL_MAX: usize = 16;
 const LIST_MAX: u64 = 1024;
 /// A run that ends with fewer members becomes a list.
 const RUN_MIN: u64 = 32;
-/// A bitmap covers this many sequences. Fewer consecutive ones than half of that take no more memory in one.
+/// The number of sequences that a bitmap covers. A run shorter than half of this costs no extra memory in a bitmap.
 const BITS_SPAN: u64 = LIST_MAX;
-/// Members from which a bitmap is smaller than a list. It becomes a list again at half as many.
+/// The member count at which a bitmap becomes smaller than a list. It turns back into a list at half this count.
 const BITS_MIN: u64 = 64;
 
 #[derive(Debug)]
@@ -64,7 +64,7 @@ impl SeqSet {
         self.len() == 0
     }
 
-    /// What its chunks take. Visits all of them.
+    /// The memory of the set's chunks. This visits all of them.
     pub(crate) fn memory_bytes(&self) -> u64 {
         let SeqSet::Large(large) = self else { return 0 };
         let listed = large.chunks.iter().map(|chunk| match &chunk.offsets {

@@ -13,7 +13,7 @@ use super::paged_seqs::{PagedSeqs, PagedSummary};
 use super::seq_set::SeqSet;
 use super::tokens::TokenIndex;
 
-/// Stands in for the subject of a message whose record is damaged. Matches no filter.
+/// Stands in for the subject of a message whose record is corrupt. Matches no filter.
 pub(crate) const UNKNOWN_SUBJECT: u32 = (1 << 31) - 1;
 /// Also stands for "none" in the links to children and siblings.
 pub(super) const ROOT: u32 = 0;
@@ -21,7 +21,8 @@ pub(super) const ROOT: u32 = 0;
 const PAGE_NODES: usize = 1024;
 /// Estimated memory of a node besides its name: itself, its edge and allocator rounding.
 const NODE_BYTES: u64 = size_of::<Node>() as u64 + 32;
-/// What a subject with paged messages adds. It has many, so its resident ones are usually in a large set.
+/// The extra memory of a subject with paged messages. Such a subject has many messages, so its resident ones usually
+/// need a large set.
 const PAGED_BYTES: u64 = size_of::<PagedSeqs>() as u64 + 96;
 
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ pub struct Node {
     pub(crate) name: Box<[u8]>,
     /// The messages of exactly this subject in resident blocks.
     pub(super) seqs: SeqSet,
-    /// Those in paged blocks.
+    /// The messages of this subject in paged blocks.
     pub(super) paged: Option<Box<PagedSeqs>>,
     /// Messages of this node and all below it.
     pub(super) total: u64,
@@ -186,7 +187,7 @@ impl Subjects {
     fn descend(&self, name: &[u8]) -> Result<u32, (u32, Option<u32>)> {
         let (mut parent, mut start) = (ROOT, 0);
         loop {
-            // The latest append usually took the same way, which saves the hashing.
+            // Try the first child before hashing, because the latest append usually took the same path.
             let mut id = self.get(parent).first_child;
             if id == ROOT || !is_prefix(&self.get(id).name, name, start) {
                 id = self
@@ -243,7 +244,7 @@ impl Subjects {
         found.unwrap_or_else(|| self.intern(name))
     }
 
-    /// Records consecutive messages behind all others.
+    /// Records consecutive messages at the end of the store.
     #[inline]
     pub(super) fn record_append(&mut self, id: u32, seqs: Range<u64>) {
         self.count_in(id, seqs.end - seqs.start, seqs.end - 1);

@@ -324,7 +324,7 @@ impl<'a, D> Table<'a, D> {
         Ok(all)
     }
 
-    /// The first sequence of the last page whose first entry, given as its sequence and time, is not reached.
+    /// The first sequence of the last page whose first entry fails `is_reached`, which takes a sequence and a time.
     pub(crate) fn page_before(&self, is_reached: impl Fn(u64, i64) -> bool) -> Result<u64, Error> {
         let bytes = self.page(DIRECTORY_PAGE)?;
         let directory = self.require(Directory::parse(&bytes))?;

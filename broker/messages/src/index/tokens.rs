@@ -9,7 +9,7 @@ use ahash::RandomState;
 use hashbrown::HashMap;
 use subject::work;
 
-/// Tokens behind this many are not indexed.
+/// Only this many leading tokens are indexed.
 const POSITIONS: usize = 16;
 /// A search of the trie with fewer steps is no reason for an index.
 const LONG_SEARCH_STEPS: usize = 256;
@@ -44,7 +44,7 @@ struct Link {
     next: u32,
 }
 
-/// Subjects among which are all that match a filter.
+/// A superset of the subjects that match a filter.
 pub(super) struct Candidates<'a> {
     links: &'a [Link],
     rest: Head,

@@ -12,7 +12,7 @@ pub(super) struct Walk<'a> {
     stack: Vec<Frame<'a>>,
     /// Nodes of the trie visited so far.
     steps: usize,
-    /// Takes the place of the trie where that would be the longer way.
+    /// Subjects to check instead of walking the trie, if that takes fewer steps.
     candidates: Option<Candidates<'a>>,
     /// Subtrees without a sequence at or above this are left out. May be raised on the way.
     pub(super) floor: u64,
@@ -44,7 +44,8 @@ impl Visit {
 }
 
 impl<'a> Walk<'a> {
-    /// `budget` is how many steps the caller will take at most. Choosing the way takes no more than that.
+    /// `budget` is the most steps that the caller will take. Choosing between the trie and the token index stays within
+    /// it.
     pub(super) fn new(subjects: &'a Subjects, filter: &'a [u8], floor: u64, budget: usize) -> Self {
         let mut walk = Walk::of_trie(subjects, filter, floor);
         walk.candidates = subjects.by_token.candidates(filter).filter(|candidates| {
@@ -144,7 +145,7 @@ impl Iterator for Walk<'_> {
     }
 }
 
-/// A search counts towards an index of its tokens also when its caller gives it up.
+/// An abandoned search also counts towards building a token index.
 impl Drop for Walk<'_> {
     fn drop(&mut self) {
         let (subjects, filter) = (self.subjects, self.filter);

@@ -280,7 +280,7 @@ where
 
     fn size_of(&self, seq: u64) -> Result<Option<u64>, Error> {
         match self.index.locate(seq)? {
-            // Its size is a guess.
+            // The index has only a guess for the size of this corrupt message.
             Some(found) if found.is_unknown() => Err(Error::Damaged { seq }),
             found => Ok(found.map(|found| self.records.accounted_size(found))),
         }

@@ -5,14 +5,14 @@ use bytes::Bytes;
 use crate::index::{Block, Index, Located};
 use crate::{DamagedMessage, Erase, Error, StoredMessage};
 
-/// What a store knows apart from its index.
+/// The totals that a store keeps outside its index.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Totals {
     pub(crate) bytes: u64,
     pub(crate) last_time_ns: i64,
 }
 
-/// A message on its way in.
+/// A message to append.
 #[derive(Clone, Copy)]
 pub struct NewMessage<'a> {
     pub(crate) seq: u64,
@@ -39,7 +39,7 @@ pub trait Records: Send + Sync {
     /// What is kept with each block.
     type Data: Send + Sync;
 
-    /// Whether a message can be here without its content.
+    /// Whether the store can hold a corrupt message, which has no content.
     const TAKES_DAMAGED: bool = false;
 
     /// The accounted size of a message.
@@ -55,7 +55,7 @@ pub trait Records: Send + Sync {
     /// Whether the next message should go to a new block.
     fn is_complete(&self, block: &Block<Self::Data>) -> bool;
 
-    /// Prepares the last block for not being the last one any more.
+    /// Finishes the last block before a new one is opened.
     fn finish(&mut self, block: &mut Block<Self::Data>);
 
     fn defer_writes(&mut self, _is_on: bool) {}
@@ -63,7 +63,7 @@ pub trait Records: Send + Sync {
     /// Keeps a message that the index just added to the end of this block.
     fn write(&mut self, block: &mut Block<Self::Data>, message: NewMessage<'_>);
 
-    /// Keeps room for a damaged message that the index just added to the end of this block.
+    /// Reserves space for a corrupt message that the index just appended to this block.
     fn write_damaged(
         &mut self,
         _block: &mut Block<Self::Data>,
@@ -89,10 +89,10 @@ pub trait Records: Send + Sync {
         u64::from(found.size_bytes)
     }
 
-    /// Lets go of a message that the index just removed.
+    /// Releases a message that the index just removed.
     fn forget(&mut self, block: &mut Block<Self::Data>, found: Located, erase: Erase);
 
-    /// Lets go of a block and all in it.
+    /// Releases a block and all of its records.
     fn drop_block(&mut self, block: Block<Self::Data>);
 
     fn relax(&mut self, _index: &Index<Self::Data>) {}
@@ -126,6 +126,6 @@ pub trait Records: Send + Sync {
         false
     }
 
-    /// Keeps a message in the place of the damaged one found there.
+    /// Replaces the corrupt message at `found` with an intact copy.
     fn repair(&mut self, found: Located, message: &StoredMessage) -> Result<(), Error>;
 }

@@ -1,4 +1,4 @@
-//! Keeps waits for the disk off the workers of an async runtime, which this crate does not know.
+//! Keeps blocking disk calls from stalling an async runtime's workers, without depending on a runtime.
 
 use std::cell::Cell;
 use std::sync::OnceLock;

@@ -16,9 +16,9 @@ mod read;
 
 /// How many buffers one `pwritev` takes (`IOV_MAX` on Linux).
 const MAX_BUFFERS_PER_CALL: usize = 1024;
-/// A file with more stretches than this is taken for one that was written to its end.
+/// A file with more extents than this is treated as written to its end.
 const MAX_STRETCHES: usize = 1024;
-/// Others on the machine do not read messages.
+/// Keeps other users of the machine from reading messages.
 const ONLY_FOR_OWNER: u32 = 0o700;
 
 /// The file system of the machine.
@@ -118,7 +118,7 @@ impl FileSystem for DiskFs {
             .create(true)
             .truncate(false)
             .open(path)?;
-        // The lock belongs to the open file and goes with it.
+        // The lock is released when the file is closed.
         match file.try_lock() {
             Ok(()) => Ok(Box::new(file)),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
@@ -165,7 +165,7 @@ impl File for DiskFile {
         }
         match blocking(|| rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
             Ok(()) => Ok(()),
-            // Some file systems cannot reserve: zeros reserve just as well, only slower.
+            // Some file systems cannot preallocate. Writing zeros has the same effect, but is slower.
             Err(Errno::OPNOTSUPP) => self.fill_with_zeros(len),
             Err(error) => Err(error.into()),
         }
@@ -179,7 +179,7 @@ impl File for DiskFile {
             match seek(SeekFrom::Data(end)).and_then(|start| seek(SeekFrom::Hole(start))) {
                 Ok(hole) => end = hole,
                 Err(Errno::NXIO) => return Ok(end),
-                // Some file systems cannot tell.
+                // Some file systems cannot report holes.
                 Err(_) => break,
             }
         }
@@ -216,7 +216,7 @@ impl File for DiskFile {
 }
 
 impl DiskFile {
-    /// Writes at most [`MAX_BUFFERS_PER_CALL`] buffers; the count of their bytes.
+    /// Writes at most [`MAX_BUFFERS_PER_CALL`] buffers, and returns their total length.
     fn write_chunk(&self, bufs: &[IoSlice<'_>], offset: u64) -> io::Result<u64> {
         let total: usize = bufs.iter().map(|buf| buf.len()).sum();
         let written = loop {
@@ -231,8 +231,7 @@ impl DiskFile {
         Ok(total as u64)
     }
 
-    /// Finishes a short vectored write, buffer by buffer; the second attempt names the reason why
-    /// the first came up short.
+    /// Finishes a short vectored write, buffer by buffer. If the cause persists, this returns its error.
     fn write_rest(&self, bufs: &[IoSlice<'_>], offset: u64, written: usize) -> io::Result<()> {
         let mut start = 0;
         for buf in bufs {

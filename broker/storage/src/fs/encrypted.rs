@@ -7,11 +7,10 @@ use std::sync::Arc;
 use super::{DirEntry, File, FileSystem, LockGuard, OpenMode, Space};
 use crate::encryption::Keys;
 
-/// Another file system, with the keys for what is written there.
+/// Wraps a file system and supplies the keys for its content.
 ///
-/// Files are not encrypted as such: their records must stay apart, so that damage and torn writes
-/// take no more of them than they would without encryption. So every format encrypts its own
-/// pieces, and finds the keys here.
+/// Files are not encrypted as a whole. Their records must stay independent, so that corruption and torn writes destroy
+/// no more of them than without encryption. Every format therefore encrypts its own pieces with these keys.
 pub struct EncryptedFs {
     inner: Arc<dyn FileSystem>,
     keys: Keys,

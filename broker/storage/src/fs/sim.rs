@@ -53,7 +53,7 @@ impl Default for SimOptions {
     }
 }
 
-/// What a simulated disk was asked so far.
+/// Counts the operations of a simulated disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SimCounters {
     pub opens: u64,
@@ -103,7 +103,7 @@ struct Disk {
     has_page_cache: bool,
     before_read: Option<Arc<dyn Fn() + Send + Sync>>,
     counters: SimCounters,
-    /// Grows with every crash; handles of earlier lives are dead.
+    /// Incremented by every crash, which invalidates the handles opened before it.
     life: u64,
 }
 
@@ -200,13 +200,13 @@ impl SimFs {
         self.disk.lock().during_sync = Arc::new(hook);
     }
 
-    /// Turns over one bit of a file, where it lies: the lowest bit of a byte is bit 0.
+    /// Flips one bit of a file in place. Bit 0 is a byte's lowest bit.
     pub fn flip_bit(&self, path: &Path, byte_offset: u64, bit: u8) -> io::Result<()> {
         let content = self.disk.lock().names.content(path)?;
         content.lock().flip_bit(byte_offset, bit)
     }
 
-    /// What the disk was asked so far.
+    /// The operations so far.
     pub fn counters(&self) -> SimCounters {
         self.disk.lock().counters
     }

@@ -1,4 +1,4 @@
-//! Small files that nothing can replace have their content twice, so that a flipped bit costs nothing.
+//! Stores small, irreplaceable files as two copies in one file, so that they survive a flipped bit.
 //!
 //! ```text
 //! copy | the same copy again
@@ -58,8 +58,8 @@ fn replace_with_parts(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::
     replace_file(fs, path, &[&head, content, &head, content].concat())
 }
 
-/// As [`read_file`](super::read_file), of a file with two copies of its content: the first one that is sound.
-/// Any other file, and one with two damaged copies, is returned as it is.
+/// Like [`read_file`](super::read_file), for a file with two copies of its content. Returns the first intact copy. Any
+/// other file, or one with two corrupt copies, is returned unchanged.
 pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::Result<Vec<u8>> {
     let copy_bytes = limit_bytes.saturating_add(encryption_room(fs));
     let room_bytes = copy_bytes.saturating_add(HEAD_BYTES as u64);
@@ -83,7 +83,8 @@ pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> i
     }
 }
 
-/// The usual case, which takes half the memory: the first half of the file is a sound copy of at most `room_bytes`.
+/// The fast path, which needs half the memory: reads the first half of the file, if that is an intact copy of at most
+/// `room_bytes`.
 fn read_first_copy(
     fs: &dyn FileSystem,
     path: &Path,
@@ -108,7 +109,7 @@ pub(super) fn is_twice(start: &[u8]) -> bool {
     start.starts_with(MAGIC)
 }
 
-/// Where the content of the first sound copy is.
+/// The byte range of the first intact copy's content.
 fn find_copy(bytes: &[u8]) -> Option<Range<usize>> {
     copy_at(bytes, 0).or_else(|| copy_at(bytes, bytes.len() / 2))
 }

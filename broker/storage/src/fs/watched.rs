@@ -12,7 +12,7 @@ use super::{DirEntry, File, FileSystem, Inode, LockGuard, OpenMode, Space};
 use crate::Now;
 use crate::encryption::Keys;
 
-/// What is known of one disk.
+/// The observed health of one disk.
 pub struct DiskWatch {
     now: Now,
     record: Mutex<Record>,
@@ -81,7 +81,7 @@ impl DiskWatch {
         call()
     }
 
-    /// For an operation that changes a name. Most of its errors say nothing about the disk.
+    /// Times an operation that changes a directory entry. Most of its errors do not indicate a disk fault.
     fn change<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         self.time(call).inspect_err(|error| {
             let is_of_device = error.kind() == io::ErrorKind::ReadOnlyFilesystem
@@ -196,7 +196,7 @@ impl FileSystem for WatchedFs {
 }
 
 impl File for WatchedFile {
-    /// A read that fails is corruption of one place, which replicas repair.
+    /// A failed read counts as local corruption, which replicas repair, and not as a disk fault.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         self.watch.time(|| self.inner.read_at(buf, offset))
     }

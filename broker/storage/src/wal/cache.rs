@@ -1,4 +1,4 @@
-//! Which entries in memory are the oldest, over all groups.
+//! Tracks the age of cached entries across all groups.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ struct Run {
     count: u64,
 }
 
-/// The order in which entries leave the memory: first come, first gone.
+/// The eviction order of cached entries: first in, first out.
 #[derive(Default)]
 pub(super) struct Cache {
     runs: VecDeque<Run>,
@@ -36,12 +36,12 @@ impl Cache {
         });
     }
 
-    /// Entries of this many bytes left the memory in another way.
+    /// Accounts for entries that left the cache other than by eviction.
     pub(super) fn forget(&mut self, bytes: u64) {
         self.bytes -= bytes;
     }
 
-    /// Evicts the oldest runs while there is too much, but never an entry not yet in a file.
+    /// Evicts the oldest runs until the cache is within `limit`. An entry that is not in a file yet is never evicted.
     pub(super) fn shrink_to(&mut self, limit: u64, groups: &mut BTreeMap<GroupId, Group>) {
         while let Some(run) = self.runs.front() {
             let cost = self.bytes + self.runs.len() as u64 * ENTRY_COST_BYTES;
@@ -60,7 +60,7 @@ impl Cache {
     }
 }
 
-/// Evicts the entries before `end`; the bytes freed, and whether none was left.
+/// Evicts the entries before `end`. Returns the bytes freed, and whether all of those entries were evicted.
 fn evict(group: &mut Group, end: u64) -> (u64, bool) {
     let mut freed = 0;
     while group.first_recent() < end.min(group.next()) {

@@ -17,7 +17,7 @@ use crate::fs::{File, FileSystem, OpenMode, read_exact_at};
 /// How many of the files with unclaimed links one trim looks at again.
 const RETRIES_PER_TRIM: usize = 256;
 
-/// The ranges that are needed of one link to a segment.
+/// The byte ranges that a borrower needs through one hard link to a segment.
 #[derive(Debug)]
 pub struct Claim {
     registry: Weak<Mutex<Registry>>,
@@ -29,7 +29,7 @@ pub struct Claim {
 #[derive(Debug, Default)]
 struct Ranges {
     needed: Vec<Range<u32>>,
-    /// Gaps between those that are too short to free a block, and have only the borrower's own bytes.
+    /// Gaps between the ranges that hold only the borrower's own bytes and are too short to free a block.
     own_gaps: Vec<Range<u32>>,
     /// The record of the range that was added last.
     last_record: Range<u32>,
@@ -48,7 +48,8 @@ struct Registry {
 }
 
 impl Claim {
-    /// Adds a range of a loan. What the borrower's entries have between two ranges may stay on disk as long as the link.
+    /// Adds a range of a loan. The bytes of the borrower's entries between two ranges may stay on disk as long as the
+    /// link does.
     pub fn add(&self, loan: &Loan, range: Range<u32>) {
         let mut ranges = self.ranges.lock();
         let before = std::mem::replace(&mut ranges.last_record, loan.record.clone());
@@ -108,13 +109,14 @@ impl Claims {
         !registry.untrimmed.is_empty() || !registry.waiting.is_empty()
     }
 
-    /// Trims what can be. `in_log` lists the inodes that the log has; the others get no new links or ranges.
+    /// Trims the files that the log has deleted. `in_log` lists the inodes that it still has; other files get no new
+    /// links or ranges.
     pub(super) fn trim(
         &self,
         fs: &dyn FileSystem,
         in_log: impl FnOnce() -> io::Result<BTreeSet<u64>>,
     ) -> io::Result<()> {
-        // Listed first, so that none belongs to a segment that is newer than the log's list.
+        // Take this list first, so that it has no segment that is newer than the log's list.
         let untrimmed = self.take_untrimmed();
         let in_log = in_log();
         let mut outcome = Ok(());
@@ -162,7 +164,7 @@ fn trim_if_all_claimed(fs: &dyn FileSystem, claims: &[Arc<Claim>]) -> io::Result
     let Some(file) = claims.iter().find_map(open) else {
         return Ok(false);
     };
-    // Counted first: a link that is still there afterwards is among those counted.
+    // Count the links first, so that any link that still exists afterwards is included in the count.
     let inode = file.inode()?;
     let is_linked = |claim: &&Arc<Claim>| claim.inode == inode.number && claim.is_linked(fs);
     let linked: Vec<_> = claims.iter().filter(is_linked).collect();
@@ -172,7 +174,8 @@ fn trim_if_all_claimed(fs: &dyn FileSystem, claims: &[Arc<Claim>]) -> io::Result
     keep_only(&*file, &linked).map(|()| true)
 }
 
-/// The number of bytes needed, which only falls, replaces the segment's header, so that a restart repeats no work.
+/// Frees everything except the claimed ranges. The number of bytes kept, which only falls, is written over the
+/// segment's header, so that a restart repeats no work.
 fn keep_only(file: &dyn File, claims: &[&Arc<Claim>]) -> io::Result<()> {
     let (mut ranges, mut kept_bytes) = (Vec::new(), 0u64);
     for claim in claims {

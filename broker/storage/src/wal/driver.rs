@@ -18,9 +18,9 @@ use super::{Error, SyncPolicy};
 const WRITE_AT_ONCE_BYTES: u64 = 32 << 10;
 /// Less than this is written faster in one piece after the running sync.
 pub(super) const WRITE_AHEAD_BYTES: u64 = 32 << 10;
-/// How long the end may be without its mark after an appender wrote there; often more follows.
+/// How long to delay the end mark after an appender's own write, because more records often follow.
 const MARK_DELAY: Duration = Duration::from_millis(20);
-/// While syncs take longer, no appender does one itself.
+/// An appender syncs on its own thread only while syncs are faster than this.
 const QUICK_SYNC: Duration = Duration::from_micros(500);
 /// The disk counts as slow until syncs have been timed.
 pub(super) const UNKNOWN_SYNC: Duration = Duration::from_millis(1);
@@ -40,7 +40,7 @@ impl Core {
             })
     }
 
-    /// The right to sync, unless the log is closed.
+    /// Takes the sync lock, unless the log is closed.
     pub(super) fn turn(&self) -> Option<SyncTurn<'_>> {
         Some(self.sync_turn.lock()).filter(|_| !self.shared.lock().closed)
     }
@@ -48,7 +48,7 @@ impl Core {
     /// One group commit; `true` if it wrote or synced anything.
     fn commit(&self, turn: &SyncTurn<'_>) -> bool {
         self.step(self.writer.lock(), |writer| {
-            // A batch that the end of the segment cuts in two still takes one sync.
+            // A batch that spans two segments still needs only one sync.
             let has_written = self.write_to_active(writer)? | self.write_to_next(writer)?;
             let is_due = self.is_sync_due(writer);
             if is_due {
@@ -105,7 +105,7 @@ impl Core {
         if was_open {
             while self.commit(&turn) | self.maintain_all(&mut upkeep) {}
             self.flush(&turn, |writer| !writer.active.is_synced());
-            // For the mark behind the records.
+            // This sync makes the end mark durable.
             self.flush(&turn, |_| true);
         }
         let (failed, queued) = {
@@ -115,7 +115,7 @@ impl Core {
         let is_stuck = !queued.is_empty();
         let callbacks = queued.into_iter().filter_map(|record| record.done);
         answer(callbacks, &Err(Error::Closed));
-        // Nothing is written any more, whoever still holds a handle.
+        // Release the directory lock. Nothing more is written, even through remaining handles.
         self.lock.lock().take();
         match failed {
             Some(error) => Err(error),
@@ -130,8 +130,8 @@ impl Core {
         self.signal(shared, is_news);
     }
 
-    /// Has the queue written: by this thread if that is quick, because waking the commit thread and being woken by
-    /// it costs many times as much. Only an appender that `rests` until then does a sync.
+    /// Gets the queue written. This thread writes it if that is quick, because a handoff to the commit thread and back
+    /// costs many times as much. It also syncs only if the appender is idle until then (`rests`).
     pub(super) fn write_soon(&self, mut shared: MutexGuard<'_, Shared>, rests: bool) {
         let is_little = shared.queue.bytes() <= WRITE_AT_ONCE_BYTES;
         let may_write = is_little && (rests || self.options.sync != SyncPolicy::Always);
@@ -170,7 +170,8 @@ impl Core {
         });
     }
 
-    /// After another thread has written: wakes the commit thread if it has work now, or has to set a timer.
+    /// Called after a write by any thread other than the commit thread. Wakes that thread if it now has work or must
+    /// set a timer.
     pub(super) fn hand_back(&self) {
         let mut shared = self.shared.lock();
         let needs_timer = self.commit_delay(&shared).is_some()
@@ -179,7 +180,7 @@ impl Core {
         self.signal(shared, is_news);
     }
 
-    /// Wakes the threads that have work; the commit thread only if there `is_news` for it.
+    /// Wakes the threads that have work. The commit thread is woken only if `is_news` is set.
     pub(super) fn signal(&self, shared: MutexGuard<'_, Shared>, is_news: bool) {
         self.wake_helpers(&shared);
         if !is_news {
@@ -272,7 +273,7 @@ impl Core {
         }
     }
 
-    /// After how long an idle log needs a sync or its end mark.
+    /// The delay after which an idle log needs a sync or its end mark.
     fn commit_delay(&self, shared: &Shared) -> Option<Duration> {
         match self.options.sync {
             SyncPolicy::Interval(interval) if shared.unsynced => Some(interval),

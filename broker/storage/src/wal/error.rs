@@ -1,4 +1,4 @@
-//! What can go wrong in the log, in words for the person who has to act.
+//! The errors of the log, with messages written for operators.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use super::GroupId;
 /// An error of the write-ahead log. Cheap to clone: one failure answers many callers.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// No room is left for new entries. Appends work again by themselves when there is.
+    /// There is no space for new entries. Appends succeed again once there is.
     #[error("WAL disk is full: free space or expand the volume")]
     Full,
     /// The writer is behind by more than `queue_limit_bytes`; try again later.
@@ -21,7 +21,7 @@ pub enum Error {
     /// Another process holds the directory.
     #[error("WAL {} is locked by another process: stop that process first", .dir.display())]
     Locked { dir: PathBuf },
-    /// A write or a sync failed, so nothing can be promised any more: stop the process.
+    /// A write or a sync failed, so durability can no longer be guaranteed. The process must stop.
     #[error("cannot {operation} {}: {source}: check the disk, then restart", .path.display())]
     Io {
         operation: &'static str,
@@ -46,7 +46,7 @@ pub enum Error {
         first: u64,
         next: u64,
     },
-    /// The entry was stored but its bytes are damaged or lost.
+    /// The entry was stored but its bytes are corrupt or lost.
     #[error(
         "WAL entry {index} of Raft group {group} is corrupt: restore the replica or the stream"
     )]

@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::segment::Release;
 
-/// A queue shrinks when it has room for this many times what it holds.
+/// A queue shrinks when its capacity is this many times its length.
 const SPARE_ROOM_FACTOR: usize = 4;
-/// A queue with less room than this is left alone.
+/// A queue with less capacity than this never shrinks.
 const SHRINK_ABOVE: usize = 1024;
 
 /// Where a record is. Twelve bytes, because there is one for every entry of every log.
@@ -19,9 +19,9 @@ pub(super) struct Place {
     body_len: u32,
 }
 
-/// In the place of a segment number: still queued, with its ticket for an offset.
+/// A sentinel segment number for a record that is still queued. Its offset field holds its ticket.
 const QUEUED: u32 = u32::MAX;
-/// In the place of a segment number: lost to damage.
+/// A sentinel segment number for a record that was lost to corruption.
 const LOST: u32 = u32::MAX - 1;
 /// Segments with greater numbers are refused.
 pub(super) const MAX_SEGMENT: u32 = u32::MAX - 2;
@@ -77,7 +77,7 @@ impl Place {
     }
 }
 
-/// What a change made superfluous; takes effect when the change is durable.
+/// The records that a change made obsolete. They are released when the change is durable.
 #[derive(Default)]
 pub(super) struct Releases(pub Vec<Release>);
 
@@ -109,7 +109,7 @@ impl Releases {
 }
 
 pub(super) struct Value {
-    /// `None` when it was lost to damage.
+    /// `None` when it was lost to corruption.
     pub bytes: Option<Bytes>,
     pub place: Place,
 }
@@ -124,7 +124,7 @@ pub(super) struct Group {
     is_scattered: bool,
     /// Length of the bodies of all entries.
     entry_bytes: u64,
-    /// The bytes of the last few entries; the last one here is the last one there.
+    /// The bytes of the newest entries. This queue and `entries` end with the same entry.
     recent: VecDeque<Bytes>,
     pub values: BTreeMap<u8, Value>,
 }
@@ -181,7 +181,7 @@ impl Group {
         }
     }
 
-    /// Whether an entry or a value was lost to damage.
+    /// Whether an entry or a value was lost to corruption.
     pub(super) fn misses_some(&self) -> bool {
         let value_is_lost = self.values.values().any(|value| value.bytes.is_none());
         value_is_lost || self.entries.iter().any(|place| place.is_lost())
@@ -214,7 +214,7 @@ impl Group {
         self.first = first;
     }
 
-    /// Drops entries from the end until `index` is the next; the bytes this freed in memory.
+    /// Drops the entries from `index` on. Returns the bytes of memory freed.
     pub(super) fn truncate_from(&mut self, index: u64, releases: &mut Releases) -> u64 {
         let mut freed = 0;
         while self.next() > index.max(self.first) {
@@ -227,7 +227,7 @@ impl Group {
         freed
     }
 
-    /// Drops entries before `first`, which becomes the first; the bytes this freed in memory.
+    /// Drops the entries before `first`. Returns the bytes of memory freed.
     pub(super) fn purge_below(&mut self, first: u64, releases: &mut Releases) -> u64 {
         let mut freed = 0;
         while self.first < first {
@@ -249,7 +249,7 @@ impl Group {
         freed
     }
 
-    /// Lets go of the oldest entry in memory; its length.
+    /// Evicts the oldest cached entry, and returns its length.
     pub(super) fn evict_first(&mut self) -> u64 {
         self.recent
             .pop_front()
@@ -263,7 +263,7 @@ impl Group {
         all.filter(move |(_, place)| place.segment() == Some(segment))
     }
 
-    /// Puts an entry elsewhere.
+    /// Changes the location of an entry.
     pub(super) fn replace(&mut self, index: u64, place: Place, releases: &mut Releases) {
         let at = index.checked_sub(self.first).map(|at| at as usize);
         if let Some(slot) = at.and_then(|at| self.entries.get_mut(at)) {
@@ -288,7 +288,7 @@ impl Group {
         }
     }
 
-    /// Drops everything; the bytes this freed in memory.
+    /// Drops everything. Returns the bytes of memory freed.
     pub(super) fn clear(&mut self, releases: &mut Releases) -> u64 {
         let freed = self.truncate_from(self.first, releases);
         if let Some(floor) = self.floor.take() {

@@ -1,8 +1,8 @@
-//! Lends the bytes of entries to those who would otherwise write them to disk again.
+//! Lends the on-disk bytes of entries to stores that would otherwise write them again.
 //!
-//! A borrower makes a hard link to the segment, so the file system keeps the bytes for as long as anyone has a name for
-//! them, whatever crashes. The log never reuses a lent file, but only deletes its own name. See [`super::claims`] for
-//! the rest of the file.
+//! A borrower makes a hard link to the segment, so the file system keeps the bytes as long as any link exists, even
+//! after a crash. The log never reuses a lent file, and only deletes its own link. See [`super::claims`] for how the
+//! unused parts are freed.
 
 use std::io;
 use std::ops::Range;
@@ -64,7 +64,7 @@ impl Log {
         is_same.then_some(loan)
     }
 
-    /// Registers a link of an earlier run, with all the ranges that are needed of it.
+    /// Registers a link from an earlier run, with all the ranges that its borrower needs.
     pub fn claim(&self, link: &Path, ranges: Vec<Range<u32>>) -> io::Result<Arc<Claim>> {
         self.core
             .claims
@@ -78,13 +78,13 @@ impl Loan {
         self.offset
     }
 
-    /// Whether this link leads to the bytes.
+    /// Whether the claim's link is to the loan's file.
     pub fn is_in(&self, claim: &Claim) -> bool {
         self.inode == claim.inode
     }
 
-    /// Gives the file a name of the borrower's, who has to sync both before relying on them, and to
-    /// [add](Claim::add) each range while it has a loan of it.
+    /// Creates the borrower's hard link to the file. The borrower must sync the file and the link before relying on
+    /// them, and [add](Claim::add) each range while it holds a loan for it.
     pub fn link(&self, to: &Path) -> io::Result<Arc<Claim>> {
         blocking(|| self.try_link(to)).inspect_err(|error| {
             tracing::debug!(%error, "cannot link a WAL segment; its payloads are copied");
@@ -118,11 +118,12 @@ impl Loan {
         Some(record::decode(seed, &start)?.body_crc == checksum.finalize())
     }
 
-    /// No release reuses a segment of an unusual length, also none that knows nothing of links.
+    /// Marks the file as lent by giving it an unusual length. No release reuses such a segment, even one that predates
+    /// links.
     fn mark_as_lent(&self) -> io::Result<()> {
         let len = self.file.len()?;
         let marked = len + ALIGN as u64;
-        // Changes nothing, but fails where the rest of the file could never be freed.
+        // This changes nothing, but fails on file systems that could never free the rest of the file.
         self.file.punch_hole(len..marked)?;
         match len.is_multiple_of(BLOCK_BYTES) {
             true => self.file.set_len(marked),

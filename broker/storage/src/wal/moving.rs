@@ -1,7 +1,7 @@
-//! Copies entries out of the oldest segment, so that one group that keeps them does not keep every segment behind.
+//! Copies entries out of the oldest segment, so that one group that retains them does not pin all later segments.
 //!
-//! A copy is an entry with the key [`MOVED`]: found when the log is opened, it takes the place of the entry with its
-//! index, and nothing behind it away.
+//! A copy is an entry with the key [`MOVED`]. During recovery it replaces the entry with the same index, without
+//! truncating later entries.
 
 use bytes::Bytes;
 
@@ -38,8 +38,8 @@ impl Core {
 }
 
 impl Shared {
-    /// The last entries that a group has in the oldest segment, unless that is the only one. The last, since a copy
-    /// is found before what is behind it.
+    /// A group's last entries in the oldest segment, unless that is the only segment. The last ones move first, so that
+    /// during recovery the copies directly precede the entries that are already loaded.
     fn entries_to_move(&self, id: GroupId) -> Vec<(u64, Place)> {
         let mut numbers = self.segments.0.keys();
         let (oldest, newest) = (numbers.next(), numbers.next_back());
@@ -65,7 +65,7 @@ impl Shared {
         body: Bytes,
     ) -> Result<(), Error> {
         self.check_open()?;
-        // Truncated while it was read: at a restart the copy would replace the entry that has its index now.
+        // The entry was truncated during the read. After a restart, the copy would replace the new entry at its index.
         if self.groups.get(&id).and_then(|group| group.place(index)) != Some(from) {
             return Ok(());
         }
@@ -82,7 +82,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Puts an entry where its copy was written, if it is still where it was copied from.
+    /// Points an entry at its copy, unless the entry has changed since it was copied.
     pub(super) fn entry_moved(&mut self, id: GroupId, index: u64, from: Place, to: Place) {
         let mut releases = Releases::default();
         let group = self.groups.get_mut(&id);
@@ -96,7 +96,8 @@ impl Shared {
         self.releases_at_sync.append(&mut releases.0);
     }
 
-    /// There is nothing to copy of a damaged entry. What a read noted of the damage keeps the segment.
+    /// Marks a corrupt entry as lost instead of copying it. The corruption that the read recorded keeps the segment
+    /// from being reclaimed.
     fn lose_entry(&mut self, id: GroupId, index: u64, from: Place) {
         self.entry_moved(id, index, from, Place::lost());
     }

@@ -61,7 +61,8 @@ pub(super) fn open(
     Ok(core)
 }
 
-/// An interrupted roll leaves records in the spare, which would pass for those of the next segment, and may be lent.
+/// Whether the spare is unused. An interrupted roll leaves records in it, which would be mistaken for the next
+/// segment's, and which may be lent.
 fn is_spare_unused(store: &Store, next: u32) -> io::Result<bool> {
     let file = store.open_spare()?;
     let found = scan(
@@ -84,10 +85,9 @@ fn take_lock(fs: &dyn FileSystem, dir: &Path) -> Result<LockGuard, Error> {
     })
 }
 
-/// Others are about to build on what was read, so all of it must be durable. What is in doubt is
-/// written once more first: after a sync that failed, the kernel shows bytes that it does not have
-/// on the disk, and calls them clean. The rest of the file is given back, behind a mark that says
-/// so: it is never written again.
+/// Makes the recovered last segment durable, because callers are about to rely on it. The doubtful range is rewritten
+/// first: after a failed sync, the kernel can show bytes as clean that are not on disk. The segment is never written
+/// again, so it is closed with a mark and its unused space is freed.
 fn settle_last_segment(store: &Store, recovered: &mut Recovered) -> Result<(), Error> {
     let Some((&number, segment)) = recovered.segments.0.last_key_value() else {
         return Ok(());
@@ -113,7 +113,7 @@ fn settle_last_segment(store: &Store, recovered: &mut Recovered) -> Result<(), E
     Ok(())
 }
 
-/// Has the segment before the new one say that there is one behind it.
+/// Marks the previous segment as continued by the new one.
 fn continue_last_segment(store: &Store, recovered: &Recovered) -> Result<(), Error> {
     let before = recovered.segments.0.range(..recovered.last + 1).next_back();
     match before {
@@ -127,7 +127,7 @@ fn continue_last_segment(store: &Store, recovered: &Recovered) -> Result<(), Err
     }
 }
 
-/// A new segment for every run, so that what a crash left behind the end is never read again.
+/// Starts a new segment for every run, so that bytes left after the end by a crash are never read again.
 fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Result<Writer, Error> {
     let (file, size) = first_file(store)?;
     let number = recovered.last + 1;
@@ -149,8 +149,8 @@ fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Resu
     })
 }
 
-/// A file to begin with. On a full disk a small one has to do: it takes the purges that make room
-/// again.
+/// Allocates the first segment file. On a full disk it settles for a small one, which can still hold the purges that
+/// free space.
 fn first_file(store: &Store) -> Result<(Arc<dyn File>, u32), Error> {
     let halves = std::iter::successors(Some(store.segment_size), |size| Some(size / 2));
     let sizes = halves.take_while(|size| u64::from(*size) >= SEGMENT_SIZES.0);

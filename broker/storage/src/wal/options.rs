@@ -44,12 +44,12 @@ pub struct Options {
     /// Most bytes one group commit writes.
     pub batch_limit_bytes: u64,
     pub sync: SyncPolicy,
-    /// Marks the segments of this log, so that a foreign file is told apart. Only used when the
-    /// directory is new; an existing log keeps its own.
+    /// Identifies this log's segments, so that a foreign file is detected. It is used only for a new directory; an
+    /// existing log keeps its own ID.
     pub store_id: u64,
     pub now: Now,
     pub on_fatal: OnFatal,
-    /// A bug on purpose, to see that the tests would notice it.
+    /// Injects a bug, to check that the tests detect it.
     #[cfg(test)]
     pub(super) acknowledge_before_sync: bool,
 }

@@ -37,9 +37,9 @@ pub(super) fn settle(store: &Store, found: &mut Vec<Found>, note: Note) -> Resul
     Ok(())
 }
 
-/// Whether `next` continues `previous`. If so, makes durable what its final name promises.
+/// Whether `next` continues `previous`. If so, syncs the data that must be durable before `next` gets its final name.
 fn adopt(store: &Store, previous: &Found, next: &Found, note: Note) -> io::Result<bool> {
-    // Only its new name was lost, so whatever is unreadable is corruption.
+    // The segment had been synced, and only its rename was lost. Any unreadable part is therefore corruption.
     if scan_as_last(store, next, note)?.synced_to > FIRST_RECORD {
         return Ok(true);
     }

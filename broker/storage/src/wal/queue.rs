@@ -1,4 +1,4 @@
-//! What waits to be written.
+//! The queue of records that wait to be written.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(super) struct Pending {
     pub body: Body,
     /// Length of the body as it will be written.
     pub stored_len: usize,
-    /// Tells this record from another one of the same index.
+    /// Distinguishes this record from others with the same index.
     pub ticket: u32,
     pub releases: Releases,
     /// Where the entry was copied from, if it was.
@@ -37,7 +37,7 @@ pub(super) struct Pending {
 pub(super) struct Batch {
     pub records: Vec<Pending>,
     pub bytes: u64,
-    /// When the first of it was queued.
+    /// When the batch's first record was queued.
     pub since: Duration,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Queue {
     /// Encoded size of what is queued or being written.
     bytes: u64,
     since: Duration,
-    /// Whether somebody waits for the next commit.
+    /// Whether a caller waits for the next commit.
     urgent: bool,
     tickets: u32,
 }
@@ -82,7 +82,7 @@ impl Pending {
         }
     }
 
-    /// Its header, without what encoding finds out about the body.
+    /// The record's header, without the body's length and checksum, which encoding fills in.
     pub(super) fn header(&self, synced_to: u32) -> Header {
         Header {
             kind: self.kind,
@@ -136,7 +136,7 @@ impl Queue {
         self.urgent
     }
 
-    /// Names the next record. Tickets come round after 2^32 records, when no old one is left.
+    /// The ticket for the next record. Tickets wrap after 2^32 records, by which time no old one is left.
     pub(super) fn ticket(&mut self) -> u32 {
         self.tickets = self.tickets.wrapping_add(1);
         self.tickets
@@ -150,7 +150,7 @@ impl Queue {
         self.records.push_back(record);
     }
 
-    /// Asks for a commit; `true` if nobody had.
+    /// Requests a commit. Returns `true` if none had been requested yet.
     pub(super) fn hurry(&mut self) -> bool {
         !std::mem::replace(&mut self.urgent, true)
     }

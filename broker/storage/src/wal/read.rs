@@ -15,13 +15,13 @@ use crate::fs::{File, read_exact_at};
 
 /// Records of one group are fetched together while they span no more than this.
 const MAX_SPAN_BYTES: u64 = 1 << 20;
-/// And while no more than this of other groups lies between two of them.
+/// The largest gap of other groups' bytes between two records that are fetched together.
 const MAX_BETWEEN_BYTES: u64 = 64 << 10;
 
-/// How often a read starts again because the entries moved under it.
+/// How often a read is retried because its entries moved meanwhile.
 const MAX_ATTEMPTS: usize = 8;
 
-/// Where the bytes of an entry are to be had.
+/// The location of an entry's bytes.
 enum Source {
     Memory(Bytes),
     File {
@@ -54,12 +54,12 @@ pub(super) fn read(
         let places: Vec<Option<Place>> = sources.iter().map(Source::place).collect();
         let mut entries = Vec::with_capacity(sources.len());
         match fetch(core, group, range.start, sources, &mut entries) {
-            // What comes before the damage is good.
+            // Return the intact entries before the corruption.
             Err(Error::Damaged { .. }) if !entries.is_empty() => return Ok(entries),
             Err(Error::Damaged { .. }) => {}
             result => return result.map(|()| entries),
         }
-        // A segment may be reused while it is read, but then the entry is not there any more.
+        // A segment may be reused during the read, but only after the entry has left it.
         let mut shared = core.shared.lock();
         let now = shared
             .groups
@@ -79,7 +79,7 @@ pub(super) fn read(
     })
 }
 
-/// Appends the entries to `entries`, as far as they can be had.
+/// Appends as many of the entries as are readable to `entries`.
 fn fetch(
     core: &Core,
     group: GroupId,
@@ -152,7 +152,7 @@ fn fetch_span(
 }
 
 impl Shared {
-    /// Where to get the entries of a range, as far as `max_bytes` and damage allow.
+    /// Where to get the entries of a range, as far as `max_bytes` and corruption allow.
     fn sources(
         &self,
         id: GroupId,
@@ -221,7 +221,7 @@ impl Span {
         }
     }
 
-    /// Takes in the next record, if it is near.
+    /// Extends the span by the next record, if that is close enough.
     fn extend(&mut self, segment: u32, place: Place) -> bool {
         let offset = u64::from(place.offset());
         let near = segment == self.segment

@@ -12,7 +12,7 @@
 //!
 //! Numbers are little endian. Both checksums (CRC-32) start from a seed made of the store and the
 //! segment, so a record that a reused file still holds from an earlier life never passes. The
-//! header has its own checksum so that a damaged body still tells whose it was, and how far it is
+//! header has its own checksum so that a corrupt body still tells whose it was, and how far it is
 //! to the next record. Headers are never encrypted: they name no client, no subject and no stream.
 
 use bytes::Bytes;
@@ -28,13 +28,14 @@ pub(super) const MOVED: u8 = 1;
 /// Records start at multiples of this.
 pub(super) const ALIGN: usize = 8;
 
-/// A shorter body is checksummed faster than a prepared checksum is seeded.
+/// For a shorter body, computing the checksum is faster than seeding a precomputed one.
 const PREPARED_BYTES_MIN: usize = 2 << 10;
 
 /// The body of a record that is not written yet.
 pub(super) enum Body {
     Plain(Bytes),
-    /// As it is written, encrypted if the log is. The checksum has no seed, since the segment is not known yet.
+    /// The body as it will be written, encrypted if the log is. The checksum has no seed, because the segment is not
+    /// known yet.
     Prepared {
         stored: Bytes,
         checksum: u32,
@@ -53,11 +54,11 @@ pub(super) enum Kind {
     Value = 4,
     /// The group is gone. `key` is the number of its [companions](Kind::companions).
     Remove = 5,
-    /// Nothing but `synced_to`; the next record is written over it. `key` is an [`Ending`].
+    /// An end mark, which carries only `synced_to`. The next record overwrites it. `key` is an [`Ending`].
     Mark = 6,
 }
 
-/// What a mark behind the last record says of the rest of the segment.
+/// The state of the rest of the segment, according to the mark after its last record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
     /// Nothing followed when it was written.
@@ -68,7 +69,7 @@ pub(super) enum Ending {
     Continued = 2,
 }
 
-/// What the checksums of one segment start from.
+/// The initial value for the checksums of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seed(u32);
 
@@ -86,7 +87,7 @@ pub(super) struct Header {
 }
 
 impl Body {
-    /// Does the part of the encoding that grows with the body.
+    /// Encrypts and checksums the body, which is the part of the encoding whose cost grows with its size.
     pub(super) fn prepare(keys: Option<&Keys>, header: &Header, plain: Bytes) -> Body {
         let stored = match keys {
             Some(keys) if !plain.is_empty() => {
@@ -164,7 +165,7 @@ impl Header {
         }
     }
 
-    /// What an encrypted body belongs to.
+    /// The associated data that binds an encrypted body to its record.
     fn context(&self) -> [u8; 18] {
         let mut context = [self.kind as u8; 18];
         context[1] = self.key;
@@ -174,7 +175,7 @@ impl Header {
     }
 }
 
-/// Length of a body as it is written. An empty one has nothing to hide.
+/// The stored length of a body. An empty body is not encrypted.
 pub(super) fn stored_len(is_encrypted: bool, body_len: usize) -> usize {
     match is_encrypted && body_len > 0 {
         true => body_len + OVERHEAD_BYTES,
@@ -187,8 +188,8 @@ pub(super) fn record_len(body_len: usize) -> usize {
     (HEADER_LEN + body_len).next_multiple_of(ALIGN)
 }
 
-/// Appends a record to `out`, whose length must be a multiple of [`ALIGN`]. What `header` says of
-/// the body is found out here; the checksum is that of the body as it is written.
+/// Appends a record to `out`, whose length must be a multiple of [`ALIGN`]. The header's body fields are computed here,
+/// and the checksum covers the body as stored.
 pub(super) fn encode(
     out: &mut Vec<u8>,
     seed: Seed,
@@ -251,22 +252,23 @@ pub(super) fn decode(seed: Seed, bytes: &[u8]) -> Option<Header> {
     })
 }
 
-/// The kind of the record whose header these bytes are, as long as its checksum is not asked; `None` for most bytes
-/// that are none.
+/// The record kind in these header bytes, without verifying the checksum. Returns `None` for most bytes that are not a
+/// header.
 fn kind_of(header: &[u8]) -> Option<Kind> {
     let kind = Kind::from_byte(header[12])?;
     (header[14] <= 1 && header[15] == 0 && header[36..40] == [0; 4]).then_some(kind)
 }
 
-/// Bytes from the start of `bytes` to the next place at which a header may be, or behind all that can be told.
+/// The offset of the next position in `bytes` that may hold a header, or of the first position too close to the end to
+/// check.
 pub(super) fn next_candidate(bytes: &[u8]) -> usize {
     let headers = bytes.windows(HEADER_LEN).step_by(ALIGN).skip(1);
     let before = headers.take_while(|header| kind_of(header).is_none());
     (before.count() + 1) * ALIGN
 }
 
-/// The header at the start of `bytes` if exactly one of its bits is wrong. It tells whose record
-/// was damaged and how long it is; what it stood for counts as lost.
+/// Recovers the header at the start of `bytes` if exactly one bit is wrong. This gives the corrupt record's group and
+/// length, but the record still counts as lost.
 pub(super) fn decode_one_bit_off(seed: Seed, bytes: &[u8]) -> Option<Header> {
     let mut header: [u8; HEADER_LEN] = bytes.get(..HEADER_LEN)?.try_into().ok()?;
     if header == [0; HEADER_LEN] {
@@ -282,7 +284,7 @@ pub(super) fn decode_one_bit_off(seed: Seed, bytes: &[u8]) -> Option<Header> {
     None
 }
 
-/// A mark with room for nothing else, to be written at `end`.
+/// Encodes a standalone end mark, to be written at `end`.
 pub(super) fn mark(seed: Seed, end: u32, ending: Ending) -> Vec<u8> {
     let header = Header {
         kind: Kind::Mark,

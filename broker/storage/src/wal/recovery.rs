@@ -19,10 +19,10 @@ use crate::fs::{File, OpenMode, read_exact_at};
 /// Segment files longer than this are not read: the log never writes them.
 const MAX_SEGMENT_BYTES: u64 = 1 << 30;
 
-/// Most lost entries one record may reveal; past it the log is taken to begin anew.
+/// The largest gap that is recorded as lost entries. After a larger gap, the log is treated as starting over.
 const MAX_LOST_ENTRIES: u64 = 1 << 20;
 
-/// What the files said.
+/// The state that was recovered from the files.
 #[derive(Default)]
 pub(super) struct Recovered {
     pub groups: BTreeMap<GroupId, Group>,
@@ -32,11 +32,11 @@ pub(super) struct Recovered {
     pub last: u32,
     /// Where the last segment ends, or ended before it was cut short.
     pub last_end: u32,
-    /// The stretch of it that was read but may never have been durable.
+    /// The range of the last segment that was read but may never have been durable.
     pub doubtful: Range<u32>,
     /// The last segment that is not encrypted but should be, 0 if there is none.
     pub plain_to: u32,
-    /// Whether the last segment is as it was left, so that it may be shortened to what it holds.
+    /// Whether the last segment is intact, so that it may be truncated to its content.
     pub may_close: bool,
 }
 
@@ -153,7 +153,7 @@ fn adopt_store_id(store: &mut Store, found: &[Found]) -> Result<(), Error> {
 }
 
 impl Recovered {
-    /// A missing file between two others was deleted by somebody.
+    /// Records a missing file between two others as corruption.
     fn note_gap(&mut self, number: u32) {
         if self.last == 0 {
             return;
@@ -163,7 +163,7 @@ impl Recovered {
         }
     }
 
-    /// The last segment is not there.
+    /// Records that the last segment is missing.
     fn note_missing_last(&mut self) {
         // The number stays free, so that the gap is found again.
         self.last += 1;
@@ -171,8 +171,8 @@ impl Recovered {
         self.note_damage(self.last, 0, 0, None);
     }
 
-    /// Only damage can have taken the record of where a log begins: what came before the first
-    /// entry that is left may be missing.
+    /// Handles logs whose first index is not recorded. Only corruption can cause that, so entries before the first
+    /// remaining one may be missing.
     fn note_lost_beginnings(&mut self) {
         let lost = |(id, group): (&GroupId, &Group)| {
             (!group.is_fresh() && !group.has_floor()).then_some(*id)
@@ -224,8 +224,8 @@ impl Recovered {
         Ok(())
     }
 
-    /// A torn write leaves a file of its full length, so a shorter one was cut, and what was behind
-    /// the cut may have been acknowledged. Not where a mark says that there was nothing.
+    /// Records a truncated segment. A torn write leaves the file at full length, so a shorter file was truncated and
+    /// may have lost acknowledged records, unless an end mark shows that nothing followed.
     fn note_cut(&mut self, store: &Store, found: &Found, ending: Option<Ending>) {
         self.may_close = false;
         if ending == Some(Ending::Continued) {
@@ -241,7 +241,7 @@ impl Recovered {
         }
         let len = u64::from(full) - found.size;
         self.note_damage(found.number, found.size as u32, len, None);
-        // The next segment says how long this one should be, so that the cut is found again.
+        // The next segment records this one's expected length, so that a later start detects the truncation again.
         self.last_end = full;
     }
 
@@ -288,7 +288,7 @@ impl Recovered {
         });
     }
 
-    /// Applies one record; a body of `None` was lost. That of an entry is not looked at.
+    /// Applies one record. `body` is `None` if it was lost, and is ignored for entries.
     fn apply(&mut self, segment: u32, offset: u32, header: &Header, body: Option<Bytes>) {
         let place = Place::written(segment, offset, header.body_len);
         let mut releases = Releases::default();
@@ -297,7 +297,7 @@ impl Recovered {
             Kind::Entry if header.key == MOVED => {
                 let is_there = body.is_some();
                 let place = if is_there { place } else { Place::lost() };
-                // What it was copied from may still be here.
+                // The original of the copy may still exist.
                 let is_needed = is_there || group.place(header.index).is_none();
                 if is_needed && put_moved(group, header.index, place, &mut releases) && is_there {
                     self.segments.add_entry(segment);
@@ -324,7 +324,7 @@ impl Recovered {
             Kind::Remove => {
                 group.clear(&mut releases);
                 self.groups.remove(&header.group);
-                // What was lost of it before is not missed any more.
+                // The group was removed, so its earlier losses no longer matter.
                 for damage in &mut self.damage {
                     damage.repaired.insert(header.group);
                 }
@@ -336,7 +336,7 @@ impl Recovered {
     }
 }
 
-/// Makes `index` the next of the log. Without damage this drops entries, or starts a log whose
+/// Makes `index` the next of the log. Without corruption this drops entries, or starts a log whose
 /// earlier segments are gone; an index past the end means that entries were lost.
 fn make_next(group: &mut Group, index: u64, releases: &mut Releases) {
     if group.is_fresh() {
@@ -355,8 +355,8 @@ fn make_next(group: &mut Group, index: u64, releases: &mut Releases) {
     }
 }
 
-/// Puts an entry that was copied from an earlier segment in its place; false if it is too far from all others. What
-/// lies between was copied, too, and follows, or was lost.
+/// Inserts an entry that was copied from an earlier segment. Returns false if its index is too far from the others.
+/// Entries in between were either copied too and follow later, or were lost.
 fn put_moved(group: &mut Group, index: u64, place: Place, releases: &mut Releases) -> bool {
     if group.is_fresh() {
         group.start_at(index);
@@ -376,8 +376,7 @@ fn put_moved(group: &mut Group, index: u64, place: Place, releases: &mut Release
     true
 }
 
-/// Makes `first` the first of the log. One before the present first means that the entries
-/// between were lost.
+/// Sets the log's first index. If that is below the current first index, the entries in between were lost.
 fn make_first(group: &mut Group, first: u64, releases: &mut Releases) {
     if group.is_fresh() {
         group.start_at(first);

@@ -1,9 +1,8 @@
-//! Finds the records of a segment, and tells a torn end from damage.
+//! Finds the records of a segment, and distinguishes a torn tail from corruption.
 //!
-//! Every record says up to where the segment was durable when it was written. What does not read
-//! back before the largest such offset was durable once, so it is damage. What does not read back
-//! after it was being written when the machine stopped; it was never acknowledged, and the
-//! segment ends there.
+//! Every record stores the offset up to which the segment was durable when the record was written. Unreadable bytes
+//! before the largest such offset were once durable, so they are corrupt. Unreadable bytes after it were being written
+//! when the machine stopped. They were never acknowledged, and the segment ends there.
 
 use std::io;
 
@@ -12,11 +11,11 @@ use super::segment::FIRST_RECORD;
 use super::window::Window;
 use crate::fs::File;
 
-/// No log ever gets there, and counting on from here does not overflow.
+/// An upper bound for indexes. No log reaches it, and incrementing it cannot overflow.
 const INDEX_MAX: u64 = i64::MAX as u64;
 
-/// No record starts where this many zeros are, nor shortly before their end: unused parts that have to be read
-/// are skipped at this pace.
+/// A run of this many zeros holds no record start, except near its end. The scan skips unused space in steps of this
+/// size.
 const ZEROS: [u8; 1024] = [0; 1024];
 
 /// A stretch of a segment.
@@ -26,12 +25,12 @@ pub(super) enum Item {
         offset: u32,
         header: Header,
     },
-    /// The header tells whose record it is; the rest cannot be trusted.
+    /// The header is intact and identifies the record, but the body is corrupt.
     BadBody {
         offset: u32,
         header: Header,
     },
-    /// No record can be made out.
+    /// Bytes in which no record can be recognized.
     Bad {
         offset: u32,
         len: u32,
@@ -41,12 +40,12 @@ pub(super) enum Item {
 pub(super) struct Scan {
     /// In the order of the file; what lies after a torn end is left out.
     pub items: Vec<Item>,
-    /// Up to where the records themselves vouch that the bytes were durable.
+    /// The offset up to which the records show that the segment was durable.
     pub synced_to: u32,
     /// Where the last record ends.
     pub end: u32,
-    /// What the mark right behind the last record says. Such a mark is gone as soon as anything
-    /// is written behind that record, so nothing durable is missing there.
+    /// The mark directly after the last record, if any. Any later write would have overwritten it, so it proves that
+    /// nothing durable is missing there.
     pub ending: Option<Ending>,
 }
 
@@ -69,21 +68,21 @@ impl Item {
     }
 }
 
-/// What others than the segment itself know of it.
+/// Facts about a segment from sources other than the segment itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Known {
-    /// Where it ends, if the segment after it tells.
+    /// The segment's end, if the next segment records it.
     pub end: Option<u32>,
     /// Whether it is the last one written.
     pub is_last: bool,
-    /// Up to where it was durable at least.
+    /// A lower bound for the durable length.
     pub synced_to: u32,
 }
 
 /// Scans a segment that has this many bytes.
 pub(super) fn scan(file: &dyn File, size: u32, seed: Seed, known: Known) -> io::Result<Scan> {
     let limit = known.end.unwrap_or(u32::MAX).min(size);
-    // Asked before anything is read: what is in the page cache counts as written.
+    // Query this before any read, because pages in the page cache count as written.
     let data_end = usize::try_from(file.data_end()?).unwrap_or(usize::MAX);
     let Found {
         mut items,
@@ -91,7 +90,7 @@ pub(super) fn scan(file: &dyn File, size: u32, seed: Seed, known: Known) -> io::
         mark,
     } = find_records(&mut Window::new(file, limit as usize), seed, data_end)?;
     if let Some(end) = known.end {
-        // What the file itself is too short for is missing as well.
+        // The part beyond the end of a truncated file is missing too.
         if end > limit {
             items.push(Item::Bad {
                 offset: limit.max(FIRST_RECORD),
@@ -133,7 +132,7 @@ pub(super) fn scan(file: &dyn File, size: u32, seed: Seed, known: Known) -> io::
     })
 }
 
-/// Drops everything from a torn item on, but keeps the part of it that was durable as damage.
+/// Drops the first torn item and all later ones. Any part of it that was durable is kept as corruption.
 fn cut(items: &mut Vec<Item>, first_torn: usize, synced_to: u32) {
     let offset = items[first_torn].offset();
     items.truncate(first_torn);
@@ -246,8 +245,8 @@ fn header_at(bytes: &mut Window<'_>, seed: Seed, at: usize) -> io::Result<Option
     Ok((fits && is_possible).then_some(header))
 }
 
-/// What the header at `at` was before one of its bits flipped. Only believed where another record
-/// or the unused rest begins right behind it.
+/// Recovers the header at `at` from a single flipped bit. The result is accepted only if another record or the unused
+/// space directly follows the record.
 fn damaged_header_at(bytes: &mut Window<'_>, seed: Seed, at: usize) -> io::Result<Option<Header>> {
     let Some(header) = record::decode_one_bit_off(seed, bytes.get(at, HEADER_LEN)?) else {
         return Ok(None);

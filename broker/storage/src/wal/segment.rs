@@ -1,10 +1,9 @@
-//! Segment files: their names, their first block and their life from spare to spare.
+//! Segment files: their names, their header block and their reuse.
 //!
-//! A segment is a file of fixed size, `<16 hex digits>.log`, whose space is reserved before its
-//! first record. One more is always kept ready as `spare.tmp`; a segment nobody needs any more
-//! becomes the next spare, because writing over old blocks makes a sync cheaper than filling new
-//! ones. From its first record until its first sync a segment is [provisional](super::provisional),
-//! and its name ends in `.next`.
+//! A segment is a file of fixed size, `<16 hex digits>.log`, whose space is reserved before its first record. One more
+//! is always kept ready as `spare.tmp`; a segment nobody needs any more becomes the next spare, because writing over
+//! old blocks makes a sync cheaper than filling new ones. From its first record until its first sync a segment is
+//! [provisional](super::provisional), and its name ends in `.next`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,9 +23,9 @@ pub(super) const OVERHEAD_BYTES: u32 = FIRST_RECORD + super::record::HEADER_LEN 
 
 const MAGIC: &[u8; 8] = b"weir wal";
 const VERSION: u32 = 2;
-/// The same for segments with encrypted records.
+/// The format version of segments with encrypted records.
 const VERSION_WITH_KEYS: u32 = 3;
-/// The format before segments knew their own size.
+/// The format from before the header recorded the segment's size.
 const VERSION_WITHOUT_SIZE: u32 = 1;
 const FORMAT: Format = Format::new("WAL segment", VERSION_WITH_KEYS);
 pub(super) const HEADER_LEN: usize = 48;
@@ -35,7 +34,7 @@ const SPARE_NAME: &str = "spare.tmp";
 pub(super) const CONFIRMED: &str = ".log";
 pub(super) const PROVISIONAL: &str = ".next";
 
-/// The directory of a log, and who it belongs to.
+/// The directory of a log, and the ID of its store.
 pub(super) struct Store {
     pub fs: Arc<dyn FileSystem>,
     pub dir: PathBuf,
@@ -56,13 +55,13 @@ pub(super) struct SegmentHeader {
     pub keys: Option<u64>,
 }
 
-/// What keeps a segment file from being reused.
+/// A segment file, with the counts of the live records that prevent its reuse.
 pub(super) struct Segment {
     pub file: Arc<dyn File>,
     pub size: u64,
     /// Entries in it that belong to a log.
     pub entries: u64,
-    /// Values and first indexes in it that are the latest.
+    /// The number of current values and first-index records in the segment.
     pub values: u64,
     /// Whether its values were queued again to be written elsewhere.
     pub moving: bool,
@@ -74,7 +73,7 @@ pub(super) struct Segment {
 #[derive(Default)]
 pub(super) struct Segments(pub BTreeMap<u32, Segment>);
 
-/// Something in a segment that is not needed any more.
+/// A record in a segment that is no longer needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Release {
     pub segment: u32,
@@ -101,7 +100,7 @@ impl SegmentHeader {
         bytes
     }
 
-    /// `Ok(None)` when the block is damaged.
+    /// `Ok(None)` when the block is corrupt.
     pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<Option<SegmentHeader>, Error> {
         if bytes.len() < HEADER_LEN || !bytes.starts_with(MAGIC) {
             return Ok(None);
@@ -175,7 +174,8 @@ impl Store {
         self.resize_spare(size, |growth| self.free_bytes() >= growth)
     }
 
-    /// The same as a last resort, whatever the volume reports as free. That leaves out the blocks that only root may use.
+    /// Allocates a spare as a last resort, ignoring the reported free space, which excludes the blocks reserved for
+    /// root.
     pub(super) fn force_spare(&self, size: u32) -> Result<Option<Arc<dyn File>>, Error> {
         self.resize_spare(size, |_| true)
     }
@@ -196,9 +196,9 @@ impl Store {
                 if !fits(size - len) {
                     return Err(std::io::ErrorKind::StorageFull.into());
                 }
-                // The sync before it gets its name makes the length durable.
+                // The length becomes durable with the sync that precedes the rename.
                 if let Err(error) = file.allocate(size) {
-                    // The part that could be reserved is of more use to others.
+                    // Free the partial allocation for other writers.
                     file.set_len(len)?;
                     return Err(error);
                 }
@@ -277,7 +277,7 @@ impl Store {
         }
     }
 
-    /// Writes durably behind the last record of a segment how it ends.
+    /// Writes and syncs an end mark after a segment's last record.
     pub(super) fn end_segment(
         &self,
         file: &dyn File,
@@ -292,7 +292,7 @@ impl Store {
         file.sync_data().map_err(io("sync", &path))
     }
 
-    /// Makes a segment nobody needs the spare.
+    /// Turns an unneeded segment into the spare.
     pub(super) fn recycle(&self, number: u32) -> Result<(), Error> {
         let path = self.path(number);
         self.fs
@@ -305,7 +305,7 @@ impl Store {
     pub(super) fn remove(&self, number: u32) -> Result<(), Error> {
         let path = self.path(number);
         self.fs.remove_file(&path).map_err(io("remove", &path))?;
-        // One by one, so that after a crash the segments left have no gap between them.
+        // Sync after each deletion, so that a crash leaves no gap between the remaining segments.
         self.sync_dir()
     }
 
@@ -382,7 +382,7 @@ impl Segments {
     }
 }
 
-/// Whether an error says that there is no room, which passes, as opposed to a broken disk.
+/// Whether an error means that the disk is full, which is transient, as opposed to a broken disk.
 fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -17,16 +17,16 @@ use crate::fs::File;
 
 /// Kept free for values, truncations and purges when the disk is full: they make room.
 pub(super) const RESERVE_BYTES: u64 = 1 << 20;
-/// An append of up to this size, such as a deletion or a new leader's first entry, may use most of that.
+/// An append of up to this size, such as a deletion or a new leader's first entry, may use most of the reserve.
 const SMALL_APPEND_BYTES: u64 = 1 << 10;
 
 const QUEUE_SHARE_OF_FREE: u64 = 8;
-/// Key of the value that tells what a group lost to damage in segments that are gone.
+/// The key of the value that records a group's loss to corruption in segments that have been deleted.
 const LOSS: u8 = u8::MAX;
 const POSSIBLE: &[u8] = b"possible";
 const CERTAIN: &[u8] = b"certain";
 
-/// Damage noted by reads at most: what is known by then has every group concerned rebuilt.
+/// The most corrupt ranges that reads record. By then, enough is known to rebuild every affected group.
 const MAX_DAMAGE: usize = 4096;
 
 pub(super) struct Shared {
@@ -35,8 +35,8 @@ pub(super) struct Shared {
     pub groups: BTreeMap<GroupId, Group>,
     pub segments: Segments,
     pub damage: Vec<Damage>,
-    /// Segments up to this one should go, and their files with them: they have damage that was
-    /// handled, or are not encrypted.
+    /// Segments up to this one should be deleted rather than reused, because they are unencrypted or have corruption
+    /// that was handled.
     pub retire_to: u32,
     pub queue: Queue,
     pub cache: Cache,
@@ -47,15 +47,15 @@ pub(super) struct Shared {
     /// Whether a callback or a provisional segment waits for a sync that has not begun.
     pub needs_sync: bool,
     pub is_syncing: bool,
-    /// Segments whose mark that the log continues, and whose successor's final name, are not synced.
+    /// Segments whose continuation mark, and whose successor's final name, are not synced yet.
     pub unsynced_endings: Vec<u32>,
     /// The sync mark file, when it is due for a sync.
     pub unsynced_notes: Option<Arc<dyn File>>,
     /// Whether something was written but not synced.
     pub unsynced: bool,
-    /// Whether the end was durable before anything behind it said so.
+    /// Whether the end of the log is durable, but no later record or mark shows that yet.
     pub unmarked: bool,
-    /// What becomes superfluous when it is synced.
+    /// The records to release at the next sync.
     pub releases_at_sync: Vec<Release>,
     /// Bytes left in the segment being written.
     pub room: u64,
@@ -115,7 +115,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Refuses what can never be written; the encoded size of the rest.
+    /// Rejects entries that are too large ever to be written. Otherwise returns their encoded size.
     pub(super) fn check_sizes(&self, lens: impl Iterator<Item = usize>) -> Result<u64, Error> {
         let limit_bytes = self
             .options
@@ -167,10 +167,11 @@ impl Shared {
             self.stats.appends_refused_full += 1;
             return Err(Error::Full);
         }
-        // Purges wait behind what is queued, so all of it must fit the volume, and its copy in the streams too.
+        // Purges queue behind other records, so the whole queue must fit on the volume, together with its copy in the
+        // streams.
         let is_tight = self.is_tight();
         let fitting = match is_tight {
-            // The next spare may not be had, so only allocated space counts.
+            // Allocating the next spare may fail, so only allocated space counts.
             true => self.room.max(self.spare.room()).saturating_sub(reserve),
             false => self.free_bytes / QUEUE_SHARE_OF_FREE,
         };
@@ -186,8 +187,7 @@ impl Shared {
     fn queue_entries(&mut self, id: GroupId, first_index: u64, entries: Vec<NewEntry>, done: Done) {
         let count = entries.len() as u64;
         if count == 0 {
-            // Nothing to write, but the answer must come in its turn: truncating at the end
-            // changes nothing.
+            // Truncating at the end changes nothing, but the callback must still fire in order.
             self.push(Pending {
                 done: Some(done),
                 ..Pending::new(Kind::Truncate, id, first_index)
@@ -270,7 +270,7 @@ impl Shared {
 
     pub(super) fn remove(&mut self, id: GroupId) -> Result<(), Error> {
         self.check_open()?;
-        // Perhaps all of it was lost.
+        // The group may be unknown only because all of its records were lost.
         if self.groups.contains_key(&id) || self.damage.iter().any(|damage| damage.affects(id)) {
             self.queue_removal(id, 0);
         }
@@ -303,7 +303,7 @@ impl Shared {
             releases,
             ..Pending::new(Kind::Remove, id, 0)
         });
-        // If a crash undoes the removal, the damage must be found again.
+        // If a crash undoes the removal, the corruption must be found again.
         if !self.damage.is_empty()
             && let Some(oldest) = self.segments.0.keys().next()
         {
@@ -315,7 +315,7 @@ impl Shared {
         self.damage.retain(Damage::is_open);
     }
 
-    /// Queues everything in a segment that is still the latest, so that the file can go.
+    /// Queues copies of a segment's current values and first indexes, so that the file can be reclaimed.
     pub(super) fn move_values(&mut self, segment: u32) {
         let ids: Vec<GroupId> = self.groups.keys().copied().collect();
         for id in ids {
@@ -334,7 +334,7 @@ impl Shared {
         }
     }
 
-    /// A value that was lost to damage has nothing to move: only its place is given up.
+    /// Releases the location of a value that was lost to corruption, because there is nothing to copy.
     fn drop_lost_value(&mut self, id: GroupId, key: u8) {
         let mut releases = Releases::default();
         let values = self.groups.get_mut(&id).map(|group| &mut group.values);
@@ -391,7 +391,7 @@ impl Shared {
         self.queue.push(record, || (options.now)());
     }
 
-    /// A record of the queue is in a segment now.
+    /// Records that a queued record has been written to a segment.
     pub(super) fn record_written(&mut self, record: &Pending, segment: u32, offset: u32) {
         let place = Place::written(segment, offset, record.stored_len as u32);
         if let Some(from) = record.from {
@@ -410,7 +410,8 @@ impl Shared {
             Kind::Value if group.value_written(record.key, record.ticket, place) => {
                 self.segments.add_value(segment);
             }
-            // Superseded in the queue. It releases the one before it, so it is the only one until its successor is durable.
+            // A newer record is queued already. This one releases its predecessor, so it is the only copy until the
+            // newer one is durable.
             Kind::First | Kind::Value => self.keep_segment_until_synced(segment),
             _ => {}
         }
@@ -439,7 +440,7 @@ impl Shared {
         }
     }
 
-    /// True if there is nothing to write any more.
+    /// Queues a record of the group's loss. Returns true if there is nothing left to write.
     pub(super) fn remember_loss(&mut self, id: GroupId) -> Result<bool, Error> {
         let loss = self.loss(id);
         if loss != self.remembered_loss(id) {
@@ -485,7 +486,7 @@ impl Shared {
         }
     }
 
-    /// Damage seen by a read.
+    /// Corruption seen by a read.
     pub(super) fn note_damage(&mut self, id: GroupId, segment: u32, offset: u32, len: u64) {
         let (segment, offset) = (u64::from(segment), u64::from(offset));
         let known = |damage: &Damage| (damage.segment, damage.offset) == (segment, offset);

@@ -8,7 +8,7 @@ use super::record::Ending;
 use super::writer::{Active, Core, Writer};
 use super::{Error, SyncPolicy};
 
-/// How many syncs make up the usual time of one.
+/// The number of syncs over which their duration is averaged.
 const SYNCS_REMEMBERED: u32 = 8;
 
 /// The guard of [`Core::sync_turn`].
@@ -42,7 +42,7 @@ impl Core {
         writer: &mut MutexGuard<'_, Writer>,
     ) -> Result<(), Error> {
         let (active, previous) = (writer.active.clone(), writer.previous.clone());
-        // None of these is answered meanwhile, since the first one needs this sync.
+        // None of these batches is acknowledged during the sync, because the first one waits for it.
         let covered = writer.unanswered.len();
         let releases = {
             let mut shared = self.shared.lock();
@@ -87,8 +87,8 @@ impl Core {
         synced.map_err(self.store.io("sync", segment.number))
     }
 
-    /// Syncs and confirms the provisional segments, in the time of one fsync if their provisional names will do, and
-    /// otherwise of two. Only once a name is durable may the previous segment say that the log continues.
+    /// Syncs and confirms the provisional segments. This takes the time of one fsync if their provisional names
+    /// suffice, and otherwise of two. The previous segment is marked as continued only once the new name is durable.
     fn finish_rolls(
         &self,
         previous: &[Active],
@@ -111,7 +111,7 @@ impl Core {
         Ok(())
     }
 
-    /// Syncs the last target on this thread, and each other on its own if it can have one.
+    /// Syncs the last target on this thread, and each other target on its own thread if one can be started.
     fn sync_together(&self, targets: &[Target<'_>], may_spawn: bool) -> Result<(), Error> {
         let Some((first, rest)) = targets.split_first() else {
             return Ok(());

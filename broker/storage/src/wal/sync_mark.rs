@@ -1,10 +1,9 @@
-//! A second place that remembers up to where the log was durable.
+//! A second record of how far the log was durable.
 //!
-//! The records of a segment vouch for what is before them. If the last of them are destroyed with
-//! what they vouch for, nothing in the segment tells that from a write that was torn. So the end is
-//! also noted in a small file, in two slots in turn. The note is synced now and then only: it is
-//! never ahead of the truth, and how far it is behind only decides how much damage is taken for a
-//! torn write.
+//! A segment's records show that the bytes before them were durable. If the last records are destroyed together with
+//! those bytes, the segment alone cannot distinguish that from a torn write. So the durable end is also noted in a
+//! small file, alternating between two slots. The note is synced only occasionally. It is never ahead of the log, and
+//! its lag only determines how much corruption could be mistaken for a torn write.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 const NAME: &str = "synced";
 const NOTE_LEN: usize = 24;
-/// A block of the disk each, so that a torn write leaves one of them.
+/// Each slot has its own disk block, so that a torn write leaves one of them intact.
 const SLOTS: [u64; 2] = [0, 4096];
 
 /// Up to which offset of which segment the log was durable.
@@ -47,7 +46,8 @@ impl SyncMark {
         }
     }
 
-    /// Takes a note. That it fails costs no data: the one before stays. Returns the file if it is due for a sync.
+    /// Writes a note, and returns the file if it is due for a sync. A failure loses no data, because the previous note
+    /// stays valid.
     pub(super) fn write(
         &mut self,
         store: &Store,
@@ -89,7 +89,7 @@ pub(super) fn read(store: &Store) -> Option<Note> {
 }
 
 impl Note {
-    /// Up to where it says that this segment was durable.
+    /// The offset up to which this segment was durable, according to the note.
     pub(super) fn offset_in(self, segment: u32) -> u32 {
         if self.segment == segment {
             self.offset

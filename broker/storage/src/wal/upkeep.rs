@@ -13,7 +13,7 @@ use crate::fs::File;
 
 /// Time between two attempts to allocate a spare on a full disk.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// How long the space of a spare that was given up is left to others.
+/// How long the log waits before it reallocates a spare that it gave up for other writers.
 const SPARE_GIVEN_UP: Duration = Duration::from_secs(2);
 /// By how many segments the writes may be ahead of the syncs.
 const PROVISIONAL_MAX: usize = 16;
@@ -27,9 +27,9 @@ pub(super) struct Upkeep {
 /// The file that becomes the next segment. Upkeep provides it, and a write takes it.
 pub(super) enum Spare {
     Missing,
-    /// With its length.
+    /// An allocated file, with its length.
     Ready(Arc<dyn File>, u32),
-    /// It is the active segment, and no other may be provided yet.
+    /// The spare has become the active segment, and a new one may not be allocated yet.
     Taken,
 }
 
@@ -59,7 +59,7 @@ impl Shared {
         Some(spare)
     }
 
-    /// Has a spare that was taken and renamed replaced, unless the syncs have to catch up first.
+    /// Requests a new spare after the last one was taken and renamed, unless the syncs must catch up first.
     pub(super) fn request_next_spare(&mut self) {
         let limit = match self.allows_provisional && !self.is_tight() {
             true => PROVISIONAL_MAX,
@@ -88,7 +88,7 @@ impl Shared {
     fn needs_spare(&self) -> bool {
         match self.spare {
             Spare::Missing => true,
-            // A small one grows when there is space.
+            // A small spare is enlarged when there is space.
             Spare::Ready(..) => self.full || self.is_spare_too_small(),
             Spare::Taken => false,
         }
@@ -99,7 +99,7 @@ impl Shared {
         let (&number, segment) = self.segments.0.first_key_value()?;
         // The last confirmed segment always stays.
         let kept = 1 + self.provisional;
-        // A missing segment is noticed by the one before it.
+        // Keep the segment before a missing one, because it is needed to detect the gap.
         let is_evidence = |damage: &Damage| {
             let here = damage.segment == u64::from(number);
             let behind = damage.segment == u64::from(number) + 1 && damage.len == 0;
@@ -147,7 +147,7 @@ impl Core {
         self.publish_limits(&shared);
         drop(shared);
         if is_needed_by_next {
-            // A restart adopts a provisional segment only behind its predecessor.
+            // Recovery adopts a provisional segment only if its predecessor exists.
             self.store.sync_dir()?;
         }
         if is_reused && !segment.is_lent() {
@@ -155,7 +155,7 @@ impl Core {
             self.set_spare(Spare::Ready(segment.file, self.store.segment_size));
         } else {
             if !is_tight {
-                // Appends may be waiting for it, and a deletion takes a sync.
+                // Provide the spare first, because appends may be waiting for it and a deletion takes a sync.
                 self.provide_spare(upkeep)?;
             }
             self.store.remove(number)?;
@@ -174,7 +174,7 @@ impl Core {
                 return Ok(false);
             }
             if shared.has_small_spare() {
-                // It stays usable meanwhile.
+                // The current spare stays usable while the lock is released.
                 let free_bytes = MutexGuard::unlocked(&mut shared, || self.store.free_bytes());
                 if free_bytes + shared.spare.room() + u64::from(OVERHEAD_BYTES)
                     < self.store.segment_size.into()
@@ -206,7 +206,7 @@ impl Core {
         Ok(file.map_or(Spare::Missing, |file| Spare::Ready(file, size)))
     }
 
-    /// Syncs what only helps to tell corruption from a torn write, and which no commit waits for.
+    /// Syncs the marks that only help to distinguish corruption from a torn write. No commit waits for them.
     fn sync_marks(&self, upkeep: &mut Upkeep) -> Result<(), Error> {
         let endings = {
             let mut shared = self.shared.lock();

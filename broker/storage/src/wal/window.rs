@@ -1,5 +1,5 @@
-//! Reads a segment piece by piece: segments are long, mostly unused when a server starts, and memory that
-//! was touched once may stay with the process.
+//! Reads a segment in pieces. Segments are large and mostly unused at startup, and the process may never return memory
+//! that it has touched.
 
 use std::io;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use crate::fs::{File, read_exact_at};
 /// Bytes read at once, unless one record is longer.
 pub(super) const PIECE_BYTES: usize = 128 << 10;
 
-/// The first bytes of a file, of which a stretch is in memory.
+/// A buffered view of the start of a file, with one range of it in memory.
 pub(super) struct Window<'a> {
     file: &'a dyn File,
     len: usize,
@@ -32,7 +32,7 @@ impl<'a> Window<'a> {
         self.len
     }
 
-    /// The `len` bytes from `at` on, or as many as there are. Fast where it goes forward.
+    /// The `len` bytes from `at` on, or as many as there are. Forward access is fast.
     pub(super) fn get(&mut self, at: usize, len: usize) -> io::Result<&[u8]> {
         let at = at.min(self.len);
         let len = len.min(self.len - at);

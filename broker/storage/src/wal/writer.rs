@@ -32,13 +32,13 @@ pub(super) struct Core {
     pub wake_commit: Condvar,
     pub wake_write_ahead: Condvar,
     pub wake_upkeep: Condvar,
-    /// Copies of what every proposal asks of `shared`.
+    /// Lock-free copies of the flags in `shared` that every proposal checks.
     pub is_full: AtomicBool,
     pub is_ahead_of_checkpoints: AtomicBool,
     pub claims: Claims,
     pub options: Arc<Options>,
     pub store: Store,
-    /// Until the log is closed.
+    /// The directory lock, which is held until the log is closed.
     pub lock: Mutex<Option<LockGuard>>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Writer {
     pub last_sync: Duration,
     /// How long a sync has taken lately.
     pub usual_sync: Duration,
-    /// Whether the last batch had several records: then more are on their way, and the next sync can be for all.
+    /// Whether the last batch had several records. If so, more are likely to follow and can share the next sync.
     pub is_crowded: bool,
     /// False in a simulation, which must stay deterministic.
     pub may_spawn: bool,
@@ -75,7 +75,7 @@ pub(super) struct Active {
 
 /// A batch that is in a segment file.
 pub(super) struct Written {
-    /// If not, it only waits for the batches before it.
+    /// If false, the batch only waits for the batches before it.
     pub needs_sync: bool,
     callbacks: Vec<Done>,
     queued_at: Duration,
@@ -168,7 +168,7 @@ impl Core {
             shared.room = active.room();
             (shared.unsynced, shared.unmarked) = (true, false);
             shared.needs_sync |= needs_sync;
-            // What was only in memory until now may leave it.
+            // The entries are in a file now, so the cache may evict them.
             shared
                 .cache
                 .shrink_to(self.options.cache_limit_bytes, &mut shared.groups);
@@ -215,7 +215,7 @@ impl Core {
         written.map_err(self.store.io("write", segment.number))
     }
 
-    /// Ends the log: nothing is reported as durable any more.
+    /// Fails the log. No later write is reported as durable.
     pub(super) fn fail(&self, writer: &mut Writer, error: Error) {
         let (is_first, queued) = {
             let mut shared = self.shared.lock();

@@ -16,7 +16,7 @@ use super::{Download, Downloaded, SegmentCopy};
 pub struct Assembly {
     download: Download,
     records: Vec<u8>,
-    /// The places of the live messages that no object has brought yet.
+    /// The byte ranges of the live messages that no object has supplied yet.
     missing: BTreeMap<u64, Range<u32>>,
     lost: Vec<StoredMessage>,
 }
@@ -41,7 +41,7 @@ impl Assembly {
         self.missing.range(from_seq..).next().map(|(seq, _)| *seq)
     }
 
-    /// Takes its messages from a shared object. False if that is corrupt.
+    /// Copies the missing messages from a shared object. Returns false if the object is corrupt.
     pub fn add(&mut self, content: &[u8], keys: Option<&Keys>) -> bool {
         let take = |seq, found: &[u8]| {
             let Some(range) = self.missing.remove(&seq) else {
@@ -71,7 +71,7 @@ impl Assembly {
         self.download.restore_with(&self.records, self.lost)
     }
 
-    /// Gives the records the form of a file of this store, before compression.
+    /// Encodes the records like an uncompressed segment file of this store, encrypted if the store has keys.
     fn encrypt(&mut self) {
         let download = &mut self.download;
         download.frames = download.fs.keys().map(|keys| {

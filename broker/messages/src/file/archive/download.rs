@@ -1,4 +1,4 @@
-//! Brings a segment back from the archive: as a copy to read from, or for good.
+//! Downloads an archived segment, either as a temporary copy for reads or to restore its file.
 
 use std::io;
 use std::ops::Range;
@@ -34,7 +34,7 @@ pub struct Download {
     pub(super) records: Vec<(Range<u32>, Option<u64>)>,
 }
 
-/// What must still hold of a segment when its download ends.
+/// The state of a segment when its download began. It must be unchanged when the download ends.
 #[derive(Clone, Copy)]
 struct Version {
     segment: SegmentName,
@@ -66,7 +66,8 @@ impl SegmentCopy {
 }
 
 impl Version {
-    /// The position of its block, unless that has changed. Erasures from an own object are made up for after its return.
+    /// The position of the segment's block, unless the block has changed. Erasures from an own object do not count as a
+    /// change, because they are applied after the file is restored.
     fn position(self, index: &Index<Segment>) -> Option<usize> {
         index.block_of(self.segment.base_seq).filter(|at| {
             let block = &index.blocks[*at];
@@ -88,7 +89,7 @@ impl Download {
         self.size_bytes.into()
     }
 
-    /// No message of the segment is before this.
+    /// A lower bound for the sequences in the segment.
     pub fn base_seq(&self) -> u64 {
         self.version.segment.base_seq
     }
@@ -98,7 +99,7 @@ impl Download {
         self.version.object.name(self.version.segment)
     }
 
-    /// Whether this is the content of its own object.
+    /// Whether `content` matches the segment's own object.
     pub fn is(&self, content: &[u8]) -> bool {
         self.version.object.is(content)
     }
@@ -141,7 +142,8 @@ impl Download {
         })
     }
 
-    /// The corrupt messages as the own object has them. The list of frames may have been lost with them.
+    /// Reads the intact versions of the corrupt messages from the own object. The local list of frames may be corrupt
+    /// too.
     fn find_lost(&mut self, content: &[u8]) -> Vec<StoredMessage> {
         if self.damaged.is_empty() {
             return Vec::new();
@@ -247,7 +249,7 @@ impl FileRecords {
         }
     }
 
-    /// Whether an archived segment has to return to the disk.
+    /// Whether an archived segment must be restored to the local disk.
     pub(super) fn must_return(&self, block: &Block<Segment>) -> bool {
         let is_plain = block.data.frames.as_ref().is_none_or(|it| it.form.key == 0);
         let is_outdated = block.data.erasures > 0 || is_plain && self.fs.keys().is_some();
@@ -255,7 +257,7 @@ impl FileRecords {
             || self.damaged.lock().range(block.seqs()).next().is_some()
     }
 
-    /// Returns the messages to repair; `None` if the segment has changed.
+    /// Adopts a restored file. Returns the messages to repair, or `None` if the segment has changed.
     pub(super) fn take_back(
         &mut self,
         index: &mut Index<Segment>,
@@ -267,7 +269,8 @@ impl FileRecords {
             return Ok(None);
         };
         self.page_in(index, at)?;
-        // A manifest may still describe the former file, which can have another form. So this one gets a name of its own.
+        // The restored file gets a new name, because a manifest may still describe the old file, whose encoding can
+        // differ.
         let former = done.version.segment;
         let name = SegmentName {
             block_id: index.take_block_id(),

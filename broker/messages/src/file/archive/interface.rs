@@ -1,4 +1,4 @@
-//! The archive as a store's owner sees it.
+//! The archive operations that a store offers to its owner.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,14 +15,15 @@ pub enum Place {
     SharedObjects,
 }
 
-/// Lets a store do without the files of old segments. Its owner transfers the objects.
+/// Lets a store delete the files of old segments once they are in object storage. Its owner transfers the objects.
 ///
-/// The index of an archived segment stays, with the times of its messages, so every query that reads no message works as
-/// before. Reading one gives [`Error::Archived`] until the segment has been downloaded.
+/// The index of an archived segment stays, with the times of its messages, so every query that reads no message works
+/// as before. Reading one gives [`Error::Archived`] until the segment has been downloaded.
 ///
 /// The default methods are those of a store that archives nothing.
 pub trait Archival {
-    /// The first finished segment in `place` that has messages among `seqs`, as the first and the last of those.
+    /// The first finished segment in `place` that has messages in `seqs`. Returns the first and last sequence of those
+    /// messages.
     fn next_segment(
         &self,
         _seqs: RangeInclusive<u64>,
@@ -71,13 +72,13 @@ pub trait Archival {
     /// Deletes the downloaded copy that has this message.
     fn drop_copy(&self, _seq: u64) {}
 
-    /// An archived segment that has to return to the disk: any if `all`, else one with corrupt messages, or one whose own
-    /// object has to be erased from or encrypted.
+    /// An archived segment that must be restored to the local disk. With `all`, any segment qualifies. Otherwise it
+    /// must have corrupt messages, or an own object that needs erasure or encryption.
     fn next_return(&self, _all: bool) -> Option<Download> {
         None
     }
 
-    /// Makes a downloaded file its segment's own again. False if the segment has changed.
+    /// Adopts a downloaded file as its segment's file. Returns false if the segment has changed.
     fn returned(&mut self, _downloaded: Downloaded) -> Result<bool, Error> {
         Ok(false)
     }

@@ -1,4 +1,4 @@
-//! Hands a segment in shared objects to another replica, as its index alone.
+//! Transfers a segment in shared objects to another replica by sending only its index.
 //!
 //! ```text
 //! base seq | block id | record bytes | file bytes | live runs | remains
@@ -179,7 +179,7 @@ pub(super) fn append(store: &mut FileStore, encoded: &[u8]) -> Result<(), Error>
         index.blocks.back_mut().into_iter().for_each(Block::shrink);
     };
 
-    // The remains have to exist before the store has the segment, so they are made from an index of their own.
+    // The local index file must exist before the store adds the segment, so it is built from a temporary index.
     let mut alone = Index::new();
     push(&mut alone);
     let times = Vec::from_iter(rows.iter().map(|row| row.time_ns));

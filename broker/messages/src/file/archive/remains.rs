@@ -1,4 +1,4 @@
-//! What stays of an archived segment beside the store.
+//! The local file that keeps the index and timestamps of an archived segment.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::remains_file;
 const MAGIC: &[u8; 8] = b"weirarc1";
 const REMAINS_SIZE_BYTES_MAX: u64 = 1 << 30;
 
-/// What stays of an archived segment.
+/// The index and timestamps of an archived segment.
 pub(in super::super) struct Remains {
     pub(in super::super) index: Sidecar,
     pub(in super::super) times: Vec<i64>,
@@ -26,7 +26,7 @@ pub(super) fn encode_remains(index: &[u8], times: &[i64]) -> Vec<u8> {
     let mut previous = 0;
     for time_ns in times {
         let step = time_ns.wrapping_sub(previous);
-        // Small steps in either direction take few bytes.
+        // Zigzag encoding keeps small positive and negative deltas short.
         put_varint(&mut out, ((step << 1) ^ (step >> 63)) as u64);
         previous = *time_ns;
     }
@@ -35,7 +35,7 @@ pub(super) fn encode_remains(index: &[u8], times: &[i64]) -> Vec<u8> {
 }
 
 impl Remains {
-    /// Reads them; `None` if they are damaged.
+    /// Reads the file. Returns `None` if it is corrupt.
     pub(in super::super) fn read(
         fs: &dyn FileSystem,
         dir: &Path,
@@ -50,7 +50,7 @@ impl Remains {
         }
     }
 
-    /// `None` if they are corrupt.
+    /// Parses the file's content. Returns `None` if it is corrupt.
     pub(super) fn of(bytes: &[u8]) -> Result<Option<Self>, NewerFormat> {
         refuse_newer("archived index", MAGIC, bytes)?;
         let Some((index, times)) = Remains::decode(bytes) else {

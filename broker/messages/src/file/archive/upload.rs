@@ -27,10 +27,10 @@ pub struct Upload {
     size_bytes: u32,
     frames: Option<Frames>,
     erasures: u32,
-    /// The own object that has its content now, in place of a file.
+    /// The own object that currently holds the segment's content, if it has no local file.
     former: Option<Object>,
     last_seq: u64,
-    /// Where each record is, and whether it is a message.
+    /// The byte range of each record, and whether it is a live message.
     records: Vec<(Range<u32>, bool)>,
     index: Vec<u8>,
     tag: u64,
@@ -56,15 +56,16 @@ pub struct Uploaded {
 }
 
 impl Upload {
-    /// The sequences among which its messages are.
+    /// The sequence range that the segment covers.
     pub fn seqs(&self) -> std::ops::RangeInclusive<u64> {
         self.segment.base_seq..=self.last_seq
     }
 
-    /// Reads the segment. `None` if it is damaged, and so nothing to be relied on.
+    /// Reads the segment. Returns `None` if it is corrupt.
     ///
     /// # Errors
-    /// The device does not work.
+    ///
+    /// Fails on an I/O error.
     pub fn read(self) -> Result<Option<Uploading>, Error> {
         let valid_bytes = self.frames.as_ref().map(|frames| frames.end);
         let mut content = vec![0; valid_bytes.unwrap_or(u64::from(self.size_bytes)) as usize];
@@ -176,7 +177,7 @@ impl Uploaded {
         self.object.name(self.segment)
     }
 
-    /// Whether the segment has had its content on the disk so far.
+    /// Whether the segment has a local file, which archiving will free.
     pub fn frees_file(&self) -> bool {
         self.former.is_none()
     }
@@ -209,7 +210,7 @@ impl FileRecords {
                 Ok(message) if message.time_ns < before_ns => {
                     return self.plan_upload(index, block, tag);
                 }
-                // The following ones are not older.
+                // Later segments are at least as new, so none of them qualifies.
                 Ok(_) => return None,
                 Err(_) => {}
             }
@@ -237,7 +238,7 @@ impl FileRecords {
         tag: u64,
     ) -> Option<Upload> {
         let (sidecar, records) = match (block.data.archived, block.paged()) {
-            // Its remains have both.
+            // The archived segment's local index file already has the index and the records.
             (Some(_), _) => Default::default(),
             // The table of a paged segment can be built again only from the same sidecar.
             (None, Some(_)) => (
@@ -272,7 +273,8 @@ impl FileRecords {
                 && block.data.archived == done.former
                 && self.repaired.range(block.seqs()).next().is_none()
         });
-        // It may have been paged out since, with a table of its former sidecar. A table without times gets them now.
+        // The segment may have been paged out meanwhile, with a table built from its previous sidecar. A table without
+        // timestamps is rebuilt with them.
         let mut has_table_source = |at: &usize| {
             let table = index.blocks[*at].data.table;
             table.source_crc == done.index_crc && table.last_time_ns.is_some()

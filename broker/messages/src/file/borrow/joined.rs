@@ -9,16 +9,17 @@ use storage::fs::File;
 use super::map::Map;
 use crate::file::read_only::Source;
 
-/// Read-only and endless: what a truncated file lacks reads as zeros, which fail their record's checksum.
+/// A read-only view that never reports end of file. Bytes that a truncated file lacks read as zeros, which fail their
+/// record's checksum.
 pub(super) struct Joined {
     pub own: Arc<dyn File>,
-    /// The links that it had when it was opened, which cover every record written until then.
+    /// The segment's links when the view was opened. They cover every record written until then.
     pub links: Vec<Arc<dyn File>>,
     pub map: Arc<RwLock<Map>>,
 }
 
 impl Joined {
-    /// Splits a read into those of its files.
+    /// Splits a read into one read per underlying file.
     fn pieces<'a>(
         &self,
         mut buf: &'a mut [u8],

@@ -25,10 +25,10 @@ pub(in crate::file) struct Map(Vec<Payload>);
 struct Payload {
     start: u32,
     len: u32,
-    /// Which of the segment's links has it. They are used in order.
+    /// The index of the link that holds the payload. Links are used in order.
     link: u32,
     wal_offset: u32,
-    /// Borrowed bytes up to its end.
+    /// The total size of the borrowed payloads up to and including this one.
     total: u32,
 }
 

@@ -13,7 +13,7 @@ use crate::file::segment::{SegmentName, TableId, means_missing};
 use crate::file::tables::{TableSource, Tables};
 use crate::file::{Erasure, sidecar};
 
-/// The work on files, in the order of the fields.
+/// The file operations of a checkpoint. They run in the order of the fields.
 pub(super) struct Files {
     pub fs: Arc<dyn FileSystem>,
     pub dir: PathBuf,
@@ -32,15 +32,15 @@ pub(super) struct Files {
 
 pub(super) struct Unsynced {
     pub path: PathBuf,
-    /// It may have the file open.
+    /// The segment's writer, which may already have the file open.
     pub writer: Option<Arc<SegmentWriter>>,
 }
 
-/// What was done after the manifest. None of it has to succeed.
+/// The results of the best-effort steps that follow the manifest write.
 #[derive(Default)]
 pub(super) struct Cleanup {
     pub new_sidecars: Vec<SegmentName>,
-    /// With `None` where the sidecar is corrupt.
+    /// The tables that were built. The ID is `None` if the sidecar is corrupt.
     pub tables: Vec<(TableSource, Option<TableId>)>,
     pub erased: Vec<Erasure>,
     /// The manifest was written without its catalog.
@@ -61,7 +61,8 @@ impl Files {
         })
     }
 
-    /// A checkpoint frees space, so it must not fail for lack of space for what only shortens the next start.
+    /// Writes the catalog part, and returns whether that worked. The catalog only speeds up the next start, so a full
+    /// disk here must not fail the checkpoint, which frees space.
     fn write_catalog(&mut self) -> bool {
         let Some(part) = self.catalog_part.take() else {
             return true;

@@ -12,7 +12,7 @@ use storage::fs::File;
 /// Limits of the recent chunks. A sequential reader needs one.
 const CHUNKS_MAX: usize = 32;
 const CHUNKS_BYTES_MAX: usize = 2 << 20;
-/// Writes do not make the recent chunks more than this many.
+/// Caching a written chunk trims the recent chunks to this number.
 const WRITTEN_CHUNKS_MAX: usize = 8;
 /// A single record is dropped after so many later reads, so that random reads do not displace read-ahead.
 const SINGLE_RECORDS_MAX: usize = 6;
@@ -85,7 +85,8 @@ pub(super) struct Buffers {
     position: Option<Key>,
     /// Whether a page of a table was read since [`Buffers::relax`].
     has_read_pages: bool,
-    /// Counts the calls of [`Buffers::forget`]. What was read across one may be of a replaced file.
+    /// Counts the calls of [`Buffers::forget`]. Data that was read while the count changed may come from a replaced
+    /// file.
     pub(super) generation: u64,
 }
 
@@ -238,7 +239,7 @@ impl Buffers {
         load
     }
 
-    /// Whether a load of this record has ended without it.
+    /// Whether a load that covers this record finished without returning it.
     pub(super) fn has_failed(&self, block_id: u64, record: &Range<u32>) -> bool {
         let lacks = |result: &Option<Chunk>| {
             result
@@ -329,7 +330,8 @@ impl Buffers {
             .is_none()
     }
 
-    /// Drops a frame, unless it `may_stay` and was used since the last attempt. True if it is gone.
+    /// Evicts a frame, unless `may_stay` is set and the frame was used since the last attempt. Returns true if the
+    /// frame is gone.
     pub(super) fn evict(&mut self, key: Key, may_stay: bool) -> bool {
         let frame = self.frames.get_mut(&key);
         let stays = may_stay && frame.is_some_and(|frame| mem::take(&mut frame.was_used));

@@ -12,9 +12,9 @@ use super::buffers::{Buffers, ChunkBudget, FileSlot, Key};
 
 /// Segment files that stay open for reading, besides each store's own.
 const SHARED_FILES_MAX: usize = 512;
-/// The bookkeeping of a frame.
+/// The bookkeeping overhead of a cached frame.
 const ENTRY_BYTES: usize = 192;
-/// Recently used frames that one admission passes over.
+/// The maximum number of recently used frames that eviction skips per insertion.
 const SECOND_CHANCES_MAX: usize = 64;
 const DEFAULT_LIMIT_BYTES: usize = 512 << 10;
 
@@ -28,12 +28,12 @@ pub struct ReadCache {
     pub(super) chunks: Arc<ChunkBudget>,
 }
 
-/// A frame that its store has dropped counts until its turn comes.
+/// The CLOCK eviction queue. A frame that its store has dropped still counts until eviction reaches it.
 #[derive(Default)]
 struct Clock {
     entries: VecDeque<Entry>,
     size_bytes: usize,
-    /// What the cache has given up of its limit, because its memory is needed elsewhere.
+    /// The amount by which the limit is currently reduced, because the memory is needed elsewhere.
     yielded_bytes: usize,
 }
 

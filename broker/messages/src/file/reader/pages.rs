@@ -24,7 +24,7 @@ pub(in crate::file) struct PagePlace {
     pub decode: Decode,
 }
 
-/// The buffers know the table of a block as a block of its own, whose offsets are page numbers.
+/// The buffer key of a block's table. The table is cached like a separate block, with page numbers as offsets.
 pub(super) fn table_key(block_id: u64) -> u64 {
     block_id | 1 << 63
 }
@@ -34,7 +34,7 @@ struct PageRead {
     table: u64,
     number: u32,
     place: PagePlace,
-    /// Of the buffers, when the read was planned.
+    /// The generation of the buffers when the read was planned.
     generation: u64,
 }
 

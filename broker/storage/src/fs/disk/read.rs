@@ -1,7 +1,7 @@
-//! Tells the reads that the page cache serves from those that wait for the device.
+//! Distinguishes the reads that the page cache serves from those that wait for the device.
 //!
-//! `RWF_NOWAIT` is not enough: some file systems reject it, and others still wait for metadata or a server. So reads are
-//! also timed, and after a slow one the file counts as uncached until several in a row were fast.
+//! `RWF_NOWAIT` is not enough: some file systems reject it, and others still wait for metadata or a server. So reads
+//! are also timed, and after a slow one the file counts as uncached until several in a row were fast.
 
 use std::fs::File;
 use std::io;

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::Rng;
 
-/// What a disk writes in one piece.
+/// The unit that a disk writes atomically.
 pub(super) const BLOCK: u64 = 512;
 
 type Block = [u8; BLOCK as usize];
@@ -21,7 +21,7 @@ pub(super) struct Content {
     durable_len: u64,
     /// The durable content of every block changed since the last sync.
     undo: BTreeMap<u64, Block>,
-    /// As `undo`, but of blocks a failed sync gave up: only writing them again saves them.
+    /// Like `undo`, for blocks whose sync failed. They become durable only if they are written again.
     lost: BTreeMap<u64, Block>,
 }
 
@@ -30,7 +30,7 @@ impl Content {
         self.len
     }
 
-    /// Where the last block ends that there is.
+    /// The end of the last allocated block.
     pub(super) fn data_end(&self) -> u64 {
         let last = self.blocks.last_key_value();
         last.map_or(0, |(block, _)| (block + 1) * BLOCK)
@@ -95,7 +95,7 @@ impl Content {
         }
     }
 
-    /// Every change at risk survives or not, block by block.
+    /// Simulates a crash: each unsynced block is kept or reverted at random.
     pub(super) fn crash(&mut self, rng: &mut Rng) {
         if self.len != self.durable_len && rng.coin() {
             self.len = self.durable_len;
@@ -129,7 +129,7 @@ impl Content {
 
     fn block_for_write(&mut self, block: u64) -> &mut Block {
         let current = self.blocks.entry(block).or_insert([0; BLOCK as usize]);
-        // Written again, a block that was given up has another chance.
+        // Rewriting a block whose sync failed lets the next sync make it durable.
         let durable = self.lost.remove(&block).unwrap_or(*current);
         self.undo.entry(block).or_insert(durable);
         current

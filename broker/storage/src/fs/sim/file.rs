@@ -20,7 +20,7 @@ pub(super) struct SimFile {
 }
 
 impl SimFile {
-    /// Takes the disk for one operation, if this handle outlived no crash.
+    /// Locks the disk for one operation. Fails if the disk has crashed since this handle was opened.
     fn with_disk<T>(
         &self,
         op: SimOp,
@@ -34,8 +34,7 @@ impl SimFile {
         if op != SimOp::Read && op != SimOp::Sync && !self.writable {
             return Err(io::ErrorKind::PermissionDenied.into());
         }
-        // The capacity check looks at every file, so the room is asked for before the content is
-        // locked; see `grow`.
+        // The capacity check locks every file, so space is reserved before this content is locked; see `grow`.
         let mut content = self.content.lock();
         act(&mut disk, &mut content)
     }

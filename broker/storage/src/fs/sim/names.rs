@@ -173,7 +173,8 @@ impl Names {
         if !matches!(self.now.get(path), Some(Node::Dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        // Changes name paths. The removal of an earlier directory at this path must not follow those of the new one.
+        // Changes are keyed by path, so the removal of an earlier directory at this path must not be applied after the
+        // new directory's changes.
         let removes_it = |change: &Change| {
             let mut set = change.set.iter();
             set.any(|(name, node)| name == path && node.is_none())
@@ -198,7 +199,7 @@ impl Names {
         self.now = self.durable.clone();
     }
 
-    /// What was made durable in a directory goes with the directory.
+    /// Drops durable entries whose parent directory did not survive.
     fn drop_unreachable(&mut self) {
         let mut reachable: BTreeMap<PathBuf, Node> = BTreeMap::new();
         // A directory comes before what it holds.
