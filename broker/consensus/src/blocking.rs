@@ -1,4 +1,4 @@
-//! Runs machine calls that may take long where the options say.
+//! Runs slow state machine calls inline or on a blocking thread, as configured.
 
 use crate::stop::Stop;
 use crate::{Blocking, MachineError};
@@ -17,7 +17,7 @@ pub(crate) async fn run<T: Send + 'static>(
     }
 }
 
-/// The same for the machine of an open group, under [`Stop::guard`].
+/// Like `run`, but under [`Stop::guard`], for the machine of an open group.
 pub(crate) async fn run_guarded<T: Send + 'static>(
     mode: Blocking,
     stop: &Stop,

@@ -1,4 +1,4 @@
-//! Writes a group's checkpoints beside its applies, which pause only while the state is captured.
+//! Writes a group's checkpoints while commands are being applied. Applying pauses only while the state is captured.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use crate::stop::Stop;
 use crate::{Blocking, Machine, MachineError, WriteCheckpoint, blocking};
 
-/// With [`Blocking::Inline`], stands for the time on another thread, so that a simulation applies commands meanwhile.
+/// With [`Blocking::Inline`], this delay simulates a write on another thread, so that commands are applied meanwhile.
 const INLINE_WRITE_DELAY: Duration = Duration::from_millis(2);
 
 /// Runs the phases of a group's checkpoints. Clones share the locks.
@@ -18,13 +18,13 @@ pub(crate) struct Checkpointer {
     machine: Weak<dyn Machine>,
     blocking: Blocking,
     stop: Stop,
-    /// Held through all phases, so that a capture never keeps the applies waiting for another checkpoint.
+    /// Held through all phases, so that a capture never blocks the apply task while it waits for another checkpoint.
     turn: Arc<Mutex<()>>,
-    /// Held while the machine's files are written. It travels with the work, which outlives a cancelled caller.
+    /// Held while the machine's files are written. The job owns the guard, because it outlives a cancelled caller.
     files: Arc<Mutex<()>>,
 }
 
-/// Excludes checkpoints, snapshot installs and the end of the group.
+/// A guard that blocks other checkpoints, snapshot installs and the group's shutdown.
 pub(crate) type FilesGuard = OwnedMutexGuard<()>;
 
 /// A checkpoint that is not written yet.
@@ -44,7 +44,7 @@ impl Checkpointer {
         }
     }
 
-    /// The first phase. Keep the result until the last has ended.
+    /// The first phase of a checkpoint. Hold the returned guard until the last phase has ended.
     pub(crate) async fn prepare(&self) -> Result<OwnedMutexGuard<()>, MachineError> {
         let turn = self.turn.clone().lock_owned().await;
         let (files, machine) = (self.lock_files().await, self.machine()?);
@@ -56,7 +56,7 @@ impl Checkpointer {
         Ok(turn)
     }
 
-    /// The second phase, on the task that applies.
+    /// The second phase, which captures the state. It runs on the apply task.
     pub(crate) async fn capture(&self, seal: Bytes) -> Result<Captured, MachineError> {
         let (files, machine) = (self.lock_files().await, self.machine()?);
         let (write, files) = self
@@ -65,7 +65,7 @@ impl Checkpointer {
         Ok(Captured { write, files })
     }
 
-    /// The last phase.
+    /// The last phase, which writes the captured state to disk.
     pub(crate) async fn write(&self, captured: Captured) -> Result<FilesGuard, MachineError> {
         if self.blocking == Blocking::Inline {
             tokio::select! {

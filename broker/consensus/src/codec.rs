@@ -49,8 +49,8 @@ pub(crate) fn take_bytes(from: &mut Bytes) -> Result<Bytes, Malformed> {
     Ok(from.split_to(len as usize))
 }
 
-/// Takes a count of things that need at least one byte each, so that a count can never ask for
-/// more memory than its message takes.
+/// Reads a count of items that take at least one byte each. The count may not exceed the remaining input, which bounds
+/// allocations.
 pub(crate) fn take_count(from: &mut Bytes) -> Result<usize, Malformed> {
     let count = take_varint(from)?;
     if count > from.len() as u64 {
@@ -59,7 +59,7 @@ pub(crate) fn take_count(from: &mut Bytes) -> Result<usize, Malformed> {
     Ok(count as usize)
 }
 
-/// Accepts only the end.
+/// Fails if any input is left.
 pub(crate) fn expect_end(from: &Bytes) -> Result<(), Malformed> {
     if from.is_empty() {
         Ok(())

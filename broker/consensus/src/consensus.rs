@@ -22,14 +22,14 @@ pub struct Consensus {
 }
 
 impl Consensus {
-    /// No groups yet.
+    /// Creates an instance without groups.
     pub fn new(options: Options) -> Self {
         Self {
             shared: Arc::new(Shared::new(options)),
         }
     }
 
-    /// What the groups take.
+    /// The limits that apply to each group.
     pub fn limits(&self) -> &Limits {
         &self.shared.options.limits
     }
@@ -44,7 +44,7 @@ impl Consensus {
         self.shared.options.node
     }
 
-    /// Runs a call that may take long where [`Options::blocking`] says, and waits for it.
+    /// Runs a slow call inline or on a blocking thread, according to [`Options::blocking`], and waits for it.
     pub async fn blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> Result<T, MachineError> + Send + 'static,
@@ -52,11 +52,11 @@ impl Consensus {
         blocking::run(self.shared.options.blocking, call).await
     }
 
-    /// Opens a group that lives on this server alone: its commands commit when they are durable
-    /// here. Returns when everything in the log has been applied again.
+    /// Opens a group that exists only on this server: a command commits once it is durable here. Returns when the log
+    /// has been replayed.
     ///
-    /// A machine may come from a replicated group (its seal tells) and go on here under a new group
-    /// id, after a checkpoint there.
+    /// A machine whose seal is from a replicated group may continue here under a new group ID, after a checkpoint in
+    /// the old group.
     pub async fn local(
         &self,
         group: GroupId,
@@ -71,7 +71,7 @@ impl Consensus {
         Ok(self.handle_of(group, driver))
     }
 
-    /// Whether what is stored of a group is a replica that others may count on.
+    /// Whether the group's stored log is that of a replica, which other servers may rely on.
     pub fn is_replica(&self, group: GroupId) -> bool {
         Kind::Replicated.is_of(&self.shared.options.wal.log(group))
     }
@@ -82,10 +82,11 @@ impl Consensus {
         raft::tombstone::exists(&log) && !self.is_replica(group) && !self.is_local(group)
     }
 
-    /// Makes a local group of this server's [replica](Consensus::is_replica) of a group whose other members are lost for
-    /// good. All that is in its log counts as committed. There is no way back: the replica is none of that group any more.
+    /// Converts this server's [replica](Consensus::is_replica) into a local group, because the other members are
+    /// permanently lost. Its whole log counts as committed. This is irreversible: the replica no longer belongs to the
+    /// old group.
     ///
-    /// The machine keeps what it was told in a checkpoint, and has to be opened anew for [`Consensus::local`].
+    /// The machine's state is saved in a checkpoint, and the machine must be reopened for [`Consensus::local`].
     pub async fn leave_others(
         &self,
         group: GroupId,
@@ -97,15 +98,15 @@ impl Consensus {
         Ok(opening.run(converted).await??)
     }
 
-    /// Whether what is stored of a group belongs to this server alone.
+    /// Whether the group's stored log is that of a local group.
     pub fn is_local(&self, group: GroupId) -> bool {
         Kind::Local.is_of(&self.shared.options.wal.log(group))
     }
 
-    /// Makes a replicated group of a [local](Consensus::is_local) one. This server is its only member; others are added by
-    /// [`Group::change_members`].
+    /// Converts a [local](Consensus::is_local) group into a replicated one, with this server as its only member. Add
+    /// others with [`Group::change_members`].
     ///
-    /// The machine keeps what it was told in a checkpoint, and has to be opened anew for [`Consensus::replicated`].
+    /// The machine's state is saved in a checkpoint, and the machine must be reopened for [`Consensus::replicated`].
     pub async fn admit_others(
         &self,
         group: GroupId,
@@ -126,16 +127,15 @@ impl Consensus {
             .map_err(|reason| StorageError::Log { group, reason })?)
     }
 
-    /// Opens this server's replica of a replicated group. Returns when the replica takes part;
-    /// what was known to be committed before a restart has then been applied again.
+    /// Opens this server's replica of a replicated group. Returns when the replica is running and has replayed the
+    /// entries that it knew to be committed.
     ///
-    /// Fails with [`OpenError::Damaged`], and without having said anything to anybody, when damage
-    /// may have taken entries or votes of the replica and others count on them; see
-    /// [`Start::Rejoin`]. The machine may then be used for another try.
+    /// Fails with [`OpenError::Damaged`], before sending any message, if corruption may have destroyed entries or votes
+    /// that other members rely on; see [`Start::Rejoin`]. The machine can then be reused for another attempt.
     ///
-    /// A machine may come from a local group (its seal tells) and go on here under a new group id,
-    /// after a checkpoint there: found the group with this server alone, take a checkpoint once it
-    /// leads, then add the others by [`Group::change_members`]; they get a snapshot.
+    /// A machine whose seal is from a local group may continue here under a new group ID, after a checkpoint in the old
+    /// group. Bootstrap the group with this server alone, take a checkpoint once it leads, and then add the others with
+    /// [`Group::change_members`]. They receive a snapshot.
     pub fn replicated(
         &self,
         group: GroupId,
@@ -165,22 +165,22 @@ impl Consensus {
         })
     }
 
-    /// Says whether idle groups share their heartbeats, which every other server must understand. Off at first.
+    /// Sets whether idle groups coalesce their heartbeats, which every other server must support. Off by default.
     pub fn coalesce_heartbeats(&self, is_on: bool) {
         self.shared
             .coalesces_heartbeats
             .store(is_on, Ordering::Relaxed);
     }
 
-    /// Lets leaders that use no lease say so, which every other server must understand. Their successors need not wait
-    /// then. There is no way back.
+    /// Lets leaders that use no lease waive it, so that their successors need not wait for it to expire. Every other
+    /// server must support this. It cannot be turned off again.
     pub fn allow_waiving_leases(&self) {
         let may_waive = &self.shared.resources.may_waive_leases;
         may_waive.store(true, Ordering::SeqCst);
     }
 
-    /// Says whether a server is worth handing leaderships to: not when it is gone, nor when it said
-    /// that it is about to stop. All are until told otherwise.
+    /// Sets whether a server may receive leadership transfers. One that is down or has announced its shutdown should
+    /// not. Servers are reachable by default.
     pub fn set_reachable(&self, node: NodeId, is_reachable: bool) {
         self.shared.resources.reachable.set(node, is_reachable);
         if is_reachable {
@@ -190,18 +190,19 @@ impl Consensus {
         }
     }
 
-    /// Says that the process of a server seems to have ended, so that it is sent little until it is reachable again. No
-    /// lease depends on this.
+    /// Records that a server's process seems to have exited, so that little is sent to it until it is reachable again.
+    /// Leases do not depend on this.
     pub fn set_ended(&self, node: NodeId) {
         self.shared.resources.reachable.end(node);
     }
 
-    /// Says whether the disk of a server works, which may be this one; see [`Group::may_lead`].
+    /// Sets or clears the disk fault of a server, which may be this one; see [`Group::may_lead`].
     pub fn set_disk_fault(&self, node: NodeId, fault: Option<DiskFault>) {
         self.shared.resources.reachable.set_fault(node, fault);
     }
 
-    /// As [`Consensus::take_over_from`], for the groups that a server [should not lead](Group::may_lead). It need not help.
+    /// Like [`Consensus::take_over_from`], for the groups that a server leads but [should not](Group::may_lead). It
+    /// works without that server's cooperation.
     pub fn replace_faulty_leader(&self, node: NodeId) {
         for replica in self.shared.led_by(node) {
             replica.replace_faulty_leader(node);
@@ -231,12 +232,11 @@ impl Consensus {
         Group { id, driver, home }
     }
 
-    /// Answers a request that another server sent with [`Transport::call`](crate::Transport::call).
-    /// Never fails: what cannot be understood or served is answered so.
+    /// Handles a request that another server sent with [`Transport::call`](crate::Transport::call). Never fails: a
+    /// malformed or unserviceable request gets an error response.
     ///
-    /// The request is in the group's queue when this returns; the future only waits for the answer.
-    /// Call it in the order in which the requests of a connection came in, or pipelined entries
-    /// arrive out of order and have to be sent again.
+    /// The request is in the group's queue when this returns, and the future only waits for the response. Call it in
+    /// the order in which a connection's requests arrived, or pipelined entries are reordered and must be resent.
     pub fn handle(&self, _from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let size = request.len();
         let answer = match raft::request_group(request) {
@@ -250,10 +250,9 @@ impl Consensus {
         Box::pin(std::future::ready(answer))
     }
 
-    /// Has other members elected in the groups that `lost` led, sooner than they would notice by themselves: as
-    /// soon as its lease has expired, if it used one ([`Group::lease`]).
-    /// To be called on each server when a majority of them agrees that `lost` is gone; whoever is
-    /// wrong about that costs a group a change of its leader, never an entry.
+    /// Starts early elections in the groups that `lost` led, without waiting for the election timeout. They begin once
+    /// its lease has expired, if it used one ([`Group::lease`]). Call it on each server when a majority agrees that
+    /// `lost` is down. A false alarm causes a leader change, but never loses an entry.
     pub fn take_over_from(&self, lost: NodeId) {
         for replica in self.shared.led_by(lost) {
             replica.stop().spawn(replica.clone().take_over_from(lost));
@@ -268,8 +267,8 @@ impl Consensus {
         Ok(self.shared.remove(group)?)
     }
 
-    /// The same for a group that goes on elsewhere. Its vote and the end of its log are kept until [`Consensus::remove`],
-    /// which makes it safe to add this server to the group again.
+    /// Deletes the log of a closed group that continues on other servers. Its vote and the end of its log are kept
+    /// until [`Consensus::remove`], which makes it safe to add this server to the group again.
     pub fn retire(&self, group: GroupId) -> Result<(), OpenError> {
         let _closed = self.shared.begin(group)?;
         let written = raft::tombstone::write(&self.shared.options.wal, group);

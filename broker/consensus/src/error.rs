@@ -1,17 +1,17 @@
-//! What can go wrong, as told to the code above.
+//! The errors that this crate returns.
 
 use crate::{GroupId, NodeId};
 
-/// A command was not taken; it will never be applied.
+/// A command was rejected, and will never be applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another replica takes proposals.
+    /// This replica is not the leader.
     #[error("this server is not the Raft leader; propose to {leader:?}")]
     NotLeader {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// Too many commands are on their way; try again when some have been applied.
+    /// Too many commands are in flight. Retry when some have been applied.
     #[error("too many Raft proposals in flight")]
     Busy,
     /// The command is longer than [`Limits::command_bytes_max`](crate::Limits::command_bytes_max).
@@ -36,9 +36,8 @@ pub enum OpenError {
     /// The group is already open here.
     #[error("Raft group {0} is already open")]
     AlreadyOpen(GroupId),
-    /// Entries of the group, or its last checkpoint, were durable and cannot be read any more.
-    /// Opening it could take back what was acknowledged: restore the store, or let this replica join
-    /// anew.
+    /// Durable entries of the group, or its last checkpoint, are no longer readable. Opening it could lose acknowledged
+    /// writes, so restore the store or let this replica rejoin.
     #[error(
         "stored state of Raft group {0} is corrupt: restore the store or rebuild this replica \
          from its peers"
@@ -71,12 +70,12 @@ pub enum StorageError {
         /// What the machine reported.
         reason: String,
     },
-    /// The stored state does not fit together; restore the store or let this server join anew.
+    /// The stored state is inconsistent. Restore the store or let this server rejoin.
     #[error("stored state of Raft group {group} is inconsistent: {reason}")]
     Inconsistent {
         /// The group.
         group: GroupId,
-        /// What does not fit.
+        /// The inconsistency.
         reason: String,
     },
 }
@@ -87,10 +86,10 @@ pub enum ChangeError {
     /// Only the leader can do this.
     #[error("this server is not the Raft leader; ask {leader:?}")]
     NotLeader {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
-    /// The wanted node is not a voter of the group, or a group of one has nobody to hand over to.
+    /// The requested node is not a voter of the group, or there is no other voter to transfer the leadership to.
     #[error("no other voter is available for leadership transfer")]
     NoTarget,
     /// Another change of members is still under way.

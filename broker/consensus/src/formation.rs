@@ -1,29 +1,26 @@
-//! How fresh servers decide, safely, that they are a cluster.
+//! Safe cluster bootstrap: how fresh servers agree that they form a cluster.
 //!
-//! Pure: [`Formation`] takes [`Event`]s and returns [`Action`]s; the caller owns sockets, disk and
+//! This module does no I/O. [`Formation`] takes [`Event`]s and returns [`Action`]s; the caller owns sockets, disk and
 //! clock.
 //!
-//! **Founding.** Every server is told how many servers to expect. Fresh ones introduce themselves
-//! to each other. Of those connected the one with the lowest name becomes the initiator, once they
-//! are a strict majority of the expected number: it picks the founders, and asks each for its
-//! *grant*. A server has one grant to give, and writes it down before it says so. Only when all
-//! founders have granted does the initiator write down that the cluster exists.
+//! **Bootstrap.** Every server is configured with the number of servers to expect. Fresh servers introduce themselves
+//! to each other. Once a strict majority of that number is connected, the one with the lowest name becomes the
+//! initiator. It picks the founders, and requests a *grant* from each. A server has only one grant, and persists it
+//! before responding. The initiator persists the new cluster only when all founders have granted.
 //!
-//! That is safe because any two majorities share a server, and that server grants to one initiator
-//! at a time: two halves of a split network, or two overlapping sets, can never both succeed. A
-//! grant is given back only when the initiator says that it gave the attempt up for good, or when
-//! another server has taken the initiator's name, which means that the initiator's store is gone.
-//! The one thing that could break it is a store that is lost during the founding, together with a
-//! split of the network; so an initiator waits a while for all expected servers.
+//! This is safe because any two majorities share a server, which grants to one initiator at a time. So two sides of a
+//! partition, or two overlapping sets, can never both succeed. A grant is released only when the initiator reports that
+//! it has abandoned the attempt, or when another server has taken the initiator's name, which means that the
+//! initiator's store is gone. Only the loss of a store during the bootstrap, combined with a partition, could break
+//! this. An initiator therefore waits a while for all expected servers.
 //!
-//! Servers without JetStream are left out of the expected number ([`Event::Expected`]). Servers may
-//! disagree about it, but none counts fewer than really run JetStream, so majorities still overlap.
+//! Servers without JetStream are left out of the expected number ([`Event::Expected`]). Servers may disagree about it,
+//! but none counts fewer than really run JetStream, so majorities still overlap.
 //!
-//! **Joining.** A fresh server that meets a cluster asks to join it. A server that lost its store
-//! comes back under its old name with a new id and takes the place of the old one; but two running
-//! servers of one name, or stores of two clusters, are refused with a reason. A server that was
-//! removed while it runs would ask at once to be let in again; it has to wait for as long as
-//! nats-server has it wait, so that there is time to stop it.
+//! **Joining.** A fresh server that meets a cluster requests to join it. A server that lost its store returns under its
+//! old name with a new ID, and replaces the old member. Two running servers with one name, or stores of two clusters,
+//! are refused with a reason. A running server that was removed would at once request to rejoin. It must wait as long
+//! as in nats-server, which leaves time to stop it.
 
 mod attempt;
 mod member;
@@ -39,10 +36,10 @@ pub use message::{ClusterId, Grant, Hello, Identity, Membership, Message, Refusa
 use crate::NodeId;
 use attempt::Attempt;
 
-/// How long a server that was removed is not let in again.
+/// How long a removed server must wait before it may rejoin.
 const STAYS_OUT_MS: u64 = 5 * 60 * 1000;
 
-/// What a server knows before it speaks to anybody.
+/// A server's own configuration for the bootstrap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     /// Configured name of this server.
@@ -56,37 +53,38 @@ pub struct Settings {
     pub cluster: ClusterId,
 }
 
-/// What happened.
+/// An input to the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A route to this server is up.
     Connected(NodeId),
     /// The last route to this server went down.
     Disconnected(NodeId),
-    /// It sent this.
+    /// A message arrived from this server.
     Received(NodeId, Message),
-    /// Time passed; wanted about four times a second.
+    /// A timer tick, expected about four times a second.
     Tick,
-    /// How many servers to expect without those that are known to have no JetStream; `None` for as
-    /// many as configured. At least two are expected then.
+    /// The number of servers to expect, excluding those known to have no JetStream. At least two are still expected.
+    /// `None` restores the configured number.
     Expected(Option<usize>),
     /// Members only: the servers of the cluster, from the meta group; on each change.
     Roster(Roster),
-    /// Members only: somebody has this server removed from the cluster.
+    /// Members only: the given server is being removed from the cluster.
     Removed(NodeId),
-    /// Members only: this server's replica of the meta group has lost its place and asks for it; until it has one.
+    /// Members only: this server's replica of the meta group has lost its membership. It requests to join until it is a
+    /// member again.
     JoinsAnew,
 }
 
 /// What the caller has to do, in this order; `Persist` must be durable before the rest is done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Make this durable in place of the former identity.
+    /// Durably replace the stored identity.
     Persist(Identity),
-    /// Send this.
+    /// Send the message to this server.
     Send(NodeId, Message),
-    /// This server is part of a cluster from now on: open the meta group, as a founder if it is
-    /// one of the founders, else as one that joins. Said once in the life of a `Formation`.
+    /// This server now belongs to a cluster. Open the meta group, as a founder if it is one and otherwise as a joiner.
+    /// Emitted once per `Formation`.
     Start(Membership),
     /// Members only: have the leader of the meta group welcome this server, so that it opens its
     /// replica of the meta group, and add it (first as a learner).
@@ -100,16 +98,16 @@ pub enum Action {
         /// The former holder of the name.
         replaces: Option<NodeId>,
     },
-    /// Log this and close the route to the peer, after what was sent to it.
+    /// Log the refusal, and close the route to the peer once queued messages have been sent.
     Refuse(NodeId, Refusal),
 }
 
-/// One server's view of the founding of its cluster.
+/// One server's state in the bootstrap of its cluster.
 #[derive(Debug)]
 pub struct Formation {
     settings: Settings,
     identity: Identity,
-    /// Connected servers, and what they said of themselves.
+    /// The connected servers, each with its `Hello` once that has arrived.
     peers: BTreeMap<NodeId, Option<Hello>>,
     /// See [`Event::Expected`].
     reduced_expected: Option<usize>,
@@ -128,7 +126,7 @@ pub struct Formation {
 impl Formation {
     /// Begins from what is on disk; the first event should be `Tick`.
     pub fn new(settings: Settings, mut identity: Identity) -> Self {
-        // The answers to an attempt of an earlier life are forgotten, so the attempt is given up.
+        // The responses to an attempt from before the restart are lost, so abandon the attempt.
         if identity
             .grant
             .as_ref()
@@ -162,7 +160,7 @@ impl Formation {
         self.identity.cluster.as_ref()
     }
 
-    /// In a person's words: what this server waits for, for logs and health checks.
+    /// Describes what this server is waiting for, for logs and health checks.
     pub fn status(&self) -> String {
         if let Some(membership) = self.membership() {
             return format!("member of cluster {}", membership.cluster);
@@ -198,12 +196,12 @@ impl Formation {
         format!("{connected} of {expected} servers are connected, quorum is {needed}")
     }
 
-    /// The peers that it takes for connected.
+    /// The peers that this server considers connected.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> {
         self.peers.keys().copied()
     }
 
-    /// Takes in what happened at `now_ms` (any monotonic clock).
+    /// Handles an event at `now_ms`, on any monotonic clock.
     pub fn on_event(&mut self, event: Event, now_ms: u64) -> Vec<Action> {
         self.now_ms = now_ms;
         self.start_if_member();
@@ -250,7 +248,7 @@ impl Formation {
         self.release_grant_of_predecessor(peer, &hello);
         self.release_stale_grant(peer, &hello);
         match (&self.identity.cluster, &hello.cluster) {
-            // It may have missed that there is a cluster.
+            // The peer may not know yet that a cluster exists.
             (Some(_), None) => self.send_hello(peer),
             (None, Some(cluster)) if cluster.founders.contains(&self.identity.node) => {
                 self.become_member(cluster.clone());
@@ -272,7 +270,7 @@ impl Formation {
                 theirs: theirs.cluster,
             });
         }
-        // Of two with one name the member stays, else the one with the lower id.
+        // If two servers have the same name, the member stays. Otherwise the one with the lower ID does.
         let same_name = hello.name == self.settings.name && peer != self.identity.node;
         let stays = match (&self.identity.cluster, &hello.cluster) {
             (Some(_), None) => true,
@@ -286,7 +284,7 @@ impl Formation {
 
     fn tick(&mut self) {
         if let Some(membership) = &self.identity.cluster {
-            // The leader that welcomed this server may have lost its place before it let it in.
+            // The leader that welcomed this server may have lost its leadership before adding it.
             if !membership.founders.contains(&self.identity.node) && !self.is_on_roster() {
                 self.ask_to_join();
             }
@@ -307,7 +305,8 @@ impl Formation {
         self.repeat_attempt();
     }
 
-    /// Nobody lets in whose name he does not know, and the greeting at the beginning of the connection may be lost.
+    /// Requests to join. A member admits only servers whose name it knows, and the connection's initial `Hello` may
+    /// have been lost, so it is sent again.
     fn ask_to_join(&mut self) {
         let peers: Vec<NodeId> = self.peers.keys().copied().collect();
         for peer in peers {

@@ -13,8 +13,8 @@ use crate::{
     ReplicaStatus, Role, Support,
 };
 
-/// A change on its way. Boxed, as all that runs openraft: else each crate that waits for it has a copy of
-/// openraft in its machine code.
+/// A pending change. Futures that run openraft are boxed, or every crate that awaits one would compile its own copy of
+/// openraft.
 pub type Changing<'a, T> = BoxFuture<'a, Result<T, ChangeError>>;
 
 /// One group on this server: cheap to clone, usable from any task.
@@ -31,11 +31,11 @@ impl Group {
         self.id
     }
 
-    /// Hands a command over, to be applied on every replica.
+    /// Proposes a command, to be applied on every replica.
     ///
-    /// Returns at once; commands of one caller keep their order. `Ok` means the command is on its
-    /// way: it is applied once committed, refused ([`Machine::refused`](crate::Machine::refused)),
-    /// or its fate is unknown because the role of this replica changed.
+    /// Returns at once, and keeps the order of one caller's commands. `Ok` means that the command is in flight. It is
+    /// then either applied once committed, or refused ([`Machine::refused`](crate::Machine::refused)), or its outcome
+    /// is unknown because this replica's role changed.
     pub fn propose(&self, command: Bytes) -> Result<(), ProposeError> {
         match &self.driver {
             Driver::Local(local) => local.propose(command, false),
@@ -43,9 +43,8 @@ impl Group {
         }
     }
 
-    /// As [`Group::propose`], by a caller that has nothing to do until the command is applied. On a single server it
-    /// may have to write the log itself, which blocks it for as long as a quick sync takes, but spares it
-    /// two wake-ups.
+    /// Like [`Group::propose`], for a caller that is idle until the command is applied. On a single server the caller
+    /// may write the log itself. That blocks it for a fast fsync, but saves two thread wake-ups.
     pub fn propose_and_rest(&self, command: Bytes) -> Result<(), ProposeError> {
         match &self.driver {
             Driver::Local(local) => local.propose(command, true),
@@ -61,7 +60,7 @@ impl Group {
         }
     }
 
-    /// Who leads, if known. Known before the role is: a new leader first applies what is left of
+    /// The leader, if known. It is known before the role changes, because a new leader first applies the entries of
     /// earlier terms.
     pub fn leader(&self) -> Option<NodeId> {
         match &self.driver {
@@ -105,8 +104,8 @@ impl Group {
         }
     }
 
-    /// Who would carry the group without `node`; while its members change, the weaker of the old and
-    /// the new ones. `None` unless this replica leads.
+    /// The voters that could form a quorum without `node`. During a membership change, this is for the weaker of the
+    /// old and new voter sets. `None` unless this replica leads.
     pub fn support_without(&self, node: NodeId) -> Option<Support> {
         match &self.driver {
             Driver::Local(local) => Some(Support {
@@ -117,7 +116,7 @@ impl Group {
         }
     }
 
-    /// False for a member whose disk is faulty, while the others can do without it.
+    /// False for a member with a faulty disk, as long as the others have a quorum without it.
     pub fn may_lead(&self, node: NodeId) -> bool {
         match &self.driver {
             Driver::Local(_) => true,
@@ -134,9 +133,9 @@ impl Group {
         }
     }
 
-    /// Whether this replica led when it was asked, with everything committed before applied here: a
-    /// majority has said so since. Without that another one may lead that this one has not heard of,
-    /// so what is read here may be out of date. Takes a round trip, at most the leader's lease.
+    /// Confirms with a majority that this replica was the leader at the time of the call, and that it has applied
+    /// everything committed before then. Without this, another replica may be leading unnoticed, and local reads may be
+    /// stale. Takes a round trip, and at most the leader's lease.
     pub fn confirm_leader(&self) -> BoxFuture<'_, bool> {
         match &self.driver {
             Driver::Local(_) => Box::pin(ready(true)),
@@ -144,9 +143,9 @@ impl Group {
         }
     }
 
-    /// How long this replica is surely the only leader. Whatever only one may do, e.g. deliver again what
-    /// seems overdue, is done while it holds. A leader in touch with a majority has it as long as commands
-    /// are committed; else it is renewed by [`Group::renew_lease`].
+    /// How long this replica is guaranteed to be the only leader. Actions that need exclusivity, such as redelivery,
+    /// run only while the lease holds. Committing commands keeps it alive; otherwise renew it with
+    /// [`Group::renew_lease`].
     pub fn lease(&self) -> Lease {
         match &self.driver {
             Driver::Local(_) => Lease::Endless,
@@ -188,8 +187,8 @@ impl Group {
         }
     }
 
-    /// Counts what leaders have sent to this replica since it was opened. As long as it stays the same, and
-    /// if this replica leads then, nothing was decided that it did not know of before.
+    /// Counts the data that leaders have sent to this replica since it was opened. If the count is unchanged and this
+    /// replica leads, nothing was committed meanwhile that it did not already have.
     pub fn taken(&self) -> u64 {
         match &self.driver {
             Driver::Local(_) => 0,
@@ -205,7 +204,7 @@ impl Group {
         }
     }
 
-    /// How far this replica is and what waits in it.
+    /// This replica's log positions and pending work.
     pub fn progress(&self) -> Progress {
         match &self.driver {
             Driver::Local(local) => local.progress(),
@@ -213,8 +212,8 @@ impl Group {
         }
     }
 
-    /// Hands the leadership to `to`, or to the most advanced voter. Returns the new leader.
-    /// After a short wait for those in flight, commands are refused; a transfer that fails ends in an election.
+    /// Transfers the leadership to `to`, or to the most advanced voter, and returns the new leader. After a short wait
+    /// for commands in flight, new ones are refused. A failed transfer ends in an election.
     pub fn transfer_leader(&self, to: Option<NodeId>) -> Changing<'_, NodeId> {
         match &self.driver {
             Driver::Local(_) => Box::pin(ready(Err(ChangeError::NoTarget))),
@@ -222,19 +221,20 @@ impl Group {
         }
     }
 
-    /// Makes `voters` the members: adds new ones as learners, waits until they have caught up, then
-    /// changes the majority in one joint step. Leaders only. May leave the leader outside, which
-    /// then hands over and stops taking proposals. A change that timed out may be asked for again;
-    /// one that is asked for during another one is refused ([`ChangeError::InProgress`]). It also
-    /// completes a joint change that was interrupted, and gives up no current voter while one that stays is
-    /// offline or behind, if the group would tolerate fewer failures for it ([`ChangeError::Away`]).
+    /// Makes `voters` the members. Adds new ones as learners, waits until they have caught up, and then switches by
+    /// joint consensus. Leaders only. A leader that is not in `voters` transfers its leadership and stops taking
+    /// proposals.
+    ///
+    /// A change that timed out may be retried, and an interrupted joint change is completed. A concurrent change is
+    /// refused ([`ChangeError::InProgress`]). So is removing an up-to-date voter while a remaining one is offline or
+    /// behind, if that would reduce fault tolerance ([`ChangeError::Away`]).
     pub async fn change_members(&self, voters: BTreeSet<NodeId>) -> Result<(), ChangeError> {
         self.change_members_without(voters, &BTreeSet::new()).await
     }
 
-    /// The same while some of the new members are known to be away. They are voters at once, and catch up when
-    /// they are back, if the group only grows and as many members as before may fail meanwhile. Else nothing is
-    /// changed ([`ChangeError::Away`]), but those that are there have caught up.
+    /// Like `change_members`, when some new members are known to be offline. If the group only grows and keeps its
+    /// fault tolerance, they become voters at once and catch up when they return. Otherwise the voters are unchanged
+    /// ([`ChangeError::Away`]), but the new members that are online have caught up.
     pub fn change_members_without<'a>(
         &'a self,
         voters: BTreeSet<NodeId>,
@@ -264,10 +264,9 @@ impl Group {
         }
     }
 
-    /// Takes a replica out of the group that asked for it because its log is damaged. Leaders only.
-    /// Returns when this is committed by a majority of the others' and the former members: nothing
-    /// that the replica may have forgotten is then needed any more. The caller adds it again by
-    /// [`Group::change_members`].
+    /// Removes a replica that requested it because its log is corrupt. Leaders only. Returns when majorities of both
+    /// the old and the remaining members have committed the removal. After that, the group needs nothing that the
+    /// replica may have lost. The caller adds it again with [`Group::change_members`].
     pub fn release(&self, node: NodeId) -> Changing<'_, Release> {
         match &self.driver {
             Driver::Local(_) => Box::pin(ready(Err(lives_alone()))),
@@ -337,7 +336,7 @@ impl Group {
         }
     }
 
-    /// Hands over the leadership if this replica has it, then stops. Data stay.
+    /// Transfers the leadership if this replica has it, and then stops. Its data is kept.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             match &self.driver {

@@ -12,7 +12,7 @@ pub(crate) struct InFlight {
     bytes_max: usize,
 }
 
-/// One command's place; given back on drop.
+/// One command's slot, which is released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     of: Arc<InFlight>,
@@ -29,8 +29,8 @@ impl InFlight {
         })
     }
 
-    /// Takes a place for a command of this size. One command alone is let in at any size, so that
-    /// no limit can make it wait for ever.
+    /// Takes a slot for a command of this size. If nothing else is in flight, any size is admitted, so that no command
+    /// waits forever.
     pub(crate) fn enter(self: &Arc<Self>, bytes: usize) -> Option<Permit> {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         let total = self.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;

@@ -1,5 +1,4 @@
-//! Marks a log as of a local or a replicated group: the entries look different, and read by the
-//! wrong driver they would be garbage.
+//! Marks a log as local or replicated. The two entry formats differ, so the wrong driver would misread them.
 
 use bytes::Bytes;
 use storage::format::{Format, NewerFormat};
@@ -7,10 +6,10 @@ use storage::wal::Log;
 
 use crate::{GroupId, StorageError};
 
-/// Key of the mark, beside those of the replicated log.
+/// The WAL key of the mark. It shares a key space with the values of the replicated log.
 const KEY: u8 = 0;
 
-/// Who writes the log of a group.
+/// The driver that writes a group's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Local,

@@ -2,19 +2,19 @@
 
 use tokio::time::Instant;
 
-/// Whether a replica is surely the only one that leads its group.
+/// Whether a replica is guaranteed to be its group's only leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lease {
-    /// It does not lead, or another one may lead already.
+    /// The replica does not lead, or another one may lead already.
     Over,
-    /// No other one leads before then.
+    /// No other replica can lead before this time.
     Until(Instant),
-    /// There is nobody else to lead.
+    /// The group has no other replica that could lead.
     Endless,
 }
 
 impl Lease {
-    /// Whether it is the only one now.
+    /// Whether the lease is valid now.
     pub fn holds(&self) -> bool {
         match self {
             Lease::Over => false,

@@ -24,14 +24,14 @@ use crate::{
 /// Most commands given to the machine in one call.
 const APPLY_BATCH_MAX: usize = 256;
 
-/// How much of the log is held in memory at a time while it is applied again. Buffers of this size are used again and again;
-/// larger ones leave megabytes with the allocator.
+/// How much of the log is held in memory at a time during replay. The allocator reuses buffers of this size, whereas
+/// larger ones leave it holding megabytes.
 const REPLAY_READ_BYTES_MAX: u64 = 64 * 1024;
 
 /// A single server is its own leader for ever.
 const TERM: u64 = 1;
 
-/// Asks the task that applies for a captured checkpoint and its index.
+/// A request to the apply task for a captured checkpoint and its index.
 type CaptureRequest = oneshot::Sender<(u64, Result<Captured, MachineError>)>;
 type CheckpointRequests = mpsc::Receiver<CaptureRequest>;
 
@@ -107,7 +107,7 @@ impl Local {
         &self.stop
     }
 
-    /// A caller that `rests` until the command is applied may write the log itself.
+    /// Proposes a command. If the caller is idle until it is applied (`rests`), the caller's thread may write the log.
     pub(crate) fn propose(&self, command: Bytes, rests: bool) -> Result<(), ProposeError> {
         let size = command.len();
         let limit = self.options.limits.command_bytes_max;
@@ -120,10 +120,10 @@ impl Local {
         Ok(())
     }
 
-    /// Puts a command into the log's queue. Whether it is the only one that is not applied yet.
+    /// Queues a command for the log. Returns whether it is the only unapplied command.
     fn append(&self, command: Bytes, permit: Permit) -> Result<bool, ProposeError> {
         let durable = self.durable.clone();
-        // The lock makes the order in the log the order in the queue.
+        // Holding the lock keeps the queue in log order.
         let mut queue = self.queue.lock();
         if self.stop.is_raised() {
             return Err(ProposeError::Closed);
@@ -288,7 +288,7 @@ impl Local {
     }
 }
 
-/// Says that a group has stopped, however that came.
+/// Marks the group as stopped on drop, whatever the cause.
 struct End<'a>(&'a Local);
 
 impl Drop for End<'_> {
@@ -369,7 +369,7 @@ pub(crate) fn encode_seal(applied: u64) -> Bytes {
     to.freeze()
 }
 
-/// A machine that comes from a replicated group counts anew; its log must begin at the start.
+/// Decodes a seal. A machine from a replicated group restarts its indexes, so its log must start from the beginning.
 fn decode_seal(mut from: Bytes) -> Result<u64, Malformed> {
     if from.first() == Some(&REPLICATED_SEAL) {
         return Ok(0);

@@ -30,18 +30,19 @@ pub trait Machine: Send + Sync + 'static {
     #[must_use]
     fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<PendingApply>;
 
-    /// Says what this replica is from now on; called on each change, in order with the commands. Only while the disk
-    /// hangs, the end of a leadership may be told from another task, while commands are applied.
+    /// Reports this replica's new role. It is called on each change, in order with the commands. The exception is a
+    /// hung disk: the loss of leadership may then be reported from another task, while commands are being applied.
     ///
-    /// When a leader becomes a follower, or becomes leader of a *later* term, the fate of its
-    /// commands in flight is unknown: they may still be applied, or never.
+    /// When a leader becomes a follower, or the leader of a *later* term, the outcome of its commands in flight is
+    /// unknown: they may or may not be applied.
     fn role(&self, role: Role);
 
-    /// Tells that a command which `propose` had taken will never be applied, because this replica
-    /// stopped accepting before the command reached the log. May come from any task, at any time.
+    /// Reports that a command accepted by `propose` will never be applied, because this replica stopped accepting
+    /// commands before it reached the log. May be called from any task, at any time.
     fn refused(&self, _command: Bytes) {}
 
-    /// Whether a command adds to what is stored. The others pass on a full disk, since they may free space.
+    /// Whether a command adds stored data. Other commands are accepted even on a full disk, because they may free
+    /// space.
     fn takes_space(&self, _command: &Bytes) -> bool {
         true
     }
@@ -67,13 +68,13 @@ pub trait Machine: Send + Sync + 'static {
         Ok(Box::new(|| Ok(())))
     }
 
-    /// The seal of the last durable checkpoint (or installed snapshot); `None` for a fresh machine.
-    /// The state at the time of the call must be exactly what that seal covers: asked when the group
-    /// is opened, again only if that failed before anything was applied.
+    /// The seal of the last durable checkpoint or installed snapshot, or `None` for a fresh machine. The current state
+    /// must be exactly what that seal covers. It is called when the group is opened, and again only if opening failed
+    /// before anything was applied.
     fn seal(&self) -> Option<Bytes>;
 
-    /// Takes a consistent picture of the applied state, to bring a far-behind replica up to date.
-    /// Later commands must not show in it.
+    /// Takes a consistent snapshot of the applied state, to bring a far-behind replica up to date. Later commands must
+    /// not show in it.
     fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError>;
 
     /// Starts to receive a snapshot. The current state stays in force until
@@ -86,7 +87,7 @@ pub trait Machine: Send + Sync + 'static {
     }
 }
 
-/// A picture of a machine, read once from front to back.
+/// A snapshot of a machine, read once from start to end.
 pub trait SnapshotReader: Send + 'static {
     /// Takes the receiver's [`Machine::resume_point`] before the first chunk. Not called for older receivers.
     fn resume(&mut self, _point: Bytes) {}
@@ -107,7 +108,7 @@ pub trait SnapshotWriter: Send + 'static {
     fn finish(&mut self, seal: Bytes) -> Result<(), MachineError>;
 }
 
-/// What this replica is in its group.
+/// This replica's role in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// This replica takes proposals, and every command of earlier terms has been applied.
@@ -117,7 +118,7 @@ pub enum Role {
     },
     /// This replica follows.
     Follower {
-        /// Who leads, if known.
+        /// The leader, if known.
         leader: Option<NodeId>,
     },
 }
@@ -139,7 +140,7 @@ impl MachineError {
         }
     }
 
-    /// Wraps a cause that is over one day without anybody's help here, such as a full disk.
+    /// Wraps a transient cause, such as a full disk.
     pub fn passing(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self {
             cause: cause.into(),

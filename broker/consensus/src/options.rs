@@ -1,4 +1,4 @@
-//! What a server decides once for all its groups.
+//! Server-wide settings for all groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use crate::{NodeId, Transport};
 pub struct Options {
     /// This server.
     pub node: NodeId,
-    /// The one log of this server; somebody else drives its writer.
+    /// The server's shared write-ahead log. The caller runs its writer.
     pub wal: Wal,
-    /// The way to the peers.
+    /// The transport to other servers.
     pub transport: Arc<dyn Transport>,
     /// Heartbeats and elections.
     pub timing: Timing,
@@ -26,13 +26,13 @@ pub struct Options {
     pub seed: u64,
 }
 
-/// Heartbeats and elections, in milliseconds.
+/// Heartbeat and election timing, in milliseconds.
 ///
-/// A follower stands for election when it heard nothing for `election_max_ms` (the lease it grants
-/// its leader) plus a random time between `election_min_ms` and `election_max_ms`: 6.5 s to 8 s by
-/// default. That is for a group whose leader hangs alone. When a whole server is lost its groups do
-/// not wait so long: see [`Consensus::take_over_from`](crate::Consensus::take_over_from). So the
-/// heartbeats of thousands of idle groups can be rare.
+/// A follower campaigns after hearing nothing for `election_max_ms` (the lease that it grants its leader) plus a random
+/// time between `election_min_ms` and `election_max_ms`: 6.5 s to 8 s by default. That timeout covers a single hung
+/// leader. When a whole server is lost, its groups elect sooner; see
+/// [`Consensus::take_over_from`](crate::Consensus::take_over_from). Thousands of idle groups can therefore send
+/// heartbeats rarely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
     /// Time between two heartbeats of a leader to each follower.
@@ -41,9 +41,9 @@ pub struct Timing {
     pub election_min_ms: u64,
     /// Longest random part of the election timeout, and the lease of a leader.
     pub election_max_ms: u64,
-    /// How long a leader may act as the only one after it sent what a majority answered; see
-    /// [`Group::lease`](crate::Group::lease). Others are not elected before that, so it must be much
-    /// shorter than `election_min_ms`.
+    /// The leader's lease, counted from when it sent a request that a majority acknowledged; see
+    /// [`Group::lease`](crate::Group::lease). No other leader is elected before it ends, so it must be much shorter
+    /// than `election_min_ms`.
     pub lease_ms: u64,
     /// How long one chunk of a snapshot may take to be sent and stored. After this time the sender
     /// also asks again whether the snapshot has been installed.
@@ -85,7 +85,7 @@ impl Timing {
         }
     }
 
-    /// What the short waits of a failover are extended by; nothing with the defaults.
+    /// The extra time added to a failover's short waits on slow links. It is zero with the defaults.
     pub(crate) fn slow_link_delay(&self) -> Duration {
         self.lease().saturating_sub(Timing::default().lease())
     }
@@ -102,8 +102,8 @@ impl Timing {
         Duration::from_millis(self.lease_ms)
     }
 
-    /// How long others respect a leader's lease: longer, because clocks differ a little, and a leader has
-    /// begun what it does at the end.
+    /// How long followers respect a leader's lease. It is longer than the lease, to cover clock drift and work that the
+    /// leader starts just before expiry.
     pub(crate) fn lease_of_others(&self) -> Duration {
         self.lease() * 6 / 5
     }
@@ -114,7 +114,7 @@ impl Timing {
 pub struct Limits {
     /// Commands proposed and not yet applied; above it `propose` answers `Busy`.
     pub in_flight_count_max: usize,
-    /// The same in bytes. One command alone is always let in.
+    /// The limit on the bytes of commands in flight. A single command is always admitted.
     pub in_flight_bytes_max: usize,
     /// Longest command, in bytes. A little less than the longest entry of the write-ahead log.
     pub command_bytes_max: usize,
@@ -122,7 +122,7 @@ pub struct Limits {
     pub append_bytes_max: usize,
     /// Messages of log entries on the way to one follower at a time.
     pub append_window: usize,
-    /// Snapshot chunks on the way beyond one for each transfer, over all groups.
+    /// The number of snapshot chunks that may be in flight across all groups, in addition to one per transfer.
     pub snapshot_window: usize,
 }
 

@@ -12,9 +12,9 @@ use crate::raft::{IDLE_GROUPS_MAX, IdleGroup, Replica, Request, idle_answer, rea
 use crate::registry::Shared;
 use crate::{GroupId, Lane, NodeId};
 
-/// The groups are spread over this many moments of the heartbeat interval, which keeps each burst short.
+/// The groups are spread over this many phases of the heartbeat interval, which keeps each burst short.
 const PHASES: u32 = 8;
-/// Up to this many groups share one moment instead.
+/// Up to this many groups all use a single phase.
 const SINGLE_PHASE_GROUPS_MAX: usize = 128;
 
 /// Runs until the server's [`crate::Consensus`] is dropped.
@@ -30,7 +30,7 @@ pub(crate) async fn run(shared: Weak<Shared>, heartbeat: Duration) {
                 return;
             };
             let replicas = shared.replicas(|group| group.0 as u32 % phases == phase);
-            // There is no way back, which would delay some heartbeats.
+            // Never switch back to a single phase, because that would delay some heartbeats.
             if replicas.len() > SINGLE_PHASE_GROUPS_MAX {
                 phases = PHASES;
             }
@@ -75,7 +75,8 @@ fn send(shared: &Shared, to: NodeId, batch: Vec<(Weak<Replica>, IdleGroup)>) {
         for (place, (replica, idle)) in batch.into_iter().enumerate() {
             match (replica.upgrade(), confirmed.get(place)) {
                 (Some(replica), Some(true)) => replica.confirmed_by(to, &idle, sent_at),
-                // openraft finds out what the follower lacks, or that there is a later term.
+                // Fall back to ordinary heartbeats, so that openraft finds the follower's missing entries or later
+                // term.
                 (Some(replica), _) => replica.send_heartbeats(),
                 (None, _) => {}
             }

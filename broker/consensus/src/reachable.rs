@@ -28,11 +28,11 @@ pub(crate) struct Reachable(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// With whether their processes have ended.
+    /// The unreachable servers, each with whether its process has exited.
     out_of_reach: Mutex<BTreeMap<NodeId, bool>>,
     changed: Notify,
     faults: Mutex<BTreeMap<NodeId, DiskFault>>,
-    /// Spares each proposal the lock.
+    /// Lets proposals check for faults without taking the lock.
     has_faults: AtomicBool,
 }
 
@@ -48,7 +48,7 @@ impl Reachable {
         self.0.changed.notify_waiters();
     }
 
-    /// The process of a server has ended. One that is reachable again is another.
+    /// Records that a server's process has exited. If the server becomes reachable again, it is a new process.
     pub(crate) fn end(&self, node: NodeId) {
         self.0.out_of_reach.lock().insert(node, true);
         self.0.changed.notify_waiters();
@@ -85,7 +85,7 @@ impl Reachable {
         self.0.out_of_reach.lock().get(&node) == Some(&true)
     }
 
-    /// Returns once something is so that depends on which servers are within reach.
+    /// Waits until a condition holds, checking it whenever reachability changes.
     pub(crate) async fn until(&self, is_so: impl Fn() -> bool) {
         loop {
             let changed = self.0.changed.notified();

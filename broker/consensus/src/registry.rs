@@ -26,7 +26,7 @@ enum Slot {
     Open(Driver),
 }
 
-/// Who drives the machine.
+/// The driver of a group's machine.
 #[derive(Clone)]
 pub(crate) enum Driver {
     Local(Arc<Local>),
@@ -94,7 +94,7 @@ impl Shared {
         replicas
     }
 
-    /// Reserves the id of a group; given back unless the opening succeeds.
+    /// Reserves a group's ID. The reservation is released unless the group opens successfully.
     pub(crate) fn begin(self: &Arc<Self>, group: GroupId) -> Result<Opening, OpenError> {
         let mut groups = self.groups.write();
         if groups.contains_key(&group) {
@@ -137,7 +137,7 @@ impl Shared {
     }
 }
 
-/// A group on the way to be open.
+/// A group that is being opened.
 pub(crate) struct Opening {
     home: Arc<Shared>,
     group: GroupId,
@@ -167,7 +167,7 @@ impl Opening {
 impl Drop for Opening {
     fn drop(&mut self) {
         if !self.open {
-            // Whatever it has started ends on purpose, which is no failure to log.
+            // Stop any tasks that were started, so that their end is not logged as a failure.
             self.stop.raise();
             self.home.close(self.group);
         }

@@ -14,7 +14,7 @@ pub enum Start {
     /// As a replica that the leader of an existing group adds by
     /// [`Group::change_members`](crate::Group::change_members).
     Join,
-    /// As a replica whose log is damaged, once the leader has released it by
+    /// As a replica whose log is corrupt, once the leader has released it by
     /// [`Group::release`](crate::Group::release), which must have been asked for after this server
     /// started. Its log is dropped, the machine goes on from its checkpoint, and the leader adds it
     /// as with `Join`.
@@ -24,7 +24,7 @@ pub enum Start {
     Alone(Vec<BTreeSet<NodeId>>),
 }
 
-/// A leader's word that a replica is no member any more, nor needed for anything.
+/// A leader's confirmation that a replica has been removed and that the group no longer depends on it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     /// The term in which this was committed.

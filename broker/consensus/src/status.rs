@@ -30,10 +30,10 @@ pub struct ReplicaStatus {
     pub last_seen_ns: Option<u64>,
 }
 
-/// How far one replica is and what waits in it, for who looks after it.
+/// One replica's log positions and pending work, for monitoring.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// It stands for election.
+    /// Whether the replica is a candidate.
     pub is_candidate: bool,
     /// Index of the last entry that is committed, as far as this replica knows.
     pub committed: u64,
@@ -69,17 +69,17 @@ impl Progress {
     }
 }
 
-/// How many replicas would carry a group if one of them were gone.
+/// The quorum that a group would have if one replica were gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Support {
-    /// Voters besides that one that were heard of lately and have nearly everything.
+    /// The other voters that responded recently and are nearly caught up.
     pub current: usize,
-    /// Voters that commits need.
+    /// The number of voters that a commit needs.
     pub needed: usize,
 }
 
 impl Support {
-    /// Whether the group goes on without it.
+    /// Whether the group would keep its quorum.
     pub fn holds(&self) -> bool {
         self.current >= self.needed
     }

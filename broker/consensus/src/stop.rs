@@ -96,7 +96,7 @@ impl Stop {
                 () = self.stopped() => Err(MachineError::new("the group has stopped")),
             }
         };
-        // Rare, so it need not enlarge the task of every group.
+        // Boxed because this path is rare, and should not enlarge every group's task.
         Box::pin(unless_stopped).await
     }
 

@@ -35,7 +35,7 @@ pub trait Transport: Send + Sync + 'static {
 /// Which connection a request belongs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Small and urgent: keeps a leader a leader. Must not wait behind `Append` or `Snapshot`.
+    /// Small, urgent requests that maintain a leadership. They must not queue behind `Append` or `Snapshot`.
     Heartbeat,
     /// Small and urgent: elections.
     Vote,
@@ -60,7 +60,7 @@ pub enum TransportError {
     Timeout {
         /// The peer.
         to: NodeId,
-        /// How long it was waited for.
+        /// The timeout that expired.
         timeout_ms: u64,
     },
     /// The peer does not support the request.
@@ -68,7 +68,7 @@ pub enum TransportError {
     Rejected {
         /// The peer.
         to: NodeId,
-        /// What it answered.
+        /// The reason that the peer gave.
         reason: String,
     },
     /// The connection broke while the request was out.

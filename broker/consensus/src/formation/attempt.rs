@@ -1,4 +1,4 @@
-//! Attempts to found a cluster: making one, and granting one.
+//! Bootstrap attempts, from the side of the initiator and of the servers that grant.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ const ATTEMPT_MAX_MS: u64 = 5_000;
 /// cluster that has lost its store, and that cluster's servers redial it each second.
 pub(super) const ALONE_WAIT_MS: u64 = 10_000;
 
-/// When JetStream is enabled on all servers at once, each may briefly take itself for the only one.
+/// When JetStream is enabled on all servers at once, each may briefly believe that it is the only one.
 const REDUCED_EXPECTED_MIN: usize = 2;
 
 /// An attempt of this server that is neither decided nor given up.
@@ -24,7 +24,7 @@ pub(super) struct Attempt {
     begun_ms: u64,
 }
 
-/// What is said to a request for our grant.
+/// The response to a request for this server's grant.
 enum Verdict {
     Grant,
     Deny,
@@ -32,8 +32,8 @@ enum Verdict {
 }
 
 impl Formation {
-    /// How many servers are expected, by the highest opinion: servers whose configuration was
-    /// extended must not be founded over by those that do not know yet.
+    /// The highest expected count that any server reports. Servers with an outdated, smaller count must not bootstrap
+    /// without the added servers.
     pub(super) fn expected(&self) -> usize {
         let others = self.peers.values().flatten().map(|hello| hello.expected);
         others.fold(self.own_expected().max(1), usize::max)
@@ -59,7 +59,7 @@ impl Formation {
         candidates
     }
 
-    /// Begins an attempt if it is this server's part to do so now.
+    /// Begins an attempt if this server should be the initiator now.
     pub(super) fn consider_attempt(&mut self) {
         let fresh = self.identity.cluster.is_none() && self.identity.grant.is_none();
         let meets_cluster = self
@@ -88,7 +88,7 @@ impl Formation {
         if !lowest || !(settled || is_complete) {
             return;
         }
-        // Who granted to somebody else would deny; they join later.
+        // Servers that granted to another initiator would deny the request, so they join later.
         let mut founders = candidates;
         founders.retain(|_, node| self.is_free(*node));
         if is_majority(founders.len(), expected) {
@@ -134,7 +134,7 @@ impl Formation {
         self.actions.extend(ask);
     }
 
-    /// Asks again, or gives up what takes too long.
+    /// Repeats the grant requests, or abandons an attempt that takes too long.
     pub(super) fn repeat_attempt(&mut self) {
         let Some(attempt) = &self.attempt else { return };
         if self.now_ms.saturating_sub(attempt.begun_ms) > ATTEMPT_MAX_MS {
@@ -154,7 +154,7 @@ impl Formation {
         }
     }
 
-    /// Ends the attempt for good, then gives the grants back.
+    /// Abandons the attempt permanently, and then releases the grants.
     fn give_up_attempt(&mut self) {
         if self.attempt.is_some() {
             self.identity.grant = None;
@@ -164,7 +164,7 @@ impl Formation {
         }
     }
 
-    /// Forgets the attempt. The caller has made sure that it cannot come back from the disk.
+    /// Forgets the attempt. The caller has ensured that a restart cannot restore it.
     pub(super) fn abandon_attempt(&mut self) {
         let Some(attempt) = self.attempt.take() else {
             return;
@@ -188,7 +188,7 @@ impl Formation {
                     self.identity.grant = Some(ask);
                     self.persist();
                 }
-                // Only now, when our own attempt is replaced on disk, may it be given up.
+                // This server's own attempt may be abandoned only now that it has been replaced on disk.
                 self.abandon_attempt();
                 self.send(peer, Message::Granted { attempt });
             }
@@ -212,7 +212,7 @@ impl Formation {
             let old = ask.attempt < held.attempt;
             if old { Verdict::Ignore } else { Verdict::Grant }
         } else if ours && ask.initiator_name < self.settings.name {
-            // The lower name goes first, or two initiators would deny each other for ever.
+            // The lower name wins. Otherwise two initiators would deny each other forever.
             Verdict::Grant
         } else {
             Verdict::Deny
@@ -240,7 +240,7 @@ impl Formation {
             founder_names: attempt.founder_names.clone(),
             fenced: BTreeSet::new(),
         };
-        // Decided, so nothing is given back.
+        // The attempt succeeded, so no grant is released.
         self.attempt = None;
         self.become_member(membership);
     }
@@ -264,8 +264,8 @@ impl Formation {
         }
     }
 
-    /// Another server has the name of the initiator that has our grant: its store is gone, and with
-    /// it the attempt.
+    /// Releases the grant if another server now has its initiator's name. The initiator's store is then gone, and so is
+    /// its attempt.
     pub(super) fn release_grant_of_predecessor(&mut self, peer: NodeId, hello: &Hello) {
         let gone = self.identity.grant.as_ref().is_some_and(|held| {
             held.initiator_name == hello.name
@@ -279,7 +279,7 @@ impl Formation {
         }
     }
 
-    /// A peer still holds a grant for an attempt that we gave up, perhaps in an earlier life.
+    /// Releases a peer's grant for an attempt that this server abandoned, perhaps before a restart.
     pub(super) fn release_stale_grant(&mut self, peer: NodeId, hello: &Hello) {
         let Some(held) = hello.grant.as_ref() else {
             return;

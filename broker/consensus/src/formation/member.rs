@@ -1,10 +1,10 @@
-//! What a member does for those who want to join.
+//! How a member handles join requests.
 
 use super::{Action, Formation, Message, Refusal, Roster, STAYS_OUT_MS};
 use crate::NodeId;
 
 impl Formation {
-    /// A fresh server wants to be let in.
+    /// Handles a fresh server's request to join.
     pub(super) fn join_asked(&mut self, peer: NodeId) {
         if self.stays_out(peer) {
             return;
@@ -34,7 +34,7 @@ impl Formation {
         }
     }
 
-    /// The roster lags, so it need not show the server, and there may be none yet.
+    /// Records a server's removal. The roster lags, so it may not list the server or may not exist yet.
     pub(super) fn removed(&mut self, node: NodeId) {
         self.removed.insert(node, self.now_ms);
     }
@@ -46,9 +46,9 @@ impl Formation {
         self.removed.contains_key(&node)
     }
 
-    /// The meta group has new servers, or fewer.
+    /// Handles a change in the meta group's membership.
     pub(super) fn new_roster(&mut self, roster: Roster) {
-        // A removal that was read from the log is over if the server has been admitted since.
+        // A removal replayed from the log no longer applies if the server has been admitted since.
         let was_listed = |node| {
             self.roster
                 .iter()

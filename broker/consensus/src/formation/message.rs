@@ -1,4 +1,4 @@
-//! What servers tell each other, and keep, while a cluster forms.
+//! The messages and the persistent state of cluster formation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
 
-/// A cluster, from the moment it is founded: drawn by the initiator, never reused.
+/// A cluster's identifier. The initiator draws it at random, and it is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(pub u64);
 
@@ -18,7 +18,7 @@ impl fmt::Display for ClusterId {
     }
 }
 
-/// What a server must find again after a restart; written whole, atomically.
+/// The state that a server persists across restarts. It is written atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// This store; drawn at random when the store was created.
@@ -49,10 +49,10 @@ pub struct Membership {
     pub fenced: BTreeSet<ClusterId>,
 }
 
-/// An attempt to found a cluster: who, for how many-eth time, with whom.
+/// One bootstrap attempt: its initiator, its number and its founders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The server that wants to found it.
+    /// The server that started the attempt.
     pub initiator: NodeId,
     /// Its name, so that a successor with an empty store can release the grant.
     pub initiator_name: String,
@@ -65,7 +65,7 @@ pub struct Grant {
 /// A message between two connected servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Message {
-    /// Who I am; sent on connecting, on each change and with each tick while fresh.
+    /// The sender's identity. Sent on connecting, on each change, and on each tick while the sender is fresh.
     Hello(Hello),
     /// Initiator to founders: grant me this attempt.
     Ask(Grant),
@@ -133,19 +133,19 @@ pub enum Refusal {
 pub type Roster = BTreeMap<String, NodeId>;
 
 impl Message {
-    /// For the wire.
+    /// Encodes the message for the wire.
     pub fn encode(&self) -> Bytes {
         Bytes::from(serde_json::to_vec(self).unwrap_or_default())
     }
 
-    /// From the wire; `None` if it is no message.
+    /// Decodes a message. Returns `None` if the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }
 }
 
 impl Membership {
-    /// Of a cluster whose founders are known without a bootstrap.
+    /// The membership of a cluster whose founders are known without a bootstrap.
     pub fn new(
         cluster: ClusterId,
         founders: BTreeSet<NodeId>,
@@ -161,7 +161,7 @@ impl Membership {
 }
 
 impl Identity {
-    /// Of a store that was just created.
+    /// The identity of a newly created store.
     pub fn fresh(node: NodeId) -> Self {
         Self {
             node,
@@ -172,12 +172,12 @@ impl Identity {
         }
     }
 
-    /// For the disk.
+    /// Encodes the identity for the disk.
     pub fn encode(&self) -> Bytes {
         Bytes::from(serde_json::to_vec(self).unwrap_or_default())
     }
 
-    /// From the disk; `None` if it is no identity.
+    /// Decodes a stored identity. Returns `None` if the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }

@@ -1,12 +1,13 @@
-//! Keeps what a leader proposes free of gaps.
+//! Keeps a leader's proposals free of gaps.
 //!
-//! openraft refuses commands while the leader's lease has run out, and takes them again as soon as it
-//! hears from a majority. So a command could be refused and the next one, which was on its way
-//! already, be taken. Whoever leads counts on its commands taking effect in their order, up to some
-//! point from which on none does: a consumer's acknowledgement means nothing without the delivery
-//! before it. Therefore the first refusal ends a stretch: what was proposed in it and is not in the
-//! log yet is refused, too, and the machine is told that this replica does not lead until nothing
-//! of the stretch is on its way any more.
+//! openraft refuses commands while the leader's lease has expired, and accepts them again as soon as a majority
+//! responds. So one command could be refused and the next, already in flight, accepted. The leader needs the commands
+//! that take effect to be a prefix of those it proposed: a consumer's acknowledgement is meaningless without the
+//! delivery before it.
+//!
+//! Proposals are therefore grouped into *stretches*, and the first refusal ends the current one. Its proposals that are
+//! not in the log yet are refused too. The machine is told that this replica does not lead until none of them is in
+//! flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,13 +23,14 @@ const INTERRUPTED: u64 = 1;
 /// The present stretch of one replica's proposals.
 #[derive(Debug, Default)]
 pub(crate) struct Continuity {
-    /// Twice the stretch, plus [`INTERRUPTED`]. One word, so that only ending the present stretch interrupts.
+    /// The stretch number times two, plus [`INTERRUPTED`]. Both are in one atomic, so that only ending the current
+    /// stretch sets the flag.
     state: AtomicU64,
     pub(super) interrupted: Notify,
 }
 
 impl Continuity {
-    /// To be read before [`Continuity::is_interrupted`].
+    /// The current stretch number. Read it before [`Continuity::is_interrupted`].
     pub(super) fn stretch(&self) -> u64 {
         self.state.load(Ordering::Acquire) / 2
     }
@@ -38,7 +40,7 @@ impl Continuity {
         self.state.load(Ordering::Acquire) & INTERRUPTED != 0
     }
 
-    /// Begins another stretch. Nothing of the former one may be on its way.
+    /// Begins a new stretch. No proposal of the previous one may be in flight.
     pub(super) fn resume(&self) {
         self.state.fetch_and(!INTERRUPTED, Ordering::AcqRel);
     }
@@ -55,10 +57,10 @@ impl Continuity {
     }
 }
 
-/// A command on its way. Holds its place in the queue until openraft and the log are done with it.
+/// A command in flight. It holds its slot until openraft and the log are done with it.
 pub(crate) struct Proposal {
     command: Bytes,
-    /// Who wants it back if it is refused.
+    /// The machine to notify if the command is refused.
     machine: Arc<dyn Machine>,
     continuity: Arc<Continuity>,
     stretch: u64,
@@ -88,21 +90,21 @@ impl Proposal {
         self.command.clone()
     }
 
-    /// Whether it may go into the log; decided once, when it is about to.
+    /// Whether the command may enter the log. This is decided once, just before the append.
     pub(super) fn enters_log(&self) -> bool {
         let is_void = self.continuity.stretch() != self.stretch;
         self.is_void.store(is_void, Ordering::Release);
         !is_void
     }
 
-    /// It was applied, unless it is void.
+    /// Called when the entry has been applied. A voided command counts as refused instead.
     pub(super) fn complete(&self) {
         if self.is_void.load(Ordering::Acquire) {
             self.machine.refused(self.command.clone());
         }
     }
 
-    /// openraft did not take it.
+    /// Called when openraft has rejected the command.
     pub(super) fn refuse(&self) {
         self.continuity.end(self.stretch);
         self.machine.refused(self.command.clone());

@@ -34,7 +34,8 @@ impl FollowerLease {
         granted
     }
 
-    /// Renews the lease of the leader of `term`, if that `claims` it. Returns false if it must not be answered.
+    /// Renews the lease of the leader of `term`, if it `claims` one. Returns false if that leader must not get a
+    /// response.
     pub(crate) fn grant(&self, term: u64, claims: bool) -> bool {
         let now = Instant::now();
         let mut state = self.state.lock();

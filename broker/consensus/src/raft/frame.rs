@@ -15,7 +15,7 @@ use crate::codec::{
 };
 use crate::{GroupId, NodeId};
 
-/// What one replica asks another.
+/// A request from one replica to another.
 #[derive(Debug)]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Types>),
@@ -25,17 +25,17 @@ pub(crate) enum Request {
     PreVote(VoteRequest<Types>),
     Transfer(TransferLeaderRequest<Types>),
     Snapshot(SnapshotPart),
-    /// What a snapshot can leave out. Whoever answers it also takes parts before earlier ones are answered; the first
-    /// release refuses it as malformed.
+    /// Requests the data that a snapshot can leave out. A peer that supports this also accepts pipelined snapshot
+    /// parts. The first release refuses it as malformed.
     ResumePoint,
-    /// The heartbeats of idle groups, from feature level 3 on. The request's own group means nothing.
+    /// The heartbeats of idle groups, from feature level 3 on. The group ID in the request's header is ignored.
     Idle(Vec<IdleGroup>),
 }
 
 /// The most groups in one [`Request::Idle`].
 pub(crate) const IDLE_GROUPS_MAX: usize = 1024;
 
-/// A leader that has applied its whole log.
+/// The heartbeat of a leader that has applied its whole log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct IdleGroup {
     pub group: GroupId,
@@ -58,7 +58,7 @@ pub(crate) struct SnapshotPart {
     pub seal: Option<Bytes>,
 }
 
-/// An answer other than the one hoped for.
+/// The reason why a request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refused {
     #[error("Raft group not found on the peer")]
@@ -83,12 +83,12 @@ pub(crate) enum AppendResponse {
     HigherVote(Vote),
 }
 
-/// How a transfer goes on.
+/// The receiver's response to a snapshot part.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum SnapshotProgress {
     /// Send the next part.
     Next,
-    /// All done, or refused by a newer leader; the vote of the peer tells.
+    /// The transfer has ended. The peer's vote shows whether it succeeded or a newer leader exists.
     Done(Vote),
 }
 
@@ -105,7 +105,8 @@ const LEASELESS_APPEND: u8 = 8;
 const HEADER_BYTES: usize = 64;
 /// Room for the length in front of an entry.
 const LENGTH_BYTES: usize = 5;
-/// A decoded entry is far larger than the one byte that vouches for it in a count.
+/// Caps preallocation, because a decoded entry is far larger than the one input byte that the count check requires for
+/// it.
 const PREALLOCATED_ENTRIES_MAX: usize = 1024;
 
 impl Request {
@@ -206,7 +207,7 @@ fn take_append(from: &mut Bytes) -> Result<AppendEntriesRequest<Types>, Malforme
     let mut next = prev_log_id.map_or(0, |prev| prev.index.saturating_add(1));
     for _ in 0..count {
         let entry = decode_entry(take_bytes(from)?)?;
-        // openraft takes it for granted that entries follow each other.
+        // openraft assumes that entries are consecutive.
         if entry.log_id.index != next {
             return Err(Malformed("entry index"));
         }
@@ -247,7 +248,7 @@ fn encode_vote(kind: u8, group: GroupId, request: &VoteRequest<Types>) -> Bytes 
 fn take_vote_request(from: &mut Bytes) -> Result<VoteRequest<Types>, Malformed> {
     let vote = take_vote(from)?;
     let last_log_id = take_log_id_option(from)?;
-    // The frame does not name the previous leader. The voter puts in the one that it follows.
+    // The frame does not name the previous leader, so the voter later substitutes the leader that it follows.
     let leadership_transfer_from = (take_u8(from)? != 0).then_some(vote);
     Ok(VoteRequest {
         vote,
@@ -277,7 +278,7 @@ fn take_snapshot_part(from: &mut Bytes) -> Result<SnapshotPart, Malformed> {
 /// Status byte of an answer with a body.
 const OK: u8 = 0;
 
-/// The answer that tells why there is none.
+/// Encodes a refusal.
 pub(crate) fn refuse(why: Refused) -> Bytes {
     let status = match why {
         Refused::NoGroup => 1,
@@ -304,7 +305,7 @@ fn take_status(from: &mut Bytes) -> Result<Result<(), Refused>, Malformed> {
     })
 }
 
-/// A decoded answer: the body, or why there is none.
+/// A decoded response: either the body or a refusal.
 pub(crate) type Answer<T> = Result<Result<T, Refused>, Malformed>;
 
 fn answer(body: impl FnOnce(&mut BytesMut)) -> Bytes {

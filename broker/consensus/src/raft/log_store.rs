@@ -30,7 +30,7 @@ pub(super) mod key {
     pub(in crate::raft) const VOTE: u8 = 1;
     pub(in crate::raft) const COMMITTED: u8 = 2;
     pub(in crate::raft) const PURGED: u8 = 3;
-    /// Where the machine stood when this replica began anew: the index after its last applied one.
+    /// The index after the machine's last applied one, at the time when this replica rejoined.
     pub(in crate::raft) const JOINED: u8 = 4;
     /// Where the log ended when this server last left the group.
     pub(in crate::raft) const FORMER_END: u8 = 5;
@@ -39,11 +39,11 @@ pub(super) mod key {
 /// How much of the log is held in memory at a time while committed entries are read to be applied.
 const APPLY_READ_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// How long to wait before another try when the disk is full . The group
-/// stands still meanwhile: other replicas take over, and it goes on by itself.
+/// The retry delay while the disk is full. The replica makes no progress meanwhile: others take over, and it resumes by
+/// itself.
 const ROOM_RETRY: Duration = Duration::from_millis(50);
 
-/// The same when the writer is behind.
+/// The retry delay while the WAL writer is behind.
 const BUSY_RETRY: Duration = Duration::from_millis(2);
 
 /// The log of one group.
@@ -55,7 +55,7 @@ pub(crate) struct LogStore {
 }
 
 impl LogStore {
-    /// Opens what is stored. A purge that was interrupted by a crash is finished.
+    /// Opens the stored log. A purge that was interrupted by a crash is finished.
     pub(crate) fn open(
         log: Log,
         invariants: Invariants,
@@ -309,7 +309,7 @@ impl RaftLogStorage<Types> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
-        // The log drops the callback when it takes nothing, so it stays here until it is taken.
+        // The WAL drops the callback of a rejected append, so keep it here until an append succeeds.
         let callback = Arc::new(Mutex::new(Some(callback)));
         self.with_room(|| {
             let callback = callback.clone();
@@ -343,7 +343,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 }
 
-/// A command that came after one that was refused takes no effect: its entry says nothing.
+/// Turns the entry into a no-op if an earlier command of its stretch was refused.
 fn leave_out_void(entry: &mut Entry) {
     let EntryPayload::Normal(Command { proposal, .. }) = &entry.payload else {
         return;

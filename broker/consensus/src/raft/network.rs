@@ -1,4 +1,4 @@
-//! The asking side: openraft's clients, on top of the server's transport.
+//! The client side of Raft RPCs: openraft's network interface on top of the server's transport.
 
 mod backoff;
 mod commits;
@@ -107,8 +107,8 @@ const APPEND_TIMEOUT: Duration = Duration::from_millis(2400);
 const FIRST_VOTE_PAUSES_MS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 
 impl Peer {
-    /// Sends a request. It is on its way when this returns, not when the future is first polled, so
-    /// requests keep the order of the calls.
+    /// Sends a request. It is queued when this returns, not when the future is first polled, so requests keep the order
+    /// of the calls.
     fn call<T: Send + 'static>(
         &self,
         lane: Lane,
@@ -135,7 +135,7 @@ impl Peer {
             })?;
             match read(answer) {
                 Ok(Ok(value)) => Ok(value),
-                // Nothing will change within a moment: wait before another try.
+                // An immediate retry would fail too, so make openraft back off.
                 Ok(Err(refused @ (Refused::NoGroup | Refused::Stopped | Refused::Busy))) => {
                     Err(RPCError::Unreachable(Unreachable::new(&refused)))
                 }
@@ -172,7 +172,7 @@ impl Peer {
         }
     }
 
-    /// An append waits for the peer's disk. That it takes long is no reason to send it again.
+    /// The timeout of an append. It waits for the peer's disk, and slowness alone is no reason to resend it.
     fn append_timeout(&self) -> Duration {
         match self.lane {
             Lane::Heartbeat => self.network.timing.heartbeat(),
@@ -199,8 +199,8 @@ impl RaftNetworkV2<Types> for Peer {
         append_result(self.append(rpc).await?, prev, last)
     }
 
-    /// Keeps several appends on their way. Answers come out in the order of the requests, and the
-    /// first that is not a plain success ends the stream: openraft then starts another.
+    /// Pipelines appends. Responses are yielded in request order. The first one that is not a full success ends the
+    /// stream, and openraft starts another.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -238,8 +238,8 @@ impl RaftNetworkV2<Types> for Peer {
                 Ok(answer) => answer,
                 Err(error) => return Some((Err(error), None)),
             };
-            // A conflict names the position that the request built on. If the peer has that by now,
-            // the request overtook another on the way: no conflict, but to be sent again.
+            // A conflict names the request's previous log position. If the peer has acknowledged that by now, the
+            // request only overtook another one, so resend it instead of reporting a conflict.
             if answer == AppendResponse::Conflict && prev <= acked {
                 let error =
                     NetworkError::from_string("AppendEntries requests arrived out of order");
@@ -307,7 +307,7 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let request = Request::Transfer(req);
-        // Behind the entries that the next leader needs.
+        // Use the append lane, so that this follows the entries that the next leader needs.
         self.call(
             Lane::Append(self.network.group),
             &request,

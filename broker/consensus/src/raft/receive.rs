@@ -33,7 +33,7 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    /// Lets go of what was received, and of the machine with it.
+    /// Drops the partial transfer, and with it the reference to the machine.
     pub(super) fn forget(&self) {
         self.expected.send_replace(None);
         *self.current.lock() = None;
@@ -116,11 +116,11 @@ impl Replica {
         }
     }
 
-    /// The transfer that this part continues or begins. While its chunk is stored it is out of
-    /// the receiver, so a repeated part finds nothing and the sender begins anew.
+    /// The transfer that this part continues or begins. It is taken out of the receiver while its chunk is stored, so a
+    /// duplicate part finds no transfer and the sender restarts.
     async fn expected_transfer(&self, part: &SnapshotPart) -> Result<Transfer, Refused> {
         if part.part == 0 {
-            // It cannot be taken back, and what comes now would be as large once more.
+            // A running install cannot be cancelled, and a second snapshot would need as much space again.
             if self.is_installing() {
                 return Err(Refused::Busy);
             }
@@ -160,7 +160,7 @@ impl Replica {
         }
     }
 
-    /// Whether a complete transfer is not in force yet. To ask also drives it: who waited for its answer
+    /// Whether a complete transfer is still being installed. This also polls the install, because its original waiter
     /// may have given up.
     fn is_installing(&self) -> bool {
         let latest = self.receiver.latest_install.lock();

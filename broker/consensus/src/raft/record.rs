@@ -1,7 +1,7 @@
-//! How log entries, votes and seals are written down.
+//! The encoding of log entries, votes and seals.
 //!
-//! An entry is `kind, term, index, payload`, and has the same form in the log and on the wire. The
-//! payload of a command is the rest of the record, so neither reading nor forwarding copies it.
+//! An entry is `kind, term, index, payload`, and has the same form in the log and on the wire. The payload of a command
+//! is the rest of the record, so neither reading nor forwarding copies it.
 
 use std::collections::BTreeSet;
 
@@ -109,7 +109,7 @@ pub(crate) fn take_log_id_option(from: &mut Bytes) -> Result<Option<LogId>, Malf
     }
 }
 
-/// A position alone, as kept beside the log.
+/// Encodes a log position as a standalone WAL value.
 pub(crate) fn encode_log_id_option(log_id: Option<&LogId>) -> Bytes {
     let mut to = BytesMut::new();
     put_log_id_option(&mut to, log_id);
@@ -142,7 +142,7 @@ pub(crate) fn take_vote(from: &mut Bytes) -> Result<Vote, Malformed> {
     })
 }
 
-/// A vote alone, as kept beside the log.
+/// Encodes a vote as a standalone WAL value.
 pub(crate) fn encode_vote(vote: &Vote) -> Bytes {
     let mut to = BytesMut::new();
     put_vote(&mut to, vote);
@@ -217,8 +217,8 @@ impl Seal {
         to.freeze()
     }
 
-    /// A machine that comes from a local group counts anew: what it holds is what every replica
-    /// begins with, and others get by snapshot.
+    /// Decodes a seal. A machine from a local group restarts its indexes. Its state is the group's initial state, which
+    /// other replicas receive by snapshot.
     pub(crate) fn decode(mut from: Bytes) -> Result<Self, Malformed> {
         if from.first() == Some(&LOCAL_SEAL) {
             return Ok(Self::default());

@@ -1,10 +1,9 @@
-//! A replica that lost part of its log begins anew, safely.
+//! How a replica that lost part of its log rejoins safely.
 //!
-//! It may have acknowledged entries and granted votes that it does not know of any more, so it says
-//! nothing until the leader has committed that it is no member: from then on no majority needs it,
-//! and every vote it ever gave was for a term that is over (see docs/internals/replication.md, "Replica recovery").
-//! Only then does it drop what is left of its log and wait to be added like a new replica. What its
-//! machine has stored was committed, and stays.
+//! It may have forgotten entries that it acknowledged and votes that it granted. So it stays silent until the leader
+//! has committed its removal. From then on no majority needs it, and all of its votes are for past terms (see
+//! docs/internals/replication.md, "Replica recovery"). Only then does it drop the rest of its log and wait to be added
+//! like a new replica. Its machine's state was committed, and is kept.
 
 use bytes::{Bytes, BytesMut};
 use storage::wal::{Log, Loss};
@@ -17,7 +16,7 @@ use super::types::{LeaderId, Vote};
 use crate::codec::{put_varint, take_varint};
 use crate::{GroupId, NodeId, OpenError, Options, Release, Start, StorageError};
 
-/// How a replica may begin, given what damage took from its log.
+/// Decides how a replica may start, given any corruption of its log.
 pub(super) async fn settle(
     options: &Options,
     group: GroupId,
@@ -33,7 +32,7 @@ pub(super) async fn settle(
     let Some(position) = log.state(key::JOINED) else {
         return Ok(start);
     };
-    // The members of then may be out of date, and were those of a replica that is none any more.
+    // The membership from before the rejoin may be out of date, and belongs to a replica that was removed.
     let next = take_varint(&mut position.clone()).map_err(|error| StorageError::Log {
         group,
         reason: error.to_string(),
@@ -74,8 +73,8 @@ async fn begin_anew(log: &Log, release: &Release, next_index: u64) -> Result<(),
     Ok(())
 }
 
-/// A replica that others count on must not go on with a log that may miss something. One that is
-/// the only member is all there is.
+/// Refuses a log that may have lost data, if other members rely on this replica. A sole member may continue, because no
+/// better copy exists.
 fn refuse_if_damaged(
     options: &Options,
     log: &Log,
@@ -125,7 +124,7 @@ fn is_alone(log: &Log, start: &Start, state: &State, node: NodeId) -> bool {
     is_alone
 }
 
-/// How much of the log is looked at at a time.
+/// How much of the log is read at a time.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
 fn entries_from(log: &Log, index: u64) -> Option<Vec<Bytes>> {

@@ -51,7 +51,8 @@ pub(crate) struct Replica {
     group: GroupId,
     options: Options,
     raft: Raft<Types, State>,
-    /// Openraft's task keeps it. It may hold this replica, too, and nothing would be left to free them.
+    /// openraft's task owns the machine. This reference is weak because the machine may hold this replica, which would
+    /// form a cycle.
     machine: Weak<dyn Machine>,
     applied: Arc<Applied>,
     checkpointer: Checkpointer,
@@ -65,21 +66,20 @@ pub(crate) struct Replica {
     lease_claim: Arc<LeaseClaim>,
     unanswered: Unanswered,
     announced_commit: Arc<AtomicU64>,
-    /// The term in which a majority last said that this replica leads, and when it was asked to.
+    /// The term of the last leadership confirmation by a majority, and when it was requested.
     confirmed: parking_lot::Mutex<Option<(u64, Instant)>>,
-    /// The latest term in which this replica led and asked for another leader.
+    /// The latest term in which this replica, as leader, started a leadership transfer.
     handed_over: AtomicU64,
-    /// Before that nobody is elected with this replica's vote: it may have answered a leader before it was
-    /// started again.
+    /// This replica grants no vote before this time, because it may have granted a lease before it restarted.
     votes_from: Instant,
     /// Where the log of this server's former replica ended; see [`super::tombstone`].
     former_end: Option<LogId>,
-    /// Held while another leader is elected early, by this replica's vote or with itself as the candidate.
+    /// Held during an early election, whether this replica votes or campaigns.
     electing: Mutex<()>,
     /// Held while members are changed.
     changing: Mutex<()>,
-    /// Told whenever a leader sends something. Only [`Self::wake`] listens: openraft names the last leader after a
-    /// start, whether or not that is still there.
+    /// Notified on every message from a leader. Only [`Self::wake`] listens, because after a start openraft reports the
+    /// last leader even if it is gone.
     heard: Notify,
     /// Whether an append or a heartbeat has succeeded in this interval; see [`pacing`].
     is_led: AtomicBool,
@@ -88,19 +88,20 @@ pub(crate) struct Replica {
     /// Whether a leader with a faulty disk is being replaced.
     is_replacing: AtomicBool,
     contact: parking_lot::Mutex<quiescence::Contact>,
-    /// `Some` while a quiescent group resumes. They count as in flight, which bounds them.
+    /// The proposals that wait while a quiescent group resumes, and `None` at other times. They count as in flight,
+    /// which bounds them.
     deferred: parking_lot::Mutex<Option<quiescence::Deferred>>,
     /// Counts the calls of [`Self::confirm_leader`] that wait.
     confirmations: Arc<InFlight>,
     /// Shared by all groups; see [`campaigns`].
     election_slots: Arc<tokio::sync::Semaphore>,
-    /// Told when a rival candidate of the same term should yield to this one.
+    /// Notified when a rival candidate of the same term should yield to this one.
     split_vote: Notify,
     /// Why this replica last campaigned before its election timeout, and the term that it had then.
     campaign: parking_lot::Mutex<Option<(u64, &'static str)>>,
     /// Notified when the vote, the leader or the members change.
     changed: Notify,
-    /// Told at each heartbeat while the disk is full.
+    /// Notified at each heartbeat while the disk is full.
     disk_full: Notify,
     /// Counts what leaders have sent to be stored here.
     taken: AtomicU64,
@@ -117,7 +118,7 @@ impl Replica {
         &self.raft
     }
 
-    /// `None` once this replica has stopped and nobody else needs the machine.
+    /// `None` once this replica has stopped and the machine has been dropped.
     pub(super) fn machine(&self) -> Option<Arc<dyn Machine>> {
         self.machine.upgrade()
     }
@@ -131,7 +132,7 @@ impl Replica {
         self.log.next_index()
     }
 
-    /// The vote in force here.
+    /// This replica's current vote.
     pub(super) fn vote(&self) -> Vote {
         self.raft.server_metrics().borrow_watched().vote
     }
@@ -173,8 +174,8 @@ impl Replica {
             bytes: proposal.command(),
             proposal: Some(proposal.clone()),
         };
-        // openraft's queue has room for all that may be in flight, so this is ready at once; out of
-        // tokio's budget, which would make it wait for the sake of fairness.
+        // openraft's queue can hold everything that may be in flight, so the send completes at once. It is exempt from
+        // tokio's cooperative budget, which could make it yield.
         let write = self.raft.client_write_ff(command, Some(ticket));
         match tokio::task::unconstrained(write).now_or_never() {
             Some(Ok(())) => Ok(()),
@@ -362,7 +363,8 @@ impl Replica {
                     .as_ref()
                     .and_then(|heard| *heard.get(node)?);
                 let silent = heard.map(|heard| openraft::Instant::elapsed(&*heard));
-                // A confirmation alone may be that of a former replica on the same server.
+                // A heartbeat confirmation alone is not enough, because it may come from a former replica on the same
+                // server.
                 let idle = confirmed.get(node).map_or(Duration::MAX, Instant::elapsed);
                 let silent = silent.map(|silent| silent.min(idle));
                 let lately = silent.is_some_and(|silent| silent <= lease);
@@ -409,7 +411,7 @@ impl Replica {
         self.least_support(&carrying)
     }
 
-    /// On the leader: those that were heard of lately and have nearly everything, this one included.
+    /// On the leader: the replicas that responded recently and are nearly caught up, including this one.
     fn carrying(&self) -> BTreeSet<NodeId> {
         let heard = self.heard_lately().into_iter();
         heard
@@ -425,14 +427,15 @@ impl Replica {
         is_leader.then(|| self.is_carried())
     }
 
-    /// Does not rely on openraft's lease: others may be elected before its end ([`Self::take_over_from`]).
+    /// Confirms the leadership with a quorum. openraft's lease is not enough, because another leader may be elected
+    /// before it ends ([`Self::take_over_from`]).
     pub(crate) async fn confirm_leader(&self) -> bool {
         let _waiting = self.confirmations.enter(0);
         let read_index = LinearizerOption::new(Some(Duration::ZERO), !self.withholds_heartbeats());
         self.raft.ensure_linearizable(read_index).await.is_ok()
     }
 
-    /// Whether those heard of lately and this one are a majority.
+    /// Whether this replica and those that responded recently form a majority.
     fn is_carried(&self) -> bool {
         let heard = self.heard_lately().into_iter();
         let mut carrying: BTreeSet<NodeId> = heard.map(|replica| replica.node).collect();
@@ -441,7 +444,7 @@ impl Replica {
         support.is_some_and(|support| support.holds())
     }
 
-    /// The other replicas that answered within an election's time, if this one leads. One whose disk hangs still
+    /// On the leader: the other replicas that responded within an election timeout. A replica with a hung disk still
     /// answers heartbeats, so it must not have left entries unacknowledged for that long either.
     fn heard_lately(&self) -> Vec<ReplicaStatus> {
         let limit = self.options.timing.election_max();
@@ -455,7 +458,7 @@ impl Replica {
         heard
     }
 
-    /// How many of `carrying` are in the majority that has the fewest of them.
+    /// Counts the members of `carrying` in the voter set with the smallest margin over its majority.
     fn least_support(&self, carrying: &BTreeSet<NodeId>) -> Option<Support> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -483,7 +486,7 @@ impl Replica {
     }
 
     pub(crate) fn progress(&self) -> Progress {
-        // A borrow is a read lock. Taken twice, it deadlocks with openraft's writer in between.
+        // Each borrow takes a read lock. Holding two at once deadlocks if openraft's writer queues between them.
         let state = self.raft.server_metrics().borrow_watched().state;
         let vote = self.vote();
         let metrics = self.raft.data_metrics();
@@ -514,7 +517,7 @@ impl Replica {
         self.receiver.forget();
     }
 
-    /// Hands the leadership over if there is somebody to take it, then stops.
+    /// Transfers the leadership if another voter can take it, and then stops.
     pub(crate) async fn shutdown(&self) {
         let leads = self.leader() == Some(self.options.node);
         if leads && !self.stop.is_raised() {

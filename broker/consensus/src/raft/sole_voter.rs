@@ -1,7 +1,7 @@
 //! A replica continues as the only voter of a group whose quorum is lost for good.
 //!
 //! It appends, in the next term, the membership that it could not commit otherwise, which commits its whole log. The
-//! caller sees to it that no remaining replica has a newer log, and that the lost ones cannot form a quorum again.
+//! caller ensures that no remaining replica has a newer log, and that the lost ones cannot form a quorum again.
 
 use std::collections::BTreeSet;
 use std::error::Error;

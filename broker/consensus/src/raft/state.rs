@@ -23,13 +23,13 @@ use crate::{
     Blocking, GroupId, Machine, MachineError, NodeId, Role, SnapshotReader, SnapshotWriter,
 };
 
-/// How long a received snapshot waits before the next look for room on the disk.
+/// How often a received snapshot checks again for free disk space.
 const ROOM_RETRY: Duration = Duration::from_millis(500);
 
 /// Most commands given to the machine in one call.
 const APPLY_BATCH_MAX: usize = 256;
 
-/// What is known about a group's applied state outside of the task that applies.
+/// A group's applied state, as seen from outside the apply task.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
     seal: Mutex<Seal>,
@@ -51,7 +51,7 @@ impl Applied {
         self.role.lock().unwrap_or(Role::Follower { leader: None })
     }
 
-    /// Tells the machine its role, if that is news.
+    /// Reports the role to the machine, if it has changed.
     pub(crate) fn report(&self, machine: &dyn Machine, role: Role) {
         let superseded = self.superseded.lock();
         let role = match (role, *superseded) {
@@ -77,19 +77,19 @@ impl Applied {
         }
     }
 
-    /// From now on snapshots are wanted for their contents.
+    /// Marks openraft as running. From now on it requests snapshots for their contents.
     pub(crate) fn run(&self) {
         self.running.store(true, Ordering::Release);
     }
 }
 
-/// The machine and how far it has come. Lives on openraft's state machine task.
+/// The machine and its applied position. It is owned by openraft's state machine task.
 pub(crate) struct State {
     group: GroupId,
     machine: Arc<dyn Machine>,
     applied: Arc<Applied>,
     blocking: Blocking,
-    /// What openraft says this replica is; told to the machine when it has caught up.
+    /// The role according to openraft. It is reported to the machine once that has caught up.
     wanted: Role,
     continuity: Arc<Continuity>,
     checkpoint: Option<SnapshotMeta>,
@@ -100,11 +100,11 @@ pub(crate) struct State {
     responders: Vec<ApplyResponder<Types>>,
 }
 
-/// Snapshot data in its states.
+/// The forms that snapshot data can take.
 pub(crate) enum SnapshotData {
     /// On disk; only the position matters.
     Stored,
-    /// Going out, or why it cannot: not worth stopping the group for.
+    /// An outgoing snapshot, or the error that prevented it. Such an error does not stop the group.
     Out(Result<Box<dyn SnapshotReader>, MachineError>),
     /// Received.
     In(Box<dyn SnapshotWriter>),
@@ -156,7 +156,7 @@ impl State {
         (!voters.is_empty()).then_some(voters)
     }
 
-    /// Forgets who the members were if that is from before this index.
+    /// Forgets the stored membership if the machine has not applied beyond this index.
     pub(super) fn forget_members_before(&mut self, index: u64) {
         if self.next_index() > index {
             return;
@@ -178,14 +178,14 @@ impl State {
         self.continuity.clone()
     }
 
-    /// Notes what this replica is; the machine hears of it when it is true for it, too.
+    /// Records openraft's role. The machine is notified once it has caught up.
     pub(crate) fn want_role(&mut self, role: Role) {
         self.wanted = role;
         self.report_role();
     }
 
-    /// Leadership counts once an entry of the own term is applied: then everything of earlier terms
-    /// is applied, because entries are applied in order. It does not while it is interrupted.
+    /// Reports the role to the machine. Leadership counts only once an entry of the leader's own term is applied, which
+    /// implies that all earlier entries are. It does not count while proposals are interrupted.
     pub(super) fn report_role(&mut self) {
         let role = match self.wanted {
             Role::Leader { term }
@@ -243,8 +243,8 @@ impl State {
         self.checkpointed(meta)
     }
 
-    /// Puts a received snapshot in force, as soon as there is room for it. Until then the group
-    /// stands still, as it does when its log has no room.
+    /// Installs a received snapshot as soon as there is disk space for it. Until then the replica makes no progress, as
+    /// when its log is full.
     async fn finish(&self, mut writer: Box<dyn SnapshotWriter>, seal: Bytes) -> io::Result<()> {
         let _files = self.checkpointer.lock_files().await;
         if self.stop.is_raised() {
@@ -314,7 +314,7 @@ impl State {
 }
 
 impl Drop for State {
-    /// openraft ends the task that applies when its log fails, and would itself go on without that task.
+    /// openraft ends the apply task when its log fails, but would keep running without it. So stop the replica.
     fn drop(&mut self) {
         if self.applied.running.load(Ordering::Acquire) && !self.stop.is_raised() {
             self.stop.fail("Raft log failed");
@@ -427,7 +427,7 @@ fn meta(seal: &Seal) -> SnapshotMeta {
     }
 }
 
-/// Tells openraft of the last checkpoint, which is already written: it never decides when.
+/// Hands openraft the last checkpoint, which is already written. openraft never decides when to take one.
 pub(crate) struct Builder(SnapshotMeta);
 
 impl RaftSnapshotBuilder<Types> for Builder {

@@ -28,8 +28,8 @@ pub(crate) async fn convert_to_local(
     let log = options.wal.log(group);
     let failed = |error: wal::Error| log_error(group, &error);
     let seal = machine.seal();
-    // A crash after the checkpoint leaves only the log to remove.
-    // The seal of a local group that was empty outlives `convert_to_replicated`, so it says nothing about the log.
+    // An empty local group's seal survives `convert_to_replicated`, so it does not show that this conversion has
+    // checkpointed. Any other local seal does: a crash then left only the log to remove.
     let is_local = |seal: &Bytes| seal.first() == Some(&LOCAL_SEAL) && *seal != encode_seal(0);
     if !seal.as_ref().is_some_and(is_local) {
         let next = apply_all(group, &log, seal, &*machine).await?;

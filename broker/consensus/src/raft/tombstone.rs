@@ -18,7 +18,7 @@ pub(crate) fn write(wal: &Wal, group: GroupId) -> Result<(), wal::Error> {
     let Some(vote) = log.state(key::VOTE) else {
         return wal.remove(group);
     };
-    // A damaged log yields what can still be read.
+    // A corrupt log yields what can still be read.
     let ends = [key::FORMER_END, key::PURGED, key::COMMITTED].map(|key| position(&log, key));
     let end = ends.into_iter().fold(last_entry(&log), Ord::max);
     let end = encode_log_id_option(end.as_ref());
@@ -34,7 +34,7 @@ pub(super) fn former_end(log: &Log) -> Option<LogId> {
     position(log, key::FORMER_END)
 }
 
-/// For a replica that continues alone: entries that it lacks are given up.
+/// Clears the former end, for a replica that continues alone and gives up the entries that it lacks.
 pub(super) fn forget(log: &Log) -> Result<(), wal::Error> {
     match former_end(log) {
         Some(_) => log.set_state_lazy(key::FORMER_END, encode_log_id_option(None)),

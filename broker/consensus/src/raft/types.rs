@@ -1,4 +1,4 @@
-//! What openraft is told about our types.
+//! The type configuration for openraft.
 
 use std::any::Any;
 use std::fmt;
@@ -64,7 +64,7 @@ pub(crate) struct Command {
 }
 
 impl Command {
-    /// As read from a log.
+    /// A command that was read from a log, and so has no proposal.
     pub(crate) fn stored(bytes: Bytes) -> Self {
         let proposal = None;
         Self { bytes, proposal }
@@ -137,7 +137,7 @@ impl RaftEntry for Entry {
     }
 }
 
-/// Travels with a proposal and hears what became of it.
+/// Accompanies a proposal through openraft and receives its outcome.
 pub(crate) struct Ticket<T> {
     proposal: Arc<Proposal>,
     answer: PhantomData<fn(T)>,

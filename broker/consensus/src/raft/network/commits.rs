@@ -1,7 +1,8 @@
-//! Lets the commit index travel with the next entries while those come in quick succession.
+//! Piggybacks the commit index on the next entries while they arrive in quick succession.
 //!
-//! openraft tells followers of each commit in an append without entries. For a client that waits for each answer, that
-//! doubles the messages. Every append names the commit index, so such a notice is superfluous when another append follows.
+//! openraft announces each commit to followers in an empty append. For a client that waits for each response, that
+//! doubles the messages. Every append carries the commit index, so the announcement is redundant when another append
+//! follows.
 
 use std::time::Duration;
 

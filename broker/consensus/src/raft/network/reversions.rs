@@ -17,7 +17,7 @@ pub(crate) struct Reversions {
     group: GroupId,
     /// The last index that each follower has acknowledged to this leader.
     acknowledged: Mutex<BTreeMap<NodeId, u64>>,
-    /// Of all groups.
+    /// The number of reversions in all groups.
     count: Arc<AtomicU64>,
 }
 

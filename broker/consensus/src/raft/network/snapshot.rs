@@ -18,8 +18,8 @@ use crate::raft::state::{SnapshotData, SnapshotOf};
 use crate::raft::types::{Types, Vote};
 use crate::{Lane, MachineError, SnapshotReader, blocking};
 
-/// How often, and after which pause, a chunk of a snapshot is asked for that the machine does not have
-/// yet: half a minute in all.
+/// The number of attempts, and the pause between them, to read a snapshot chunk that the machine does not have yet.
+/// They total half a minute.
 const SNAPSHOT_CHUNK_TRIES: u32 = 300;
 const SNAPSHOT_CHUNK_PAUSE: Duration = Duration::from_millis(100);
 
@@ -115,8 +115,8 @@ impl Peer {
         }
     }
 
-    /// The last part is answered only when the snapshot has been installed: while that
-    /// takes long, or if request or answer got lost, it is sent again.
+    /// Sends the last part, which gets its response only once the snapshot is installed. It is resent if the install is
+    /// slow, or the request or response was lost.
     async fn send_last_part(
         &self,
         part: SnapshotPart,
@@ -135,7 +135,7 @@ impl Peer {
         }
     }
 
-    /// The next chunk, also if the machine has to get it from somewhere first.
+    /// Reads the next chunk, retrying while the machine fetches it from elsewhere.
     async fn next_chunk(
         &self,
         mut reader: Box<dyn SnapshotReader>,
@@ -163,7 +163,7 @@ impl Peer {
     }
 }
 
-/// Worth another try later, and no reason to stop the group.
+/// Makes a machine error retryable, so that it does not stop the group.
 fn machine_error(error: &MachineError) -> StreamingError<Types> {
     StreamingError::Unreachable(Unreachable::new(error))
 }

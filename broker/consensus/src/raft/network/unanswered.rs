@@ -60,7 +60,7 @@ impl Unanswered {
             .is_some_and(|outstanding| outstanding.since.elapsed() > limit)
     }
 
-    /// The same, unless the follower is busy with a snapshot.
+    /// Whether the follower has left entries unacknowledged for longer than `limit`, and is not receiving a snapshot.
     pub(crate) fn hangs(&self, node: NodeId, limit: Duration) -> bool {
         let all = self.0.lock();
         all.get(&node)

@@ -1,4 +1,4 @@
-//! What an operator, or the code that plays one, changes about a group.
+//! Administrative changes to a group: leadership transfers, membership changes and checkpoints.
 
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError};
@@ -15,10 +15,10 @@ const DRAIN_POLL: Duration = Duration::from_millis(1);
 /// How long a joining replica may make no progress before a change of members is given up.
 const JOIN_STALL_MAX: Duration = Duration::from_secs(60);
 
-/// Entries that a joining replica may miss when it begins to vote.
+/// The number of entries that a joining replica may lag by when it becomes a voter.
 const JOIN_LAG_MAX: u64 = 32;
 
-/// How long a joining replica that misses more, but not many, is waited for.
+/// How long to wait for a joining replica whose lag is small but above that limit.
 const JOIN_NEAR_MAX: Duration = Duration::from_secs(3);
 
 /// How often the progress of a joining replica is looked at.
@@ -30,7 +30,7 @@ const COMMIT_MAX: Duration = Duration::from_secs(30);
 /// How long openraft may take to note a checkpoint.
 const CHECKPOINT_NOTE_MAX: Duration = Duration::from_secs(10);
 
-/// A note of a checkpoint is dropped while an earlier one is being taken: then ask again.
+/// The retry interval for reporting a checkpoint. openraft drops a report while it is handling an earlier one.
 const CHECKPOINT_NOTE_RETRY: Duration = Duration::from_millis(100);
 
 impl Replica {
@@ -64,7 +64,7 @@ impl Replica {
         let moved = tokio::select! {
             biased;
             moved = timeout(TRANSFER_MAX, moved) => moved,
-            // It may have taken over all the same; nobody is worse off if not.
+            // The target may have taken over anyway, and no harm is done if it has not.
             () = self.reachable.lost(target) => return Err(ChangeError::NoTarget),
         };
         match moved {
@@ -91,7 +91,7 @@ impl Replica {
             .ok_or(ChangeError::NoTarget)
     }
 
-    /// New members in `away` are not waited for, if the group can do without them.
+    /// Changes the members. New members in `away` are not waited for, if the group does not need them.
     pub(crate) async fn change_members(
         &self,
         voters: BTreeSet<NodeId>,
@@ -160,7 +160,7 @@ impl Replica {
             .await
     }
 
-    /// Waits until the voters that remain have proven that they can carry the group.
+    /// Waits until the voters that remain have proven that they form a quorum.
     ///
     /// A membership takes effect when it is appended, so one that needs a silent voter would stop all commits. A voter
     /// that has just fallen silent still looks current in an idle group, so they must acknowledge a new entry.
@@ -185,7 +185,7 @@ impl Replica {
         }
     }
 
-    /// Whether the voters that remain can carry the group, counting those that have been heard lately and match `index`.
+    /// Whether the remaining voters are enough for the group, counting those that responded recently and match `index`.
     pub(crate) fn check_remaining(
         &self,
         present: &BTreeSet<NodeId>,
@@ -207,8 +207,8 @@ impl Replica {
         }
     }
 
-    /// Whether the group may have members that miss everything: none of the present ones gives its place to
-    /// them, and as many as before may fail until they have caught up.
+    /// Whether empty replicas may become voters at once. No current voter may be removed, and the group must tolerate
+    /// as many failures as before while they catch up.
     fn can_grow(&self, present: &BTreeSet<NodeId>, voters: &BTreeSet<NodeId>) -> bool {
         let carrying = self.carrying();
         let spare = |voters: &BTreeSet<NodeId>| {
@@ -232,8 +232,8 @@ impl Replica {
                 "cannot remove the leader or the last voter".to_owned(),
             ));
         }
-        // Also committed if it is no member any more: only that shows that this replica still leads,
-        // and knows the latest members.
+        // Commit a change even if the node is no longer a member. Only that proves that this replica still leads and
+        // knows the latest membership.
         let change = match present.voters.contains(&node) {
             true => ChangeMembers::ReplaceAllVoters(rest),
             false => ChangeMembers::RemoveNodes([node].into()),
@@ -245,8 +245,8 @@ impl Replica {
         Ok(Release { term, leader })
     }
 
-    /// Waits until a joining replica has nearly everything, as long as it makes progress. Once it
-    /// votes commits may wait for it, so what it still misses is a pause of the whole group.
+    /// Waits until a joining replica has nearly caught up, as long as it makes progress. Once it votes, commits may
+    /// depend on it, so any remaining lag pauses the whole group.
     async fn caught_up(&self, node: NodeId) -> Result<(), ChangeError> {
         let mut best = u64::MAX;
         let mut near_since = None;
@@ -270,7 +270,7 @@ impl Replica {
                 .map(|replica| replica.lag);
             match lag {
                 Some(lag) if lag <= JOIN_LAG_MAX => return Ok(()),
-                // Under heavy load it may never get any nearer.
+                // Under heavy load the lag may never shrink further.
                 Some(lag) if lag <= config::CAUGHT_UP_ENTRIES => {
                     let since = near_since.get_or_insert_with(Instant::now);
                     if since.elapsed() >= JOIN_NEAR_MAX {
@@ -340,7 +340,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Makes openraft take notice of a checkpoint, so that it lets go of the log before it.
+    /// Reports a checkpoint to openraft, so that it can purge the log before it.
     async fn note_checkpoint(&self, index: u64) -> Result<(), ChangeError> {
         let deadline = Instant::now() + CHECKPOINT_NOTE_MAX;
         let mut metrics = self.raft.metrics();
@@ -360,8 +360,8 @@ impl Replica {
         Err(ChangeError::Timeout(CHECKPOINT_NOTE_MAX.as_millis() as u64))
     }
 
-    /// The last index, up to `index`, that no replica in touch still has to get from our log. A
-    /// replica out of touch gets a snapshot when it comes back.
+    /// The last index, up to `index`, that no responsive replica still needs from this log. An unresponsive replica
+    /// gets a snapshot when it returns.
     fn needed_by_none(&self, index: u64) -> Option<u64> {
         let next = self.log.next_index();
         let slowest = self

@@ -14,13 +14,13 @@ const OTHER_MESSAGES_MAX: usize = 1024;
 pub(super) const REQUESTS_MAX: usize = 512;
 pub(super) const REQUEST_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// A learner is taken for caught up within this many entries.
+/// A learner counts as caught up if it lags by at most this many entries.
 pub(super) const CAUGHT_UP_ENTRIES: u64 = 1000;
 
-/// Waits after failed attempts to send a snapshot. Short, because a peer that comes back is needed.
+/// The backoff after a failed snapshot transfer. It is short, because the group needs a returning peer quickly.
 const BACKOFF: &str = "50ms 100ms 200ms ...400ms";
 
-/// How long a leader that was voted out goes on, so that its followers hear of it.
+/// How long a leader that was removed from the voters keeps leading, so that its followers learn of the change.
 const STEP_DOWN_AFTER_MS: u64 = 150;
 
 pub(super) fn of(options: &Options) -> Result<Config, String> {
@@ -53,7 +53,7 @@ pub(super) fn of(options: &Options) -> Result<Config, String> {
         // them again. This cannot depend on our own sync policy, because the follower's may differ. Turning
         // it off would restore nothing: the leader, which still has the entries, would fail instead.
         allow_log_reversion: Some(true),
-        // Leadership is told apart by term, so a restart must not go on in an old one.
+        // The term identifies a leadership, so a restarted leader must not resume its old term.
         enable_leader_restore: Some(false),
         ..Config::default()
     };
@@ -65,7 +65,7 @@ pub(super) fn seed(options: &Options, group: GroupId) -> u64 {
     mix(mix(options.seed ^ options.node.0) ^ group.0)
 }
 
-/// SplitMix64's finisher: every bit of the input counts for every bit of the result.
+/// SplitMix64's finalizer: every input bit affects every output bit.
 pub(super) fn mix(value: u64) -> u64 {
     let z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

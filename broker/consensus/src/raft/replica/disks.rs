@@ -44,8 +44,9 @@ impl Replica {
         !is_full || wal.has_space(1, command.len()) && !machine.takes_space(command)
     }
 
-    /// A full follower spends its reserve on entries that take space only if they cannot be committed without it. Deletions
-    /// may wait behind them, and the leader proposes no more of them.
+    /// Whether this follower may append the entries. With a full disk, it spends its reserve on entries that take space
+    /// only if they cannot be committed without it. Deletions may be queued behind them, and the leader proposes no
+    /// further such entries.
     pub(super) fn has_space_to_append(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let wal = &self.options.wal;
         let Some(machine) = wal.is_full().then(|| self.machine()).flatten() else {
@@ -80,8 +81,9 @@ impl Replica {
         }
     }
 
-    /// openraft follows a new leader only once it has stored its vote, and the machine's task may be stuck too. Until it is
-    /// told, the machine of a hung server would take requests that it never answers.
+    /// Reports a new leader to the machine without using the disk. openraft follows a leader only after storing its
+    /// vote, and the machine's task may be stuck too. Without this, a hung server would accept requests that it never
+    /// answers.
     pub(super) fn follow_without_disk(&self, vote: &Vote) {
         let (term, leader) = (vote.leader_id.term, vote.leader_id.voted_for);
         if self.is_hung()

@@ -94,15 +94,16 @@ impl Replica {
         }
     }
 
-    /// Stops answering a leader, and waits until its lease has expired or it has released the lease. That it seems to have
-    /// ended is no reason not to: a firewall can refuse connections to a server that still serves reads.
+    /// Stops answering a leader, and waits until its lease has expired or it has released the lease. It waits even if
+    /// the leader's process seems to have exited, because a firewall can refuse connections to a server that still
+    /// serves reads.
     pub(super) async fn expire_lease(&self, followed: Followed) {
         let lease = self.options.timing.lease_of_others();
         match followed.leader {
             // A leader steps down when it votes in a later term.
             Some(leader) if leader == self.options.node => {}
             Some(_) => self.follower_lease.expire(followed.term, lease).await,
-            // The candidate that it last voted for may be about to lead, and is still answered.
+            // The candidate that this replica last voted for may be about to lead, so keep responding to it.
             None => {
                 let before = followed.term.saturating_sub(1);
                 self.follower_lease.expire(before, lease).await;

@@ -1,4 +1,4 @@
-//! Puts a replica together out of what is stored, and has it take part.
+//! Opens a replica from its stored state and starts it.
 
 use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
@@ -13,7 +13,7 @@ use crate::raft::Resources;
 use crate::{OpenError, Start};
 
 impl Replica {
-    /// Opens what is stored and takes part.
+    /// Opens the stored state and starts the replica.
     pub(crate) async fn open(
         options: &Options,
         resources: &Resources,
@@ -134,7 +134,7 @@ impl Replica {
         }
         let voters = self.members().voters;
         if voters == BTreeSet::from([self.options.node]) {
-            // Nobody else could be elected, so there is nothing to wait for.
+            // No other replica could be elected, so campaign at once.
             let _ = self.raft.trigger().elect(false).await;
         } else if !is_new {
             self.stop.spawn(self.clone().wake());
@@ -163,8 +163,8 @@ fn open_log(
     }
 }
 
-/// A machine must not be older than the log begins: what is between is nowhere. It comes from a
-/// checkpoint that was damaged.
+/// Whether the log continues from the machine's checkpoint. If a corrupt checkpoint made the machine fall back to
+/// before the log's start, the entries in between are lost.
 fn is_continuous(group: GroupId, store: &LogStore, applied: &Applied) -> std::io::Result<bool> {
     let purged = store.purged()?.map(|log_id| log_id.index);
     let applied = applied.index();
@@ -174,7 +174,7 @@ fn is_continuous(group: GroupId, store: &LogStore, applied: &Applied) -> std::io
     Ok(purged <= applied)
 }
 
-/// Starts openraft, and waits until it knows what is stored.
+/// Starts openraft, and waits until it has loaded the stored state.
 async fn run_raft(
     options: &Options,
     network: Network,
@@ -189,7 +189,7 @@ async fn run_raft(
         let raft = raft.await?;
         applied.run();
         raft.run();
-        // Once openraft answers, what it tells about itself is what was stored.
+        // Once openraft responds, its metrics reflect the stored state.
         raft.is_initialized().await?;
         Ok::<_, openraft::errors::RaftError<Types, openraft::ConfigError>>(raft)
     });

@@ -53,8 +53,9 @@ impl Replica {
         }
     }
 
-    /// In a partial partition, the heartbeats of a leader without a quorum would keep those who have one from electing.
-    /// Such a leader is silent and probes by turns, each as long as the longest election timeout.
+    /// Whether to withhold heartbeats. In a partial partition, the heartbeats of a leader without a quorum would stop
+    /// the replicas that have one from electing. Such a leader alternates between silence and probing, each for the
+    /// longest election timeout.
     pub(super) fn withholds_heartbeats(&self) -> bool {
         let lease = self.options.timing.election_max();
         let heard = self.quorum_acked_at().max(self.confirmed_at());
@@ -75,7 +76,8 @@ impl Replica {
         }
     }
 
-    /// An election has begun, and may have to be repeated before the leader's silence shows.
+    /// Restarts the election timer, because an election has begun and may need a retry before the leader's silence is
+    /// noticed.
     pub(super) fn resume_election_timer(&self) {
         self.is_led.store(false, Ordering::Relaxed);
         self.set_election_timer(true);

@@ -11,16 +11,17 @@ use super::*;
 /// Proposals with their terms, oldest first.
 pub(super) type Deferred = Vec<(u64, Arc<Proposal>)>;
 
-/// What coalesced heartbeats have shown under one vote.
+/// The state of coalesced heartbeats under one vote.
 pub(super) struct Contact {
     vote: Option<Vote>,
     /// When that vote was first seen here.
     pub(super) since: Instant,
     /// The end of the log at that time.
     pub(super) first_index: u64,
-    /// When this follower last confirmed one, or this leader sent the last one that a quorum confirmed.
+    /// On a follower, when it last confirmed a coalesced heartbeat. On a leader, when it sent the last one that a
+    /// quorum confirmed.
     confirmed_at: Option<Instant>,
-    /// When the last one was sent that each follower confirmed.
+    /// For each follower, when the last heartbeat that it confirmed was sent.
     pub(super) followers: BTreeMap<NodeId, Instant>,
 }
 
@@ -37,7 +38,7 @@ impl Contact {
 }
 
 impl Replica {
-    /// No metrics may be borrowed by the caller.
+    /// Locks the contact state. The caller must not hold a borrow of openraft's metrics.
     pub(super) fn contact(&self) -> MutexGuard<'_, Contact> {
         let mut contact = self.contact.lock();
         let vote = Some(self.vote());
@@ -51,18 +52,19 @@ impl Replica {
         self.contact().confirmed_at
     }
 
-    /// Whether coalesced heartbeats show a leader, so that nobody else should campaign.
+    /// Whether coalesced heartbeats show a leader, so that no other replica should campaign.
     pub(super) fn has_idle_leader(&self) -> bool {
         self.confirmed_at()
             .is_some_and(|at| at.elapsed() < self.options.timing.election_max())
     }
 
-    /// The leader has given up its leadership.
+    /// Called when the leader has given up its leadership.
     pub(super) fn forget_idle_leader(&self) {
         self.contact().confirmed_at = None;
     }
 
-    /// `None` unless this replica leads and nothing waits for openraft. So one that hangs with work falls silent.
+    /// This leader's coalesced heartbeat. `None` unless it leads and openraft has no pending work, so a leader that
+    /// hangs with work falls silent.
     pub(super) fn as_idle(&self) -> Option<IdleGroup> {
         let vote = self.vote();
         let term = vote.leader_id.term;
@@ -77,7 +79,7 @@ impl Replica {
         })
     }
 
-    /// Whether this replica follows that leader, and has applied as much.
+    /// Whether this replica follows the heartbeat's leader, and has applied as many entries.
     pub(crate) fn confirm(&self, idle: &IdleGroup) -> bool {
         if self.stop.is_raised() || self.applied.index() < Some(idle.applied) {
             return false;
@@ -123,7 +125,8 @@ impl Replica {
         })
     }
 
-    /// Whether this leader has its quorum, but openraft has heard too little of that to be sure to take a write.
+    /// Whether this leader has a quorum through coalesced heartbeats, but openraft's own lease may be too old to accept
+    /// a write.
     pub(super) fn is_quiescent(&self) -> bool {
         let is_old = |at: Instant| at.elapsed() > self.options.timing.heartbeat();
         self.quorum_acked_at().is_none_or(is_old)
@@ -131,7 +134,7 @@ impl Replica {
             && !self.is_quorum(|_| false)
     }
 
-    /// Takes a proposal that has to wait for the group to resume, or behind others that do.
+    /// Defers a proposal if the group must resume first, or if earlier proposals are deferred. Returns whether it did.
     pub(super) fn defer(self: &Arc<Self>, proposal: &Arc<Proposal>, term: u64) -> bool {
         let is_quiescent = self.is_quiescent();
         let mut deferred = self.deferred.lock();

@@ -1,4 +1,4 @@
-//! How a group gets its first leader, and how the machine hears who leads.
+//! Elections that do not wait for the timeout, and the reporting of role changes to the machine.
 
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 
@@ -6,26 +6,25 @@ use super::super::frame::read_vote_answer;
 use super::*;
 use crate::Lane;
 
-/// Time between two members that found a group in turn.
+/// The delay between the founders' turns to start a new group's first election.
 const FOUNDING_TURN: Duration = Duration::from_millis(2400);
-/// Time between two elections of the member that has founded a group, until others have opened their replicas; and
-/// how many there are at most.
+/// The interval and the maximum number of a founder's repeated elections while the others open their replicas.
 const FOUNDING_ELECTION: Duration = Duration::from_millis(100);
 const FOUNDING_ELECTIONS: usize = 20;
-/// Time between two members that stand for election in turn, after the leader was lost.
+/// The delay between the members' turns to campaign after the leader was lost.
 const TAKE_OVER_TURN: Duration = Duration::from_millis(200);
 /// The most campaigns after a start, and their longest time, before the election timeout takes over.
 const WAKE_ATTEMPTS: usize = 3;
 const WAKE_MAX: Duration = Duration::from_secs(15);
-/// How long others may take to answer who stands for election soon, and a leader to show itself then.
+/// How long an early candidate waits for responses to its probe, and then for an existing leader to announce itself.
 const ANSWER_MAX: Duration = Duration::from_millis(100);
-/// Time between two looks whether everything that was proposed is settled.
+/// The polling interval while waiting for all proposals to be resolved.
 const SETTLED_POLL: Duration = Duration::from_millis(20);
 
 impl Replica {
     /// Starts a new group's first election, unless there has been one. The founders take turns, so that they do not
-    /// split the vote. The order depends on the group, which spreads leaders over the servers. Nobody waits for a
-    /// founder that is known to be away.
+    /// split the vote. The order depends on the group, which spreads leaders over the servers. A founder that is known
+    /// to be offline is skipped.
     pub(super) async fn campaign_as_founder(self: Arc<Self>, members: BTreeSet<NodeId>) {
         tokio::select! {
             biased;
@@ -41,7 +40,7 @@ impl Replica {
         }
         self.note_campaign("the group is new");
         self.raft.trigger().elect(false).await.ok();
-        // Who has not opened its replica yet did not hear of the first election.
+        // A member that had not opened its replica yet missed the first election.
         for _ in 0..FOUNDING_ELECTIONS {
             tokio::select! {
                 biased;
@@ -76,7 +75,8 @@ impl Replica {
             && leader.term > 0
     }
 
-    /// Returns when it is this member's turn to found the group: after those before it that can be reached.
+    /// Waits for this member's turn to start the first election, which follows those of the reachable members before
+    /// it.
     async fn founding_turn(&self, members: &BTreeSet<NodeId>) {
         let own = turn(self.group, self.options.node, members);
         let before: Vec<NodeId> = members
@@ -101,14 +101,15 @@ impl Replica {
         }
     }
 
-    /// After a start: if no leader is heard of, all servers may have been off, so this does not wait for the election
-    /// timeout. The last leader campaigns first, because the others hold their votes for it until its lease has ended.
+    /// Campaigns soon after a start if no leader makes contact, because all servers may have been down. The last leader
+    /// campaigns first, because the others withhold their votes from other candidates until its lease has ended.
     pub(super) async fn wake(self: Arc<Self>) {
         self.is_waking.store(true, Ordering::Relaxed);
         self.set_election_timer(false);
         let attempts = async {
             if self.vote().committed && !self.led_last() {
-                // openraft has renewed that lease at the start. The wait of the first turn covers the rest of it.
+                // openraft renewed the last leader's lease at startup. The delay of the first turn covers the rest of
+                // it.
                 let timing = &self.options.timing;
                 tokio::time::sleep(
                     timing
@@ -141,8 +142,8 @@ impl Replica {
         let led_last = self.led_last();
         let turn = if led_last { 0 } else { turn };
         tokio::time::sleep(timing.heartbeat() * 3 / 4 + TAKE_OVER_TURN * turn as u32).await;
-        // Others that were just started, too, would vote for this one. A leader that is there shows itself when it is
-        // asked. A replica that cannot win would only occupy a slot.
+        // Probe the voters first, which also makes an existing leader announce itself. Voters that just started would
+        // vote for this replica, unless it is behind. Then it cannot win, and would only occupy an election slot.
         if self.is_behind(&voters).await {
             return;
         }
@@ -202,15 +203,15 @@ impl Replica {
         }
     }
 
-    /// To somebody who asks for votes, because it has not heard of this leader.
+    /// Announces this leader, in response to a candidate that has not heard from it.
     pub(super) fn show_leadership(&self) {
         if matches!(self.role(), Role::Leader { .. }) {
             self.send_heartbeats();
         }
     }
 
-    /// Stands for election, when it is this replica's turn and `lost` still passes for the leader. It
-    /// does so as if `lost` had asked for it, which the other members do not take for a disturbance.
+    /// Campaigns in this replica's turn, if it still follows `lost`. The campaign is marked as a leadership transfer
+    /// from `lost`, so that the other members do not reject it as disruptive.
     pub(crate) async fn take_over_from(self: Arc<Self>, lost: NodeId) {
         let mut voters = self.members().voters;
         voters.retain(|voter| *voter != lost && self.may_lead(*voter));
@@ -243,10 +244,10 @@ impl Replica {
     async fn campaign_against(&self, lost: lease::Followed) -> bool {
         let _turn = self.electing.lock().await;
         if self.followed() == lost {
-            // After a long wait, the leader may have been answered again.
+            // During a long wait, this replica may have renewed the leader's lease.
             self.expire_lease(lost).await;
         }
-        // Once openraft answers, it has told whom this replica voted for.
+        // Once openraft responds, it has published this replica's vote.
         self.raft.is_initialized().await.ok();
         // In a later term, even the same leader has a new lease.
         if self.followed() != lost {
@@ -274,8 +275,8 @@ impl Replica {
         answers.iter().any(|answer| answer.last_log_id > last)
     }
 
-    /// Asks these voters whether they would vote for this replica. That changes nothing there, and they say how far
-    /// their logs go whatever the answer is.
+    /// Sends these voters a pre-vote request. It changes no state, and each response reports the voter's last log
+    /// position.
     async fn ask(&self, voters: &BTreeSet<NodeId>) -> Vec<VoteResponse<Types>> {
         let last = self.raft.data_metrics().borrow_watched().last_log;
         let request = Request::PreVote(VoteRequest::new(self.vote(), last)).encode(self.group);
@@ -365,7 +366,7 @@ impl Replica {
         }
     }
 
-    /// After a command was refused: does not lead before all that were proposed are settled.
+    /// Suspends the leadership after a command was refused, until all proposals are resolved.
     async fn pause(&self) {
         tracing::debug!(group = %self.group, "leadership suspended until pending proposals are resolved");
         let told = self
@@ -383,7 +384,7 @@ impl Replica {
         self.continuity.resume();
     }
 
-    /// Whether openraft takes this replica for the leader, and would not take commands.
+    /// Whether openraft considers this replica the leader, but would reject commands.
     fn leads_without_commands(&self) -> bool {
         let state = self.raft.server_metrics().borrow_watched().state;
         let has_handed_over = self.handed_over.load(Ordering::Acquire) >= self.term();
@@ -391,7 +392,7 @@ impl Replica {
     }
 }
 
-/// Whether `node` refused a candidate because it is one itself in that term, and is the one of the two to try again.
+/// Whether `node` refused a rival candidate of the same term, and is the one of the two that should campaign again.
 pub(super) fn wins_split_vote(
     node: NodeId,
     rival: &VoteRequest<Types>,

@@ -1,6 +1,6 @@
-//! A bounded channel whose buffer follows its length.
+//! A bounded channel whose buffer grows and shrinks with its length.
 //!
-//! Tokio's allocates blocks of 32 messages and keeps them, which is a fifth of an idle group's memory.
+//! Tokio's channel allocates blocks of 32 messages and keeps them, which would be a fifth of an idle group's memory.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -23,7 +23,7 @@ pub(crate) struct WeakSender<T>(Arc<Channel<T>>);
 pub(crate) struct Receiver<T>(Arc<Channel<T>>);
 
 struct Channel<T> {
-    /// Free places, which waiting senders get in order. Closed with the receiver.
+    /// The free slots, which waiting senders get in order. It is closed when the receiver is.
     places: Semaphore,
     state: Mutex<State<T>>,
 }
