@@ -1,11 +1,11 @@
 //! The memory that all accounts and purposes borrow from.
 //!
-//! Queues empty by themselves, so their senders wait: an account's queues are [congested](Share::is_congested) once they
-//! hold as much as is still free.
+//! Queues drain by themselves, so their senders wait: an account's queues are [congested](Share::is_congested) once
+//! they hold as much as is still free.
 //!
-//! Sessions and state stay, so their growth is refused, but only when the pool is down to its reserve. What an account adds
-//! from then on is its *overdraft*, and only that counts against it. The account that grows is therefore the one that is
-//! refused, however much the others already hold.
+//! Sessions and state do not drain, so their growth is refused, but only when the pool is down to its reserve. What an
+//! account adds from then on is its *overdraft*, and only that counts against it. The account that grows is therefore
+//! the one that is refused, however much the others already hold.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -64,9 +64,9 @@ impl Purpose {
 pub enum Pressure {
     #[default]
     None,
-    /// Less than a quarter is left. Work that only prepares for later should stop.
+    /// Less than a quarter is left. Speculative work should stop.
     Tight,
-    /// Less than an eighth is left. Work that can wait should, so that publishes are the last to be refused.
+    /// Less than an eighth is left. Deferrable work should wait, so that publishes are the last to be refused.
     Short,
     /// New subjects, message ids and streams are refused.
     Exhausted,
@@ -123,8 +123,8 @@ impl Pool {
         self.limit.saturating_sub(self.used())
     }
 
-    /// What limits the growth of state, given what is `used` and how much of that is `retained`. Queues count only beyond the
-    /// reserve, which is there for them, so a backlog stops state only when the pool is really full.
+    /// The usage that limits the growth of state, given the `used` and `retained` totals. Queues count only beyond the
+    /// reserve, which exists for them, so a backlog stops state from growing only when the pool is really full.
     fn used_for_state(&self, used: u64, retained: u64) -> u64 {
         let queued = used
             .saturating_sub(retained)
@@ -142,7 +142,7 @@ impl Pool {
         self.limit / 16 * 3
     }
 
-    /// What each account may use for each purpose whatever the others hold.
+    /// The memory that each account may use for each purpose, regardless of the other accounts.
     fn floor(&self) -> u64 {
         match self.is_overrun() {
             true => 0,
@@ -150,7 +150,7 @@ impl Pool {
         }
     }
 
-    /// Whether many accounts together have taken the pool an eighth beyond its limit, which ends their floors.
+    /// Whether the accounts together exceed the pool's limit by an eighth, which suspends their guaranteed minimums.
     pub fn is_overrun(&self) -> bool {
         self.used() >= self.limit + self.limit / 8
     }
@@ -195,16 +195,16 @@ impl Pool {
     }
 }
 
-/// One account's use of the pool, and the record of what it was refused.
+/// One account's use of the pool, and its refusal counts.
 #[derive(Debug)]
 pub struct Share {
     pool: Arc<Pool>,
     account: Box<str>,
-    /// By [`Purpose`].
+    /// The bytes in use, indexed by [`Purpose`].
     used: [AtomicU64; 4],
     /// The sessions and state that it has added since the pool was down to its reserve.
     overdraft: AtomicU64,
-    /// The least that its queues have held since they became congested; `u64::MAX` while they are not.
+    /// The lowest usage of the account's queues since they became congested, or `u64::MAX` if they are not congested.
     congested_at: AtomicU64,
     state_quota: AtomicU64,
     paused_us: AtomicU64,
@@ -282,8 +282,8 @@ impl Share {
         }
     }
 
-    /// Whether the overdraft is as much as it leaves of the reserve. Queues do not count, so that a burst of a neighbour
-    /// stops nobody.
+    /// Whether the overdraft exceeds what is left of the reserve, counting at most half of the reserve and at least the
+    /// floor. Queues do not count, so that a burst of one account does not block others.
     fn is_overdrawn(&self) -> bool {
         let pool = &*self.pool;
         let left = pool.limit.saturating_sub(pool.retained.load(Relaxed));
@@ -302,7 +302,7 @@ impl Share {
                 false => Pressure::Exhausted,
             };
         }
-        // Queues and caches will make way, so a passing backlog is no reason to limit anything in advance.
+        // Queues and caches shrink under pressure, so a temporary backlog does not count here.
         let unretained = self
             .pool
             .limit
@@ -315,8 +315,8 @@ impl Share {
         }
     }
 
-    /// Whether the account may add a connection or a subscription. One whose state is refused still may, so that it can
-    /// delete something.
+    /// Whether the account may add a connection or a subscription. It still may when new state is refused, so that its
+    /// clients can delete something.
     pub fn has_room_for_session(&self) -> bool {
         !self.is_overdrawn() || self.used(Purpose::Sessions) < self.pool.floor()
     }
@@ -347,8 +347,8 @@ impl Share {
         is_congested
     }
 
-    /// Whether they have grown on to seven eighths, and take no more. Only senders that cannot wait get this far: a
-    /// neighbour that lowers the limit floods nobody.
+    /// Whether the queues have grown to seven eighths of their limit, and accept no more. Only senders that cannot be
+    /// paused get this far. Another account that lowers the limit does not cause it.
     #[inline]
     pub fn is_flooded(&self) -> bool {
         let used = self.used(Purpose::Queues);
@@ -357,7 +357,7 @@ impl Share {
             && used.saturating_sub(self.congested_at.load(Relaxed)) >= 8 * self.pool.floor()
     }
 
-    /// Records that a sender was not read for this long.
+    /// Records that reading from a sender was paused for this long.
     pub fn add_paused(&self, time: Duration) {
         self.paused_us.fetch_add(time.as_micros() as u64, Relaxed);
     }
@@ -375,7 +375,7 @@ impl Share {
         self.refusals.record(&self.account, reason, count as u64);
     }
 
-    /// How often each reason has occurred, if it has.
+    /// The count for each reason that has occurred.
     pub fn refusals(&self) -> Vec<(Reason, u64)> {
         self.refusals.totals()
     }
@@ -448,7 +448,7 @@ impl Holding {
         self.amount.load(Relaxed)
     }
 
-    /// Takes more, unless the account is at its limit for this purpose. The last addition may overshoot.
+    /// Adds `amount`, unless the account is at its limit for this purpose. The last addition may overshoot.
     #[inline]
     pub fn try_add(&self, amount: u64) -> bool {
         let (share, pool) = (&*self.share, &*self.share.pool);
@@ -456,7 +456,8 @@ impl Holding {
             Purpose::Sessions => share.has_room_for_session(),
             Purpose::State => share.headroom() > 0,
             Purpose::Queues => self.amount() < QUEUE_FLOOR_BYTES || !share.is_flooded(),
-            // An account's caches take at most half of what the others leave of a twelfth of the pool.
+            // All caches share a twelfth of the pool. An account may take at most half of what the others leave of
+            // that.
             Purpose::Caches => {
                 let left = (pool.limit / 12).saturating_sub(pool.cached.load(Relaxed));
                 share.used(Purpose::Caches) < left && self.amount() < self.ceiling()
@@ -483,7 +484,7 @@ impl Holding {
         available / 2
     }
 
-    /// Takes more, whether it fits or not.
+    /// Adds `amount`, even beyond the limit.
     #[inline]
     pub fn add(&self, amount: u64) {
         self.amount.fetch_add(amount, Relaxed);
@@ -495,7 +496,7 @@ impl Holding {
         self.add(amount.wrapping_neg());
     }
 
-    /// Reports what is held, whether it fits or not.
+    /// Sets the amount held, even beyond the limit.
     #[inline]
     pub fn set(&self, amount: u64) {
         let before = self.amount.swap(amount, Relaxed);
@@ -504,8 +505,8 @@ impl Holding {
         }
     }
 
-    /// [`Holding::set`] for state that was admitted before a restart. It is no overdraft, because the order in which
-    /// streams open says nothing about which account has grown.
+    /// Like [`Holding::set`], for state that was admitted before a restart. It does not count as overdraft, because the
+    /// order in which streams open does not show which account has grown.
     pub fn restore(&self, amount: u64) {
         let overdraft = self.share.overdraft.load(Relaxed);
         self.set(amount);

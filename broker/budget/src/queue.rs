@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::pool::{Holding, Purpose, QUEUE_FLOOR_BYTES, Share};
 
-/// A [`Queue`] that nothing has left for this long is stalled.
+/// A [`Queue`] that has not drained at all for this long is stalled.
 const STALL: Duration = Duration::from_secs(15);
 
 /// The progress of a queue that senders wait for.
@@ -18,7 +18,7 @@ pub trait Drain: Send + Sync {
     /// The bytes that have left the queue so far. `u64::MAX` once it is gone.
     fn drained(&self) -> u64;
 
-    /// Whether a sender that has waited for some seconds stops waiting. Nothing has left the queue for `stuck_for`.
+    /// Whether to release a sender that has waited for several seconds. The queue has not drained for `stuck_for`.
     fn releases_overdue(&self, stuck_for: Duration) -> bool;
 }
 
@@ -113,8 +113,8 @@ impl Queue {
         }
     }
 
-    /// Whether nothing has left it since a sender gave up waiting. It pauses nobody then, so that a stuck queue does not
-    /// block the other traffic of its senders. Its owner refuses entries beyond a limit instead.
+    /// Whether the queue has not drained since a sender gave up waiting. A stalled queue pauses no sender, so that it
+    /// does not block their other traffic. Its owner refuses entries beyond a limit instead.
     #[inline]
     pub fn is_stalled(&self) -> bool {
         self.stalled_at.load(Relaxed) == self.drained.load(Relaxed)
@@ -129,8 +129,8 @@ impl Queue {
             false => self.window,
         };
         (backlog > window && !self.is_stalled()).then(|| {
-            // An eighth more than necessary, so that the sender is not paused again by its next message.
-            // The size is read again: a pop between the two reads may only make the position too low.
+            // Wait for an eighth more than necessary, so that the sender's next message does not pause it again. The
+            // size is read again here, so a concurrent pop can only make the position too low.
             let end = self.drained.load(Acquire) + self.bytes();
             let position = end.saturating_sub(window - window.div_ceil(8));
             Ticket::new(self.clone(), position, backlog, backlog / 2 > window)

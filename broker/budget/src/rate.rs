@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 const BURST: Duration = Duration::from_secs(1);
 
-/// What is allowed in a second; 0 is no limit.
+/// Limits per second. 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rates {
@@ -49,7 +49,7 @@ impl Rates {
     }
 }
 
-/// What one message takes.
+/// The tokens that one message costs.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
     pub bytes: u64,
@@ -89,7 +89,7 @@ impl Buckets {
 }
 
 impl Limiter {
-    /// Other rates begin with full buckets.
+    /// Sets the rates. If they have changed, the buckets start full.
     pub fn set_rates(&self, rates: Rates) {
         let mut buckets = self.buckets.lock();
         if buckets.rates != rates {
@@ -106,7 +106,7 @@ impl Limiter {
         self.is_limited.load(Relaxed)
     }
 
-    /// Whether a new limiter would do the same.
+    /// Whether all buckets are full, so that the limiter is equivalent to a new one.
     pub fn is_idle(&self, now: Duration) -> bool {
         self.buckets.lock().full_at.iter().all(|at| *at <= now)
     }
@@ -122,8 +122,8 @@ impl Limiter {
         waits.max().unwrap_or_default()
     }
 
-    /// Takes the tokens for what cannot be refused, unless they are owed for `debt_max` already.
-    /// Returns whether the debt is below that.
+    /// Takes the tokens for work that cannot be refused, unless the buckets are already `debt_max` in debt. Returns
+    /// whether the debt is below that limit.
     pub fn borrow(&self, cost: Cost, now: Duration, debt_max: Duration) -> bool {
         let mut is_below = true;
         for (full_at, refill) in self.buckets.lock().charged(cost) {

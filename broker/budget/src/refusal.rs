@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 macro_rules! reasons {
     ($($variant:ident $label:literal $cause:literal $remedy:literal;)*) => {
-        /// The limit that acted.
+        /// The limit that caused a refusal.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Reason {
             $(#[doc = $cause] $variant,)*

@@ -1,4 +1,4 @@
-//! A limit on operations in progress, such as backups, of which one account cannot take all.
+//! A limit on concurrent operations, such as backups. No account can take all of the slots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ struct Taken {
 }
 
 impl Slots {
-    /// A lease of no slots yet.
+    /// Creates a lease that holds no slots yet.
     pub fn lease(self: &Arc<Self>, account: &str) -> Lease {
         Lease {
             slots: self.clone(),
@@ -44,7 +44,7 @@ impl Lease {
         self.of_account(&self.slots.0.lock())
     }
 
-    /// The most that it may hold if there are `limit` slots. An account gets seven eighths of what the others leave.
+    /// The most slots that this lease may hold out of `limit`. An account gets seven eighths of what the others leave.
     pub fn max(&self, limit: u64) -> u64 {
         self.max_beside(&self.slots.0.lock(), limit)
     }

@@ -58,14 +58,14 @@ pub struct AccountInfo {
     /// The claims in `jwt`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decoded_jwt: Option<Value>,
-    /// What keeps `jwt` from being good now.
+    /// The reasons why `jwt` is not valid now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub validation_result_jwt: Vec<Issue>,
     /// Keys of users, and up to when their tokens are revoked.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub revoked_user: BTreeMap<String, Timestamp>,
     pub sublist_stats: SublistStats,
-    /// Answers that the account owes to others, by the subjects on which it gives them.
+    /// The responses that the account owes to other accounts, by reply subject.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub responses: BTreeMap<String, ImportInfo>,
 }
@@ -74,7 +74,7 @@ pub struct AccountInfo {
 pub struct Issue {
     pub description: &'static str,
     pub blocking: bool,
-    /// It comes or goes with time.
+    /// Whether the issue depends on the current time.
     pub time_check: bool,
 }
 
@@ -162,7 +162,7 @@ pub fn account_info(sources: &Sources, name: &str) -> Result<AccountInfo, BadReq
     })
 }
 
-/// A time in claims, which is in seconds.
+/// Converts a JWT time, which is in seconds.
 fn until(at_s: &Value) -> Timestamp {
     Timestamp(at_s.as_i64().unwrap_or(0).saturating_mul(1_000_000_000))
 }
@@ -176,7 +176,7 @@ fn is_past(at_s: &Value, now: Timestamp) -> bool {
     at_s.as_i64().is_some_and(|at_s| at_s > 0) && until(at_s) < now
 }
 
-/// What of the claims in a token is not good now. All else was found before the token was taken.
+/// The time-dependent problems of a token's claims. Everything else was validated when the token was accepted.
 fn issues(claims: &Value, now: Timestamp) -> Vec<Issue> {
     let found = [
         (is_past(&claims["exp"], now), "claim is expired"),
@@ -214,7 +214,7 @@ pub struct AccountStat {
     pub slow_consumers: u64,
 }
 
-/// Messages and bytes, and how much of both went over links between servers.
+/// Message and byte counts, with the share that crossed links between servers.
 #[derive(Debug, Default, Serialize)]
 pub struct DataStats {
     pub msgs: u64,
@@ -281,7 +281,7 @@ impl From<AccountSnapshot> for AccountStat {
     }
 }
 
-/// What moved in the accounts. Accounts nobody is connected to are left out unless asked for.
+/// The traffic of the accounts. Accounts without connections are left out unless they are requested.
 pub fn account_statz(sources: &Sources, options: &AccountStatzOptions) -> AccountStatz {
     let hub = &sources.hub;
     let snapshots: Vec<AccountSnapshot> = match options.accounts.as_slice() {
@@ -307,7 +307,7 @@ pub fn account_statz(sources: &Sources, options: &AccountStatzOptions) -> Accoun
     }
 }
 
-/// What moved in one account.
+/// The traffic of one account.
 pub fn account_stat(sources: &Sources, name: &str) -> Option<AccountStat> {
     sources.hub.account_snapshot(name).map(AccountStat::from)
 }

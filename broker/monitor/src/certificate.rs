@@ -12,13 +12,13 @@ use x509_parser::x509::X509Name;
 pub struct PeerCertificate {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subject: String,
-    /// Of its public key, in hexadecimal: what `pinned_certs` compares.
+    /// The hash of the public key in hexadecimal, which `pinned_certs` compares.
     pub spki_sha256: String,
     pub cert_sha256: String,
 }
 
 impl PeerCertificate {
-    /// `None` for what is no certificate.
+    /// Parses a certificate. Returns `None` if it is invalid.
     pub fn read(der: &[u8]) -> Option<PeerCertificate> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         Some(PeerCertificate {

@@ -1,10 +1,10 @@
-//! What tokens say, for people to read. Nothing is checked here.
+//! Decodes JWT claims for display, without validating them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
 
-/// The claims in a token; `None` for what is no token.
+/// The claims in a token, or `None` if it is malformed.
 pub fn claims(token: &str) -> Option<Value> {
     let encoded = token.split('.').nth(1)?;
     let decoded = URL_SAFE_NO_PAD.decode(encoded).ok()?;

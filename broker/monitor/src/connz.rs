@@ -16,7 +16,7 @@ use crate::subsz::SubDetail;
 use crate::varz::Proxy;
 use crate::{Sources, text};
 
-/// The account of everybody who has no other.
+/// The account of clients that are not assigned to any other.
 const GLOBAL_ACCOUNT: &str = "$G";
 
 #[derive(Debug, Serialize)]
@@ -25,7 +25,7 @@ pub struct Connz {
     pub now: Timestamp,
     /// Connections on this page.
     pub num_connections: usize,
-    /// Connections that were asked for, on all pages.
+    /// The number of matching connections on all pages.
     pub total: usize,
     pub offset: usize,
     pub limit: usize,
@@ -176,7 +176,7 @@ fn is_wanted(
         && (wanted.is_empty() || subscriptions(hub, leaves, connection).iter().any(hears))
 }
 
-/// Of a closed connection the first of those that it had.
+/// A connection's subscriptions. For a closed connection, only the first ones were kept.
 fn subscriptions(
     hub: &Hub,
     leaves: &mut LeafInterest,
@@ -255,7 +255,7 @@ fn info(
         ),
         false => Default::default(),
     };
-    // Nobody has chosen the global account, so it is not named.
+    // The global account is implicit, so its name is omitted.
     if account == GLOBAL_ACCOUNT {
         account.clear();
         if connection.closed_record.is_some() {

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use crate::options::HealthzOptions;
 use crate::{Sources, healthz, jsz, metrics, process};
 
-/// Entries of each list. The rest is only counted.
+/// The maximum length of each list. Further entries are only counted.
 const LISTED_MAX: usize = 100;
 
 #[derive(Default, Deserialize)]

@@ -1,4 +1,4 @@
-//! `/debug/vars`: what a Go program would tell about itself, as far as it applies.
+//! `/debug/vars`: Go's expvar page, as far as it applies to this server.
 
 use serde::Serialize;
 
@@ -10,17 +10,17 @@ pub struct Expvarz {
     pub memstats: MemStats,
 }
 
-/// Go's memory statistics. This program has no garbage to collect, so only some have a meaning here;
-/// those that tools read are there all the same. Bytes, unless said.
+/// Go's memory statistics. This server has no garbage collector, so only some are meaningful, but all that tools read
+/// are present. Values are in bytes unless noted.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct MemStats {
-    /// What is in use.
+    /// The memory in use.
     pub alloc: u64,
     pub total_alloc: u64,
-    /// What the operating system gave.
+    /// The memory obtained from the operating system.
     pub sys: u64,
-    /// Counts, which nobody keeps here.
+    /// Counters that this server does not track.
     pub lookups: u64,
     pub mallocs: u64,
     pub frees: u64,
@@ -84,7 +84,7 @@ pub fn expvarz(_sources: &Sources) -> Expvarz {
             heap_alloc: memory,
             heap_sys: memory,
             heap_inuse: memory,
-            // There was no pause, and sizes are not counted: one entry each says so.
+            // There are no GC pauses or size classes, so each list has one placeholder entry.
             pause_ns: vec![0],
             pause_end: vec![0],
             by_size: vec![BySize::default()],
@@ -93,13 +93,13 @@ pub fn expvarz(_sources: &Sources) -> Expvarz {
     }
 }
 
-/// How the program was started, but for secrets.
+/// The command line, with secrets redacted.
 pub(crate) fn command_line() -> Vec<String> {
-    // An argument that is not text is a path at most.
+    // A non-UTF-8 argument can only be a path, so a lossy conversion is fine.
     without_secrets(std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()))
 }
 
-/// Flags whose values let somebody in.
+/// Flags whose values are credentials.
 const SECRET_FLAGS: [&str; 3] = ["user", "pass", "auth"];
 const HIDDEN: &str = "[REDACTED]";
 
@@ -125,7 +125,7 @@ fn without_secrets(arguments: impl Iterator<Item = String>) -> Vec<String> {
     shown.collect()
 }
 
-/// URLs may say who dials, before an `@`.
+/// Redacts the credentials before the `@` in URLs.
 fn without_users(argument: &str) -> String {
     let urls = argument.split(',').map(|url| {
         let Some((scheme, rest)) = url.split_once("://") else {

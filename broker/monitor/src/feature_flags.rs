@@ -1,4 +1,4 @@
-//! What nats-server can switch while behaviour changes from one version to the next.
+//! nats-server's feature flags, which switch behaviour that changes between versions.
 
 use serde::Serialize;
 
@@ -7,11 +7,11 @@ use serde::Serialize;
 pub struct FeatureFlags {
     /// Subjects of acknowledgements begin with the domain and the account.
     pub js_ack_fc_v2: bool,
-    /// So do those on which servers wait for answers of the JetStream API.
+    /// The reply subjects on which servers await JetStream API responses also include the domain and the account.
     pub js_api_reply_v2: bool,
     /// A gap in a copied stream is one entry of its log.
     pub js_raft_delete_range: bool,
-    /// How far sources were copied is in a stream's checkpoints.
+    /// A stream's checkpoints include the positions of its sources.
     pub js_snapshot_sources: bool,
 }
 

@@ -1,4 +1,4 @@
-//! `healthz`: whether the server, the meta group and the streams are in order.
+//! `healthz`: whether the server, the meta group and the streams are healthy.
 
 use engine::disk::DiskFault;
 use engine::{APPLY_LAG_MAX, Engine, ReplicaProblem};
@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::options::HealthzOptions;
 use crate::{Sources, Unready, accountz, jsz, text};
 
-/// Problems that are listed at most.
+/// The maximum number of problems listed.
 const MAX_PROBLEMS: usize = 1024;
 
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
@@ -38,7 +38,7 @@ impl HealthStatus {
     }
 }
 
-/// One thing that is not in order.
+/// One health problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Problem {
     #[serde(rename = "type")]
@@ -92,7 +92,7 @@ pub fn healthz(sources: &Sources, options: &HealthzOptions) -> HealthStatus {
     }
 }
 
-/// What was found so far, and the status of the first of it.
+/// The problems found so far, and the HTTP status of the first.
 #[derive(Default)]
 struct Found {
     problems: Vec<Problem>,
@@ -331,7 +331,7 @@ fn report(
     found: &mut Found,
 ) {
     let (status, error) = match problem {
-        // As for nats-server: a server that was downgraded would never be healthy again.
+        // Ignored, as in nats-server. Otherwise a downgraded server would never be healthy again.
         ReplicaProblem::Unsupported => return,
         ReplicaProblem::Missing => (
             missing,

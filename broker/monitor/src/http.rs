@@ -40,7 +40,7 @@ type Page = fn(&Arc<Sources>, &Query) -> Result<Response<Body>, BadRequest>;
 /// The content type of what is not JSON.
 pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 
-/// The endpoint that asks other servers before it answers.
+/// The endpoint that queries other servers before it responds.
 const SAFEZ: &str = "/safez";
 
 /// The endpoints, in the order of the index.
@@ -112,7 +112,8 @@ const PAGES: &[(&str, Page)] = &[
     ("/metrics", |sources, _| Ok(prometheus(sources))),
 ];
 
-/// The endpoints, for a listener of another kind (TLS). Pages only tell, so they do it for every method.
+/// The router with all endpoints, also used for TLS listeners. Pages are read-only, so they respond to every HTTP
+/// method.
 pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
     let base = base_path.trim_matches('/');
     let base = if base.is_empty() {
@@ -153,7 +154,7 @@ pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
         .with_state(sources.clone())
 }
 
-/// The answer where no page is. Who joins a base URL and a path may have put two slashes between them, and is led on.
+/// The response for an unknown path. A path with doubled slashes, as from joining a base URL and a path, is redirected.
 fn elsewhere(uri: &Uri) -> Response<Body> {
     let mut path = String::new();
     for part in uri.path().split('/').filter(|part| !part.is_empty()) {
@@ -276,7 +277,7 @@ pub(crate) fn answer(
     response
 }
 
-/// Pages of other sites may read it.
+/// Adds the CORS header that lets any origin read the response.
 fn for_everyone(mut response: Response<Body>) -> Response<Body> {
     let any = HeaderValue::from_static("*");
     response

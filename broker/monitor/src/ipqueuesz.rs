@@ -1,4 +1,4 @@
-//! `ipqueuesz`: what waits in the queues of this server.
+//! `ipqueuesz`: the lengths of this server's internal queues.
 
 use std::collections::BTreeMap;
 

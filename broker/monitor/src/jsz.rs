@@ -44,7 +44,7 @@ pub struct JsInfo {
     pub account_details: Vec<AccountDetail>,
     /// Accounts with JetStream.
     pub total: usize,
-    /// Replicas and leaderships leave this server.
+    /// Whether replicas and leaderships are being moved off this server.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub evacuating: bool,
 }
@@ -104,7 +104,7 @@ pub struct MetaClusterInfo {
     pub pending: u64,
     pub pending_requests: usize,
     pub pending_infos: u64,
-    /// Servers that replicas and leaderships leave.
+    /// The servers that are being evacuated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub evacuating: Vec<String>,
     pub snapshot: MetaSnapshot,
@@ -130,7 +130,7 @@ pub struct JetStreamVarz {
     pub limits: Option<JetStreamLimits>,
 }
 
-/// Whether this server is one of those the request is for.
+/// Whether this server should respond to the request.
 pub fn is_asked(sources: &Sources, options: &JszOptions) -> bool {
     let leads = |engine: &Engine| engine.meta().is_leader();
     !options.leader_only || sources.engine().as_ref().is_some_and(leads)
@@ -220,7 +220,8 @@ pub fn account_detail(
     Ok(account::detail(sources, &engine, name, options))
 }
 
-/// What other pages say about JetStream. The directory is only told to who asks this server itself.
+/// The JetStream section of other pages. The store directory is included only for requests made directly to this
+/// server.
 pub(crate) fn jetstream_varz(sources: &Sources, with_directory: bool) -> JetStreamVarz {
     let Some(engine) = sources.engine() else {
         return JetStreamVarz::default();
@@ -302,7 +303,7 @@ pub(crate) fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<LocalStream>
     stored
 }
 
-/// The meta group; without a leader while the one that there was has no majority.
+/// The meta group's status. It names no leader while the last one lacks a majority.
 pub(crate) fn meta_cluster(engine: &Engine) -> Option<MetaClusterInfo> {
     let mut meta = engine.meta_cluster()?;
     let group = engine.meta().group();

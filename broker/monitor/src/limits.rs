@@ -1,4 +1,4 @@
-//! Bounds what the connections of a monitoring port can hold. Nobody logs in there.
+//! Limits the resources that connections to a monitoring port can hold. The port has no authentication.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep, sleep};
 const CONNECTIONS_MAX: usize = 256;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// For a response, which may be a CPU profile, and until the next request.
+/// The time allowed for a response, which may be a CPU profile, and between requests.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) struct LimitedListener<L> {
@@ -63,7 +63,7 @@ pub(crate) struct Limited<Io> {
     /// `None` once the connection has exceeded a limit.
     evicted: Option<oneshot::Receiver<()>>,
     deadline: Pin<Box<Sleep>>,
-    /// Of the request head that is arriving, and of its last line without line ends.
+    /// The size of the request head received so far, and of its last line without line ends.
     head_bytes: usize,
     line_bytes: usize,
 }

@@ -1,11 +1,10 @@
-//! What a request for one of the pages may ask: the same options from a URL's query and from the
-//! JSON body of a system request.
+//! The options of each page. They are the same in a URL's query and in the JSON body of a system request.
 
 use serde::{Deserialize, Deserializer};
 
 use crate::query::{BadRequest, Query};
 
-/// Entries of a page when the request does not say.
+/// The page size if the request specifies none.
 pub const DEFAULT_LIMIT: usize = 1024;
 
 /// How connections are ordered.
@@ -134,7 +133,7 @@ impl ConnzOptions {
         })
     }
 
-    /// The order, if it suits the connections asked for.
+    /// The sort order, if it is valid for the requested connection state.
     pub fn sort(&self) -> Result<Sort, BadRequest> {
         let sort = Sort::parse(&self.sort)?;
         let open_too = self.state != ConnectionState::Closed;
@@ -308,7 +307,7 @@ impl JszOptions {
 pub struct HealthzOptions {
     /// The old name of `js-enabled-only`.
     pub js_enabled: bool,
-    /// Stop once it is known that JetStream is there.
+    /// Check only that JetStream is enabled.
     pub js_enabled_only: bool,
     /// Look at the server and the meta group, not at streams.
     pub js_server_only: bool,
@@ -369,7 +368,7 @@ pub struct ProfilezOptions {
     pub name: String,
     /// 0 = for `go tool pprof`, more = text.
     pub debug: i64,
-    /// Nanoseconds over which the processor is watched.
+    /// The duration of a CPU profile, in nanoseconds.
     pub duration: i64,
 }
 

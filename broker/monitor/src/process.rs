@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 /// Ticks per second in `/proc/self/stat` on every Linux that this runs on.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Measures processor use between two looks at it.
+/// Measures CPU usage between two samples.
 pub(crate) struct CpuMeter {
     last: Mutex<Look>,
 }
@@ -18,7 +18,7 @@ struct Look {
     percent: f64,
 }
 
-/// The shortest time over which processor use means something, in seconds.
+/// The shortest interval over which CPU usage is meaningful, in seconds.
 const MIN_SPAN_SECONDS: f64 = 0.5;
 
 impl CpuMeter {
@@ -32,7 +32,7 @@ impl CpuMeter {
         }
     }
 
-    /// Percent of one processor used since the last look.
+    /// The percentage of one CPU used since the last sample.
     pub fn percent(&self) -> f64 {
         let mut last = self.last.lock();
         let span = last.at.elapsed().as_secs_f64();

@@ -1,8 +1,8 @@
 //! `profilez`: where this process spends its time, in the format of `go tool pprof`.
 //!
-//! A Go program samples its own stacks. This one tells what the system counts for each of its
-//! threads: processor time, and what they wait in. There is nothing to tell about allocations and
-//! locks, and asking for that is answered with what there is.
+//! A Go program samples its own stacks. This server reports the kernel's statistics for each thread instead: its CPU
+//! time and the function that it waits in. There are no allocation or lock profiles; a request for one gets an error
+//! that lists the available profiles.
 
 mod encode;
 
@@ -17,7 +17,7 @@ use crate::text;
 use crate::threads::{self, TICK, Thread};
 use encode::{Profile, Sample};
 
-/// Longest time over which a system request has the processor watched.
+/// The longest CPU profile that a system request may take.
 const MAX_DURATION: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Serialize)]
@@ -72,7 +72,7 @@ pub(crate) async fn take(name: &str, as_text: bool, duration: Duration) -> Resul
     }
 }
 
-/// The processor time that each thread used between two looks.
+/// The CPU time that each thread used between two samples.
 fn processor(before: &[Thread], after: &[Thread], duration: Duration) -> Profile<'static> {
     let earlier: HashMap<u32, &Thread> = before.iter().map(|thread| (thread.id, thread)).collect();
     let mut samples = Vec::new();
@@ -100,7 +100,7 @@ fn processor(before: &[Thread], after: &[Thread], duration: Duration) -> Profile
     }
 }
 
-/// How many threads wait in what.
+/// The threads, by the kernel function that they wait in.
 fn waits<'a>(name: &'a str, threads: &[Thread]) -> Profile<'a> {
     let sample = |thread: &Thread| Sample {
         stack: match thread.waits_in.as_str() {

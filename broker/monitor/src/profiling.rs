@@ -15,9 +15,9 @@ use crate::http::{TEXT, answer, json};
 use crate::query::{BadRequest, Query};
 use crate::{Sources, expvarz, profilez};
 
-/// How long the processor is watched when the request does not say, in seconds.
+/// The default duration of a CPU profile, in seconds.
 const DEFAULT_SECONDS: u64 = 30;
-/// How long it is watched at most.
+/// The maximum duration of a CPU profile, in seconds.
 const MAX_SECONDS: u64 = 300;
 
 /// The profiles there are, under the names that Go programs give them.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// A request that makes no sense; its text goes back to who asked.
+/// An invalid request. The text is returned to the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadRequest(String);
@@ -13,7 +13,7 @@ impl BadRequest {
     }
 }
 
-/// Decoded parameters; of a repeated one the first counts.
+/// The decoded parameters. If one is repeated, the first value wins.
 #[derive(Clone, Debug, Default)]
 pub struct Query(BTreeMap<String, String>);
 

@@ -54,17 +54,16 @@ pub struct GroupInfo {
 #[derive(Debug, Default, Serialize)]
 pub struct Peer {
     pub name: String,
-    /// It is a member for good, and not only about to become one.
+    /// Whether the peer is a full member, and not one that is still joining.
     pub known: bool,
-    /// Only the leader knows.
+    /// Known only on the leader.
     #[serde(skip_serializing_if = "is_zero")]
     pub last_replicated_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<String>,
 }
 
-/// The groups of one account, of the system account unless the request says another. `None` on a
-/// server that stands alone.
+/// The groups of the requested account, by default the system account. `None` on a standalone server.
 pub fn raftz(sources: &Sources, options: &RaftzOptions) -> Option<Raftz> {
     let engine = sources.engine()?;
     if !engine.env().is_clustered() {
@@ -107,7 +106,7 @@ fn info(engine: &Engine, RaftGroup { group, .. }: &RaftGroup) -> GroupInfo {
         committed: progress.committed,
         applied: progress.applied,
         leader: leader.map(|leader| leader.to_string()),
-        // Nothing is committed without one.
+        // A committed entry implies that there was a leader.
         ever_had_leader: leader.is_some() || progress.committed > 0,
         term: group.term(),
         voted_for: progress.voted_for.map(|node| node.to_string()),

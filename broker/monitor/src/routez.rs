@@ -15,7 +15,7 @@ pub struct Routez {
     pub server_id: String,
     pub server_name: String,
     pub now: Timestamp,
-    /// What this server lets in from the others, and what it lets out.
+    /// The subject permissions for messages from and to the other servers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub import: Option<SubjectPermission>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ pub struct RouteInfo {
     pub compression: &'static str,
 }
 
-/// The routes, and what the servers at their other ends want to hear.
+/// The routes, with the subscriptions of the servers at their other ends.
 pub fn routez(sources: &Sources, options: &RoutezOptions) -> Routez {
     let hub = &sources.hub;
     let server = &hub.shared.options().server;

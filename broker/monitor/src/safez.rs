@@ -1,14 +1,12 @@
 //! `safez`: whether a server can be stopped now, and whether it has caught up after a start.
 //!
-//! `GET /safez` asks about the server itself, `?server=NAME` about another one of the cluster, which
-//! may be away. The status is 200 if it can be stopped, 503 if not, 404 if there is no such server;
-//! the body is the same JSON in both of the first cases. In the system account it is
-//! `$SYS.REQ.SERVER.<id>.SAFEZ`, or `PING` instead of the id, with the optional body
-//! `{"server":"NAME"}`. The fields are those of [`engine::StopSafety`].
+//! `GET /safez` asks about the server itself, `?server=NAME` about another one of the cluster, which may be away. The
+//! status is 200 if it can be stopped, 503 if not, 404 if there is no such server; the body is the same JSON in both of
+//! the first cases. In the system account it is `$SYS.REQ.SERVER.<id>.SAFEZ`, or `PING` instead of the id, with the
+//! optional body `{"server":"NAME"}`. The fields are those of [`engine::StopSafety`].
 //!
-//! Who rolls a cluster waits for `safe` before a server is stopped, and after it started again for
-//! `current` before the next one. Who takes a server away for good has it evacuated first and waits
-//! for `replicas` and `leaders` to be 0.
+//! In a rolling restart, wait for `safe` before stopping a server, and for `current` after it restarts. To remove a
+//! server permanently, evacuate it first and wait for `replicas` and `leaders` to be 0.
 
 use engine::StopSafety;
 use serde::Deserialize;

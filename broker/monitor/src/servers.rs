@@ -42,7 +42,7 @@ impl KnownServers {
         shutdowns.push_back((name, id, now));
     }
 
-    /// Forgets the shutdown of a server that runs again, so that a later crash does not pass for it.
+    /// Forgets the shutdown of a server that runs again, so that a later crash is not mistaken for a shutdown.
     pub fn note_running(&self, name: &str, id: &str) {
         self.shutdowns
             .lock()
@@ -69,7 +69,7 @@ impl KnownServers {
         silent.map(|(id, _)| id).collect()
     }
 
-    /// How many there are together with `peers`, which may not have been heard yet.
+    /// The number of known servers, including `peers` whose heartbeat has not arrived yet.
     pub(crate) fn count_with<'a>(&self, peers: impl Iterator<Item = &'a str>) -> usize {
         let known = self.heard.lock();
         known.len() + peers.filter(|id| !known.contains_key(*id)).count()

@@ -1,4 +1,4 @@
-//! Where everything that is shown comes from.
+//! The data sources of the monitoring pages.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +33,7 @@ pub struct Sources {
     sequence: AtomicU64,
 }
 
-/// Why a server cannot serve as a whole.
+/// Why the server as a whole is not ready.
 #[derive(Clone, Debug)]
 pub enum Unready {
     /// It takes no clients.
@@ -46,21 +46,20 @@ pub enum Unready {
 #[derive(Clone, Debug)]
 pub struct AccountToken {
     pub text: String,
-    /// When the server began to go by it.
+    /// When the server started using this token.
     pub since: SystemTime,
 }
 
 /// Finds the token of an account.
 type Tokens = Box<dyn Fn(&str) -> Option<AccountToken> + Send + Sync>;
 
-/// Tells what came of checks of those who log in.
+/// Returns the counters of logins and certificate checks.
 type Trust = Box<dyn Fn() -> TrustStats + Send + Sync>;
 
-/// Counts what waits in a queue.
+/// Returns the length of a queue.
 type QueueLength = Box<dyn Fn() -> usize + Send + Sync>;
 
-/// What the configuration says and monitoring repeats. Identity, ports and limits of clients come
-/// from the hub.
+/// The configuration values that monitoring reports. The server's identity, ports and client limits come from the hub.
 #[derive(Clone, Debug)]
 pub struct ServerFacts {
     pub feature_flags: crate::FeatureFlags,
@@ -69,7 +68,7 @@ pub struct ServerFacts {
     pub auth_required: bool,
     pub tls_required: bool,
     pub tls_verify: bool,
-    /// Authorities are asked about clients' certificates.
+    /// Whether client certificates are checked with OCSP.
     pub tls_ocsp_peer_verify: bool,
     pub tls_timeout: Duration,
     pub certificate_ends: CertificateEnds,
@@ -82,7 +81,7 @@ pub struct ServerFacts {
     pub config_load_time: SystemTime,
     /// `sha256:…` of the configuration file's contents, empty without a file.
     pub config_digest: String,
-    /// Keys of proxies that are trusted to say whose connections they pass on.
+    /// The keys of the proxies that are trusted to identify the clients they forward.
     pub trusted_proxies: Vec<String>,
     pub tags: Vec<String>,
     /// The WebSocket listener as `varz` shows it; empty if there is none.
@@ -91,11 +90,11 @@ pub struct ServerFacts {
     pub mqtt: serde_json::Map<String, serde_json::Value>,
     pub metadata: BTreeMap<String, String>,
     pub trusted_operators_jwt: Vec<String>,
-    /// Claims of those tokens, as JSON.
+    /// The claims of the trusted operators' tokens, as JSON.
     pub trusted_operators_claim: Vec<serde_json::Value>,
     /// Routes that the configuration names, `host:port`.
     pub cluster_urls: Vec<String>,
-    /// What is configured for writes that take too long; empty for the default.
+    /// The configured policy for write timeouts, or empty for the default.
     pub write_timeout: &'static str,
     pub cluster_write_timeout: &'static str,
     pub leaf_write_timeout: &'static str,
@@ -105,7 +104,7 @@ pub struct ServerFacts {
     pub jetstream: Option<JetStreamFacts>,
 }
 
-/// When the certificates expire that listeners show; `None` for one that does not encrypt.
+/// The expiry times of the listeners' certificates. `None` for a listener without TLS.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CertificateEnds {
     pub client: Option<SystemTime>,
@@ -264,7 +263,7 @@ impl Sources {
         self.sequence.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Shows tokens of accounts. Of two calls the first counts.
+    /// Registers the lookup for account tokens. Only the first call has an effect.
     pub fn show_tokens(
         &self,
         tokens: impl Fn(&str) -> Option<AccountToken> + Send + Sync + 'static,
@@ -276,7 +275,7 @@ impl Sources {
         self.tokens.get().and_then(|tokens| tokens(account))
     }
 
-    /// Shows what came of checks of those who log in. Of two calls the first counts.
+    /// Registers the source of the login and certificate counters. Only the first call has an effect.
     pub fn show_trust(&self, trust: impl Fn() -> TrustStats + Send + Sync + 'static) {
         self.trust.set(Box::new(trust)).ok();
     }
@@ -286,7 +285,7 @@ impl Sources {
         trust.unwrap_or_default()
     }
 
-    /// Shows a queue that does not belong to JetStream.
+    /// Registers a queue that does not belong to JetStream.
     pub fn show_queue(&self, name: &'static str, len: impl Fn() -> usize + Send + Sync + 'static) {
         self.queues.lock().push((name, Box::new(len)));
     }

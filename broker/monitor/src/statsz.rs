@@ -164,7 +164,7 @@ fn active_accounts(sources: &Sources) -> usize {
     active.len()
 }
 
-/// The server in few numbers.
+/// A short summary of the server's statistics.
 pub fn statsz(sources: &Sources) -> ServerStats {
     let hub = &sources.hub;
     let totals = hub.totals();

@@ -16,7 +16,7 @@ pub struct Subsz {
     pub now: Timestamp,
     #[serde(flatten)]
     pub stats: SublistStats,
-    /// Subscriptions that were asked for, on all pages.
+    /// The number of matching subscriptions on all pages.
     pub total: usize,
     pub offset: usize,
     pub limit: usize,
@@ -24,8 +24,8 @@ pub struct Subsz {
     pub subscriptions_list: Vec<SubDetail>,
 }
 
-/// How much the subject index was used. Answers are cached by those who publish, so one may be counted for each of
-/// them.
+/// Usage statistics of the subject index. Publishers cache its results, so one result may be counted once per
+/// publisher.
 #[derive(Debug, Serialize)]
 pub struct SublistStats {
     pub num_subscriptions: usize,
@@ -89,7 +89,7 @@ impl SubDetail {
         }
     }
 
-    /// Within a connection that says itself which account it is in.
+    /// The details of a subscription without its account, which the enclosing connection shows.
     pub(crate) fn of_connection(sub: SubscriptionSnapshot) -> SubDetail {
         SubDetail {
             account: String::new(),

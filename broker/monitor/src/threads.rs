@@ -1,5 +1,5 @@
-//! The threads of this process: what there is in place of goroutines. No thread can look at another
-//! one's stack, so they are known by their names, by what they wait in, and by what they have used.
+//! The threads of this process, which are shown in place of goroutines. A thread cannot read another's stack, so each
+//! is described by its name, the kernel function that it waits in, and its CPU time.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -17,18 +17,18 @@ pub(crate) struct Thread {
     pub name: String,
     /// `running`, `sleeping` and so on.
     pub state: &'static str,
-    /// The function of the kernel it waits in; empty if it does not, or the system does not tell.
+    /// The kernel function that the thread waits in. Empty if it is not waiting, or if the system does not report it.
     pub waits_in: String,
     /// Processor time in user mode, and in the kernel.
     pub used: (Duration, Duration),
 }
 
-/// Every thread, by id; none where the system does not tell.
+/// Every thread, ordered by ID. Empty if the system does not report threads.
 pub(crate) fn all() -> Vec<Thread> {
     let Ok(entries) = fs::read_dir("/proc/self/task") else {
         return Vec::new();
     };
-    // A thread may end while it is looked at.
+    // A thread may exit while it is being read.
     let threads = entries.filter_map(|entry| look_at(&entry.ok()?.path()));
     let mut threads: Vec<Thread> = threads.collect();
     threads.sort_unstable_by_key(|thread| thread.id);
@@ -65,7 +65,7 @@ fn parse(id: u32, stat: &str, waits_in: &str) -> Option<Thread> {
     })
 }
 
-/// The threads for people to read.
+/// Formats the threads as text.
 pub(crate) fn text(threads: &[Thread]) -> String {
     let mut text = format!("{} threads\n", threads.len());
     for thread in threads {

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::json::is_zero;
 
-/// What came of checks of those who log in.
+/// The counters of logins and certificate checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TrustStats {
     /// Clients refused because their account is not among the pinned ones.
@@ -26,7 +26,7 @@ pub struct TokenIssuerStats {
     pub error: Option<String>,
 }
 
-/// What is known of certificates that clients show.
+/// Statistics of the OCSP cache for client certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct OcspCacheStats {
     pub cache_type: &'static str,

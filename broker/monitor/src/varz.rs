@@ -119,7 +119,7 @@ pub struct Varz {
     pub tls_cert_not_after: Option<Timestamp>,
 }
 
-/// Proxies that are trusted to say whose connections they pass on.
+/// The proxies that are trusted to identify the clients they forward.
 #[derive(Debug, Serialize)]
 pub struct Proxies {
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -147,7 +147,7 @@ pub struct ClusterVarz {
     pub tls_timeout: f64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_required: bool,
-    /// Servers always show each other certificates.
+    /// Always true with TLS, because servers always verify each other's certificates.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_verify: bool,
     /// Connections to each server; -1 = one for everything.
@@ -182,13 +182,13 @@ impl From<hub::ByKind> for ByKind {
 }
 
 impl ByKind {
-    /// `None` if there is nothing to tell.
+    /// `None` if all counts are zero.
     pub(crate) fn unless_zero(counts: hub::ByKind) -> Option<ByKind> {
         (counts.total() > 0).then(|| counts.into())
     }
 }
 
-/// How often writers queue for the disk. This server has one writer, so nobody queues.
+/// How often writers queue for the disk. This server has one writer, so the counts are zero.
 #[derive(Debug, Default, Serialize)]
 pub struct DiskIoWaitStats {
     pub waiters: u64,
@@ -211,7 +211,7 @@ pub(crate) struct ClientTraffic {
 }
 
 impl ClientTraffic {
-    /// Everything but what leafnodes, gateways and the present routes moved.
+    /// Computes the totals minus the traffic of leafnodes, gateways and the current routes.
     pub fn new(sources: &Sources) -> ClientTraffic {
         let totals = sources.hub.totals();
         let routes = sources.hub.routes.snapshots();

@@ -7,14 +7,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::{Pool, Purpose, Share};
 
-/// Counts in the pool and in no account, until it is dropped.
+/// A charge to the pool but to no account, released on drop.
 #[derive(Debug)]
 pub struct SharedCharge {
     pool: Arc<Pool>,
     amount: u64,
 }
 
-/// Counts among an account's queues and not in the pool, until it is dropped.
+/// A charge to an account's queues but not to the pool, released on drop.
 #[derive(Debug)]
 pub struct Attribution {
     share: Arc<Share>,

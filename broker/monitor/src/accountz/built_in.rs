@@ -6,7 +6,7 @@ use hub::ShareKind;
 
 use super::shared::{ExportInfo, ImportInfo, kind_name};
 
-/// What accounts ask the system account, with a `*` for the account, and whether several servers answer.
+/// The system account's service subjects, with `*` for the account, and whether several servers respond.
 const EXPORTS: &[(&str, bool)] = &[
     (CONNECTIONS, true),
     (STATISTICS, true),
@@ -19,7 +19,7 @@ const STATISTICS: &str = "$SYS.REQ.ACCOUNT.*.STATZ";
 const USER_INFO: &str = "$SYS.REQ.USER.*.INFO";
 const JETSTREAM_API: &str = "$JS.API.>";
 
-/// The subjects under which accounts find these services, and whether the service learns who asks.
+/// The subjects under which accounts import these services, and whether the requester's identity is shared.
 const IMPORTS: &[(&str, &str, bool)] = &[
     (CONNECTIONS, "$SYS.REQ.ACCOUNT.PING.CONNZ", false),
     (CONNECTIONS, "$SYS.REQ.SERVER.PING.CONNZ", false),
@@ -28,7 +28,7 @@ const IMPORTS: &[(&str, &str, bool)] = &[
     (JETSTREAM_API, JETSTREAM_API, true),
 ];
 
-/// What the system account offers to all.
+/// The system account's built-in exports.
 pub(super) fn exports(has_jetstream: bool) -> impl Iterator<Item = ExportInfo> {
     let offered = EXPORTS
         .iter()
@@ -44,7 +44,7 @@ pub(super) fn exports(has_jetstream: bool) -> impl Iterator<Item = ExportInfo> {
     })
 }
 
-/// What an account finds of it. The system account's own users need only ask who they are.
+/// An account's built-in imports. The system account itself imports only the user info service.
 pub(super) fn imports(
     account: &str,
     system_account: &str,

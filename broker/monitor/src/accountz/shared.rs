@@ -54,9 +54,9 @@ pub struct ImportInfo {
     /// No export allows it.
     pub invalid: bool,
     pub share: bool,
-    /// How long the answer takes is measured.
+    /// Whether the response latency is tracked.
     pub tracking: bool,
-    /// Headers of the request that asked for that.
+    /// The headers of the request that enabled tracking.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tracking_header: BTreeMap<String, Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]

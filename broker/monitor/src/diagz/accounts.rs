@@ -16,7 +16,7 @@ use crate::{Sources, claims, connz, quotas};
 
 /// A JWT with more time left is not reported.
 const EXPIRY_SECONDS_MAX: f64 = 14.0 * 86_400.0;
-/// A subscriber is far behind from this part of `max_pending` on.
+/// A subscriber is reported as far behind once it reaches `max_pending` divided by this.
 const PENDING_PARTS: usize = 4;
 
 pub(super) fn fill(sources: &Sources, only: Option<&str>, report: &mut Report) {

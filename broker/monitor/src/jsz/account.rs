@@ -16,7 +16,7 @@ use crate::options::JszOptions;
 
 #[derive(Debug, Serialize)]
 pub struct AccountDetail {
-    /// What people call it.
+    /// The account's display name.
     pub name: String,
     pub id: String,
     #[serde(flatten)]
@@ -35,7 +35,7 @@ pub struct StreamDetail {
     pub state: StreamState,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub consumer_detail: Vec<ConsumerInfo<ClusterInfo>>,
-    /// Those through which other streams copy this one.
+    /// The consumers through which other streams copy this one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub direct_consumer_detail: Vec<ConsumerInfo<ClusterInfo>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,7 +99,7 @@ pub(super) fn detail(
 
 fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamDetail {
     let mut info = engine.stream_info(asset);
-    // This page shows what is stored.
+    // This page shows the stored metadata, without the keys that the server adds to API responses.
     forget_server(&mut info.config.metadata);
     let alone = || ClusterInfo {
         leader: engine.env().options.server_name.clone(),
@@ -138,7 +138,7 @@ fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamD
 
 type Consumers = Vec<ConsumerInfo<ClusterInfo>>;
 
-/// The consumers that people made, and those of other streams if they are asked for.
+/// The consumers that users created, and, if requested, the direct consumers of other streams.
 fn consumers(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> (Consumers, Consumers) {
     let names: Vec<String> = asset
         .replica

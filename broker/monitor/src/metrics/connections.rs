@@ -73,10 +73,10 @@ pub(super) fn fill_account_names(sources: &Sources, sheet: &mut Sheet) {
     }
 }
 
-/// All connections to one server as one.
+/// The totals of all connections to one server.
 #[derive(Debug, Default, PartialEq)]
 struct Remote {
-    /// The longest that was measured.
+    /// The highest measured round-trip time.
     rtt: Option<Duration>,
     pending_bytes: u64,
     in_messages: u64,
@@ -111,7 +111,7 @@ fn fill_account(account: &AccountSnapshot, sheet: &mut Sheet) {
     sheet.put(&ACCOUNT_THROTTLED, &name, account.throttled.as_secs_f64());
 }
 
-/// The first `max` accounts, and the rest as one.
+/// The first `max` accounts, and one entry that sums the rest.
 fn capped(mut accounts: Vec<AccountSnapshot>, max: usize) -> Vec<AccountSnapshot> {
     if accounts.len() <= max {
         return accounts;

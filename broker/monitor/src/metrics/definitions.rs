@@ -53,7 +53,7 @@ definitions! {
     CERTIFICATE_END: GAUGE "weir_tls_certificate_not_after_seconds" ["listener"]
         "Expiry of the listener's TLS certificate as a Unix timestamp; absent without TLS.";
 
-    // Connections and what they move.
+    // Connections and their traffic.
     CONNECTIONS: GAUGE "weir_connections_open" []
         "Open client connections.";
     CONNECTIONS_TOTAL: COUNTER "weir_connections_total" []

@@ -210,7 +210,7 @@ fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet)
     sheet.count(&CONSUMER_ACK_PENDING, &names, numbers.num_ack_pending);
     sheet.count(&CONSUMER_REDELIVERED, &names, numbers.num_redelivered);
     sheet.count(&CONSUMER_WAITING, &names, numbers.num_waiting);
-    // Sums of these would fall whenever a consumer leaves them.
+    // These counters are not summed under "other", because the sum would fall whenever a consumer leaves it.
     if names != [OTHER; 3] {
         sheet.count(&CONSUMER_ACKS, &names, numbers.acks);
         sheet.count(&CONSUMER_ABANDONED, &names, numbers.abandoned);

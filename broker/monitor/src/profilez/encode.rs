@@ -79,7 +79,7 @@ fn value_type(strings: &mut Strings, kind: &str, unit: &str) -> Message {
     encoded
 }
 
-/// Every text, which messages name by its place. The first is always empty.
+/// The string table, which messages refer to by index. The first string is always empty.
 struct Strings {
     all: Vec<String>,
     places: HashMap<String, u64>,
