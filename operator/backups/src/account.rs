@@ -8,7 +8,7 @@ use client::{Endpoint, Login, unless};
 use serde_json::Value;
 
 pub struct Account {
-    /// What backups call it.
+    /// The account's name in backups.
     pub name: String,
     pub(crate) api: Endpoint,
 }
@@ -47,7 +47,7 @@ impl Account {
         self.api.call("INFO", &Value::Null).await
     }
 
-    /// Whether `info` is from the connected server itself, and that is in no cluster.
+    /// Whether `info` came from the connected server itself, and that server is standalone.
     pub(crate) fn is_standalone(&self, info: &Value) -> bool {
         let server = self.api.client.server_info();
         let domain = info["domain"].as_str().unwrap_or_default();

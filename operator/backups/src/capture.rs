@@ -26,16 +26,17 @@ const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 /// A segment ends at either size.
 const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
 const SEGMENT_PLAIN_BYTES: usize = 64 * 1024 * 1024;
-/// With room for two more blocks. Buffers of one size are reused by the allocator, which keeps outgrown ones for a while.
+/// A segment's buffer, with space for two more blocks. A fixed size lets the allocator reuse buffers, whereas it would
+/// keep outgrown ones for a while.
 const SEGMENT_CAPACITY: usize = SEGMENT_BYTES + 2 * 1024 * 1024;
 /// The most that a message counts towards `max_bytes` beside its content.
 const MESSAGE_OVERHEAD_BYTES: u64 = 34;
-/// Failed passes in a row that stored nothing.
+/// The limit on consecutive failed passes that store nothing.
 const FAILURES_MAX: u32 = 4;
 const RETRY_DELAY: Duration = Duration::from_secs(2);
-/// Further passes for values that were replaced while the stream was read.
+/// The limit on extra passes for values that were replaced while the stream was read.
 const CATCH_UPS_MAX: u32 = 5;
-/// How servers without incremental snapshots refuse one.
+/// The error codes with which servers refuse an incremental snapshot that they do not support.
 const UNKNOWN_FIELD: [u64; 2] = [codes::BAD_REQUEST, codes::INVALID_JSON];
 
 /// What the repository holds of a stream.
@@ -48,14 +49,14 @@ pub(crate) struct Stored {
     segments: Vec<Segment>,
     /// An earlier reading of this backup. The next one adds messages to it, if the stream's limits admit both.
     extended: Option<(Stream, Index)>,
-    /// At most this much of the stream's size is in the messages that were added to the repository.
+    /// An upper bound for the part of the stream's size that is in newly stored messages.
     added_bytes: u64,
-    /// One of those was redriven, or is the dead letter of one that was.
+    /// Whether a newly stored message was redriven, or is the dead letter of a redriven one.
     has_redriven: bool,
 }
 
 impl Stored {
-    /// For a stream that this backup has read already.
+    /// The stored state of a stream that this backup has already read.
     pub async fn extending(repository: &Repository, stream: &Stream) -> Result<Stored> {
         let index = repository.index(stream).await?;
         Ok(Stored {
@@ -68,7 +69,7 @@ impl Stored {
         })
     }
 
-    /// Nothing if the stream's index is unreadable.
+    /// The stored state of a stream in an earlier backup. It is empty if the stream's index is unreadable.
     pub async fn read(repository: &Repository, stream: &Stream) -> Stored {
         match repository.index(stream).await {
             Ok(index) => Stored {
@@ -93,7 +94,7 @@ impl Stored {
     }
 }
 
-/// What a snapshot has beside its messages.
+/// The entries of a snapshot that are not messages.
 #[derive(Default)]
 struct Files {
     consumers: Vec<(String, Box<RawValue>)>,
@@ -111,7 +112,7 @@ enum Outcome {
 
 pub(crate) struct Captured {
     pub stream: Stream,
-    /// What it lacks, if values were replaced during every pass.
+    /// A description of what is missing, if values were replaced during every pass.
     pub shortfall: Option<String>,
     /// It still has every message of an earlier reading of this backup.
     pub is_extended: bool,
@@ -197,9 +198,9 @@ fn missed_values(info: &StreamInfo, stored: &Stored) -> u64 {
     }
 }
 
-/// Adds the messages of an earlier reading of this backup. Returns false if there is none, or if the stream could not hold
-/// both: a restore would then evict messages that may have existed throughout. The later reading alone has
-/// those, and the streams to which the others have gone are read again.
+/// Merges the messages of an earlier reading in this backup. Returns false if there is none, or if the stream's limits
+/// could not hold both, because a restore would then evict messages that may have existed throughout. In that case the
+/// later reading is used alone, and the streams that the other messages moved to are read again.
 fn extend(stored: &mut Stored, info: &mut StreamInfo, files: &mut Files) -> bool {
     let Some((earlier, index)) = stored.extended.take() else {
         return false;
@@ -273,7 +274,7 @@ async fn finish(
     })
 }
 
-/// Takes one snapshot and adds it to `stored`. An error is one that another pass would not mend.
+/// Takes one snapshot and adds it to `stored`. It returns an error only if another pass would not help.
 async fn pass(
     account: &Account,
     name: &str,
@@ -379,14 +380,14 @@ async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamI
     }
 }
 
-/// What a snapshot has shown so far.
+/// The information gathered from a snapshot so far.
 struct Seen {
     stored_seq: u64,
     stored_newest_ns: Option<i64>,
     files: Files,
     live: SequenceSet,
     has_diverged: bool,
-    /// Messages were listed, and none was sent that could show that they are the stored ones.
+    /// The server listed messages as already stored, but sent none that proves that they match the repository's.
     lacks_proof: bool,
     /// The last message that the repository should already have.
     overlap: Option<Entry>,

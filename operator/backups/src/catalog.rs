@@ -38,12 +38,12 @@ pub struct Summary {
     pub(crate) source: String,
     pub(crate) history: String,
     pub(crate) selection: Selection,
-    /// The manifest has no selection, so `selection` is what it holds.
+    /// The manifest has no selection, so `selection` was inferred from its content.
     pub(crate) is_inferred: bool,
     /// The accounts of its streams.
     pub(crate) accounts: BTreeSet<String>,
     pub(crate) missing: Vec<Missing>,
-    /// The missing parts of which it holds nothing.
+    /// The missing parts that are entirely absent from the backup.
     pub(crate) absent: Vec<Missing>,
 }
 
@@ -109,7 +109,7 @@ impl Repository {
                 let candidates = found.iter().filter(|(_, has_wanted)| *has_wanted);
                 let candidates: Vec<_> = candidates.map(|(summary, _)| summary).collect();
                 let (latest, has_wanted) = &found[0];
-                // Without candidates, the restore says what the latest lacks.
+                // Without candidates, use the latest backup, so that the restore reports what it lacks.
                 let chosen = pick(&candidates, selector.covering_ns, wanted)?.unwrap_or(latest);
                 (chosen.id.clone(), (!has_wanted).then(|| latest.id.clone()))
             }
@@ -203,7 +203,7 @@ fn pick<'a>(
     };
     let peers = candidates.iter().filter(|it| it.has_same_names(chosen));
     let peers: Vec<&Summary> = peers.copied().collect();
-    // A Cluster and its restored copy that both write to the series take turns.
+    // Detect a Cluster and its restored copy that both write to the series, so that their backups alternate.
     let mut turns = peers.clone();
     turns.dedup_by_key(|it| (it.source.clone(), it.history.clone()));
     turns.retain(|it| it.history == chosen.history);

@@ -13,17 +13,18 @@ use crate::{Account, Repository, history, incarnation, listed, order};
 
 /// A stream is copied in full again once its segments hold this many times its messages.
 const AMPLIFICATION_MAX: u64 = 2;
-/// The same once this many of its segments are small, as frequent backups leave them.
+/// A stream is also copied in full again once this many of its segments are small, as happens with frequent backups.
 const SMALL_SEGMENTS_MAX: usize = 1000;
 const SMALL_SEGMENT_BYTES: u64 = 1024 * 1024;
-/// How often all streams are read when messages get new ways out of them meanwhile.
+/// The limit on attempts to read all streams. Another attempt is needed if a new flow out of a stream appears
+/// meanwhile.
 const ATTEMPTS_MAX: u32 = 3;
 
 #[derive(Debug, Default)]
 pub struct Request {
     pub series: String,
     pub source: String,
-    /// Its `keys` must say whether there are any.
+    /// The data to back up. Its `keys` flag must match whether keys are given.
     pub selection: Selection,
     /// Selected accounts that could not be reached.
     pub unreachable: Vec<Missing>,
@@ -99,7 +100,7 @@ async fn create_locked(
         );
     };
     for name in request.selection.streams.iter().flatten() {
-        // An account that is missing as a whole may have it.
+        // The stream may belong to an account that is missing as a whole.
         let may_be = |it: &Missing| it.stream.as_ref().is_none_or(|stream| stream == name);
         if streams.iter().all(|it| it.name != *name) && !missing.iter().any(may_be) {
             missing.push(Missing {
@@ -136,7 +137,7 @@ async fn create_locked(
     commit(repository, manifest).await
 }
 
-/// Links a backup whose objects are written to the earlier ones, and makes it exist.
+/// Links a backup to the earlier ones and writes its manifest. Its objects must already be written.
 pub(crate) async fn commit(repository: &Repository, mut manifest: Manifest) -> Result<Manifest> {
     incarnation::assign(repository, &mut manifest).await?;
     manifest.history = Some(history::identify(repository, &manifest).await?);

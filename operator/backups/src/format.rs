@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 use stream_snapshot::SequenceSet;
 
 const VERSION: u64 = 1;
-/// Of a manifest with [`Missing`] parts, which a release that reads only version 1 would take for complete.
+/// The version of a manifest with [`Missing`] parts. A release that reads only version 1 would treat it as complete.
 const VERSION_INCOMPLETE: u64 = 2;
 /// The largest message, or the largest state of a consumer.
 pub(crate) const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
@@ -31,7 +31,7 @@ pub(crate) const STATE_ENTRY: &str = "state.json";
 pub(crate) const CONSUMER_ENTRIES: &str = "consumers/";
 /// The field of the state entry that has [`Index::positions`].
 pub(crate) const POSITIONS_FIELD: &str = "weir_positions";
-/// The same for [`Index::lineage`].
+/// The field of the state entry that has [`Index::lineage`].
 pub(crate) const LINEAGE_FIELD: &str = "weir_lineage";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,8 +40,8 @@ pub struct Manifest {
     pub id: String,
     /// Backups of one series build on each other and share a retention policy.
     pub series: String,
-    /// Tells a series from a later one of the same name, so that a new, empty cluster never expires the backups of
-    /// the one that was lost.
+    /// Distinguishes a series from a later one of the same name, so that a new, empty cluster never expires the backups
+    /// of a lost one.
     pub source: String,
     /// Shared by the backups of streams that continue each other, even across a restore. `source` if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -86,17 +86,17 @@ pub struct Missing {
 pub struct Stream {
     pub account: String,
     pub name: String,
-    /// The server's creation time, which tells a stream from an earlier one of the same name.
+    /// The server's creation time, which distinguishes a stream from an earlier one of the same name.
     pub created: String,
     /// Shared by the backups of a stream that continue each other, even across a restore. `created` if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<String>,
     pub messages: u64,
-    /// As the server counts them.
+    /// The stream's size, as the server counts it.
     pub bytes: u64,
     pub first_seq: u64,
     pub last_seq: u64,
-    /// Where a restore ends by default, for a mirror that was saved after its origin and had passed it.
+    /// The default last sequence of a restore, for a mirror that was saved after its origin and had advanced beyond it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin_seq: Option<u64>,
     /// The [`Index`].

@@ -19,7 +19,8 @@ const COMPARISONS_MAX: usize = 8;
 pub(crate) async fn identify(repository: &Repository, new: &Manifest) -> Result<String> {
     let summary = Summary::of(new);
     let mut seen = BTreeSet::new();
-    // The histories of its own source, the latest first, and whether it could displace messages in each.
+    // The histories of the new backup's source, latest first, each with whether the new backup could displace its
+    // messages.
     let mut own: Vec<(String, bool)> = Vec::new();
     for id in repository.ids().await?.iter().rev() {
         let Ok(Some(old)) = repository.find_manifest(id).await else {
@@ -31,7 +32,7 @@ pub(crate) async fn identify(repository: &Repository, new: &Manifest) -> Result<
             .iter()
             .map(|it| (it.account.clone(), it.stream.clone()));
         let lacks: BTreeSet<_> = lacks.collect();
-        // Of each history, the latest complete backup and those after it that lack different parts.
+        // For each history, compare only the latest complete backup, and later ones that lack different parts.
         if old.series != new.series
             || !Summary::of(&old).has_same_names(&summary)
             || seen.contains(&(old.source.clone(), history.clone(), BTreeSet::new()))

@@ -1,7 +1,7 @@
-//! Tells a stream from a later one of the same name, and from itself after it lost messages.
+//! Distinguishes a stream from a later one of the same name, and from itself after it lost messages.
 //!
-//! One stream can be lost while the others go on, so that its empty successor is in backups of the same history. Those
-//! must neither expire its last backup at once nor be restored in its place.
+//! One stream can be lost while the others continue, so that its empty successor appears in backups of the same
+//! history. Those backups must neither expire the lost stream's last backup at once nor be restored in its place.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -53,7 +53,7 @@ pub(crate) async fn assign(repository: &Repository, new: &mut Manifest) -> Resul
     Ok(())
 }
 
-/// The sequence at which to look whether `stream` was restored from `former`.
+/// The sequence to compare in order to find out whether `stream` was restored from `former`.
 pub(crate) fn first_common_seq(stream: &Stream, former: &Stream) -> Option<u64> {
     let seq = stream.segments.first()?.first_seq;
     (former.first_seq..=former.last_seq)
@@ -97,7 +97,7 @@ impl LastBackups {
     }
 }
 
-/// Fails if a wanted stream has replaced one that had come further, and that an earlier backup still holds.
+/// Fails if a requested stream has replaced one with a higher sequence that an earlier backup still holds.
 pub(crate) async fn check_not_replaced(
     repository: &Repository,
     chosen: &Manifest,

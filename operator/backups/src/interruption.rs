@@ -13,7 +13,8 @@ pub(crate) struct Interruption {
 }
 
 impl Interruption {
-    /// Runs the work until it ends or a signal arrives. While that is [deferred](Self::defer), it takes a second signal.
+    /// Runs the work until it ends or a signal arrives. While signals are [deferred](Self::defer), only a second one
+    /// stops it.
     pub async fn watch<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
@@ -44,7 +45,7 @@ impl Interruption {
         }
     }
 
-    /// While the result is kept, the work must end by itself after a signal.
+    /// Defers signals while the guard is held. The work must then end by itself after a signal.
     pub async fn defer(&self) -> MutexGuard<'_, ()> {
         self.deferral.lock().await
     }

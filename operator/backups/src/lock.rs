@@ -24,7 +24,8 @@ pub(crate) struct Lock {
 }
 
 impl Lock {
-    /// Not yet written, so that a caller that is interrupted in [`Lock::write`] can still release it.
+    /// Creates the lock without writing it, so that a caller that is interrupted in [`Lock::write`] can still release
+    /// it.
     pub fn new(store: &Storage) -> Lock {
         let name = format!("{LOCKS}/{}", new_id());
         Lock {

@@ -1,7 +1,8 @@
 //! The order in which streams are saved and restored. Pure.
 //!
-//! Streams are read one after the other while Weir moves messages. [`Flow`] lists all the ways between streams, and
-//! [`rewrites_messages`] those within one. A new way belongs there, or backups will lose its messages.
+//! Streams are read one at a time while Weir moves messages. [`Flow`] lists every way in which messages move between
+//! streams, and [`rewrites_messages`] covers moves within one. Add any new way there, or backups will lose its
+//! messages.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use client::REDRIVE_AGE_MIN;
 use serde_json::Value;
 
-/// The longest chain of streams that is put in order. It also ends cycles.
+/// The longest chain of streams that is ordered. The limit also breaks cycles.
 const DEPTH_MAX: usize = 32;
 /// How often one stream is read. If messages still move past the backup then, it is incomplete.
 const READS_MAX: u32 = 8;
@@ -24,14 +25,15 @@ pub(crate) type Node<'a> = (&'a str, &'a str, &'a Value);
 enum Flow {
     /// To a mirror or a stream with sources. It is read before its origin, or it would be ahead of it after a restore.
     Copy,
-    /// The same from a work queue or an interest stream, which removes what was copied.
+    /// A copy from a work queue or an interest stream, which removes the copied messages.
     Drain,
     DeadLetter,
     /// `weir redrive` sends dead letters back.
     Redrive,
 }
 
-/// One stream has to be read before another. For every flow that removes messages, that is the one they leave.
+/// A constraint that one stream is read before another. For a flow that removes messages, the stream that they leave is
+/// read first.
 #[derive(Clone, Copy)]
 struct Precedence {
     first: usize,
@@ -39,7 +41,7 @@ struct Precedence {
     flow: Flow,
 }
 
-/// Whether the stream removes messages in favour of later ones of its own, which a snapshot that has begun lacks.
+/// Whether the stream replaces messages with later ones, which a snapshot in progress would miss.
 pub(crate) fn rewrites_messages(config: &Value) -> bool {
     let evicts = config["max_msgs_per_subject"].as_i64() > Some(0)
         && config["discard_new_per_subject"] != true;
@@ -79,7 +81,7 @@ fn precedences(nodes: &[Node<'_>]) -> Vec<Precedence> {
     all
 }
 
-/// A stream into which messages can now leave one of those `before`, although they could not then.
+/// A stream that can now receive messages moved out of one of the streams in `before`, and could not then.
 pub(crate) fn new_destination(before: &[Node<'_>], now: &[Node<'_>]) -> Option<usize> {
     fn moves<'a>(nodes: &[Node<'a>]) -> impl Iterator<Item = ([(&'a str, &'a str); 2], usize)> {
         let all = precedences(nodes)
@@ -101,7 +103,7 @@ pub(crate) fn new_destination(before: &[Node<'_>], now: &[Node<'_>]) -> Option<u
     )
 }
 
-/// Says which stream a backup reads next.
+/// Decides which stream a backup reads next.
 ///
 /// No single order satisfies a cycle, such as dead letters and their redrive. So a stream is read again, for its new
 /// messages, if one that had to precede it is read later and has lost messages.
@@ -182,8 +184,8 @@ pub(crate) fn for_restore(nodes: &[Node<'_>]) -> Vec<usize> {
     ranks(nodes.len(), &Vec::from_iter(edges))
 }
 
-/// Lowers the `ends` of mirrors that have passed their origins during the backup. One whose last sequence in `before` was
-/// beyond that already has another history, and keeps all of it.
+/// Lowers the `ends` of mirrors that passed their origins during the backup. A mirror that was already beyond that
+/// point in `before` has a different history, and keeps all of its messages.
 pub(crate) fn align_mirrors(nodes: &[Node<'_>], before: &[u64], ends: &mut [u64]) {
     let mut links = links(nodes);
     links.retain(|(copy, _)| nodes[*copy].2["mirror"].is_object());
@@ -196,7 +198,7 @@ pub(crate) fn align_mirrors(nodes: &[Node<'_>], before: &[u64], ends: &mut [u64]
     }
 }
 
-/// Each copy with each of its origins.
+/// The pairs of a mirror or sourcing stream and each of its origins.
 fn links(nodes: &[Node<'_>]) -> Vec<(usize, usize)> {
     let mut by_name: HashMap<&str, Vec<usize>> = HashMap::new();
     for (at, (_, name, _)) in nodes.iter().enumerate() {

@@ -166,7 +166,8 @@ async fn compare(
     Ok(())
 }
 
-/// Whether it has made as many deliveries, and has finished none of the stored messages that were unacknowledged.
+/// Whether the restored consumer has the saved delivery count, and every stored message that was unacknowledged still
+/// is.
 fn has_position(found: &Value, saved: &Value, index: &Index) -> bool {
     let [found, saved] = [found, saved].map(|state| state.get("weir_scheduled").unwrap_or(state));
     let pending = saved["pending"]
@@ -176,7 +177,7 @@ fn has_position(found: &Value, saved: &Value, index: &Index) -> bool {
     let mut pending = Vec::from_iter(pending.filter_map(|seq| seq.parse::<u64>().ok()));
     pending.sort_unstable();
     let mut is_live = index.live.cursor();
-    // One whose last ack wait has passed since is listed among the redelivered.
+    // A message whose last ack wait has expired since the backup is listed as redelivered.
     let is_unfinished = |seq: u64| {
         ["pending", "redelivered"]
             .iter()

@@ -58,7 +58,7 @@ impl Retention {
     }
 }
 
-/// Whether a newer backup counts towards the retention of an older one: it holds the same data, and no less of them.
+/// Whether a newer backup counts towards the retention of an older one: it covers at least the same data.
 fn supersedes(newer: &Summary, older: &Summary) -> bool {
     if (&newer.source, &newer.history) != (&older.source, &older.history) {
         return false;
@@ -119,7 +119,7 @@ pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
         ensure!(ids.contains(id), "there is no backup {id}");
     }
     let mut expired = expiry.deleted.clone();
-    // First, so that unreadable backups can be deleted one at a time.
+    // Delete these first, so that unreadable backups can be deleted one at a time.
     for id in expired.iter().filter(|_| !expiry.is_dry_run) {
         repository.forget(id).await?;
     }
@@ -160,10 +160,11 @@ pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
     })
 }
 
-/// The order makes this safe. A backup that starts after the locks were checked writes no object of the listing, and
-/// builds on a manifest that is read here, unless another run has deleted that since.
+/// Deletes the objects that no manifest needs. The order of the steps makes this safe: a backup that starts after the
+/// lock check writes none of the listed objects, and builds on a manifest that is read here, unless another run has
+/// deleted it since.
 ///
-/// A dry run names the backups that would be gone, and only counts.
+/// A dry run is given the backups that would be deleted, and only counts.
 async fn collect_garbage(
     repository: &Repository,
     dry_run: Option<&[String]>,
@@ -186,7 +187,7 @@ async fn collect_garbage(
             unused.remove(&object.name);
         }
     }
-    // A destination that others also write to loses nothing of theirs.
+    // Never delete objects that other programs wrote to the same destination.
     unused.retain(|name, _| is_ours(name));
     let bytes = unused.values().sum();
     if dry_run.is_some() {

@@ -27,12 +27,12 @@ pub(crate) fn count_through(set: &SequenceSet, last_seq: u64) -> u64 {
         .sum()
 }
 
-/// An estimate for this many of the stream's messages.
+/// The estimated size of this many of the stream's messages.
 pub(crate) fn bytes_of(stream: &Stream, messages: u64) -> u64 {
     (u128::from(stream.bytes) * u128::from(messages) / u128::from(stream.messages.max(1))) as u64
 }
 
-/// The positions of the stream's sources, which hold only for its end.
+/// The positions of the stream's sources. They are valid only if the stream is restored to its end.
 pub(crate) fn positions<'a>(stream: &Stream, index: &'a Index, last_seq: u64) -> Option<&'a Value> {
     Some(&index.positions).filter(|it| !it.is_null() && last_seq == stream.last_seq)
 }
@@ -51,7 +51,7 @@ pub(crate) async fn replay(
     send(repository, upload, stream, index, last_seq, chunk_bytes).await
 }
 
-/// What a restore request announces.
+/// The stream size that a restore request announces.
 pub(crate) fn size_of(stream: &Stream, index: &Index, last_seq: u64) -> Value {
     let messages = count_through(&index.live, last_seq);
     json!({"messages": messages, "bytes": bytes_of(stream, messages)})
@@ -135,7 +135,7 @@ pub(crate) async fn send(
     Ok(sender.upload)
 }
 
-/// A consumer that has seen nothing after `last_seq`.
+/// Rewinds a consumer so that it has seen nothing after `last_seq`.
 fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
     let mut consumer: Value = serde_json::from_str(consumer.get())?;
     // A consumer with per-key order, fairness or priorities has its exact state beside the standard one.
@@ -170,7 +170,7 @@ fn rewind(state: &mut Value, last_seq: u64) {
 
 struct Sender {
     upload: Upload,
-    /// Of the files.
+    /// The timestamp of the snapshot's files.
     time_ns: i64,
     writer: BackupWriter,
     chunk_bytes: usize,

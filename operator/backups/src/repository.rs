@@ -66,7 +66,7 @@ impl Repository {
         }
     }
 
-    /// Of all backups with a manifest, the oldest first.
+    /// The IDs of all backups with a manifest, oldest first.
     pub async fn ids(&self) -> Result<Vec<String>> {
         let objects = self
             .store
@@ -150,7 +150,7 @@ impl Repository {
         Ok(bytes)
     }
 
-    /// In order, reading ahead while the caller works.
+    /// Reads objects in order, and reads ahead while the caller works.
     pub(crate) fn read_all(
         &self,
         objects: Vec<Object>,
@@ -313,7 +313,7 @@ impl Uploads {
         Ok(self.repository.message(segments, seq).await.unwrap_or(None))
     }
 
-    /// Until no more than this many are running.
+    /// Waits until at most `running_max` uploads are running.
     pub async fn wait_until(&mut self, running_max: usize) -> Result<()> {
         while self.running.len() > running_max
             && let Some(outcome) = self.running.join_next().await

@@ -26,7 +26,7 @@ pub use plan::{Plan, Planned};
 
 /// Stream metadata with [`RestoreOptions::run_id`] and, after a space, the safety backup of the stream that it replaced.
 const RUN_KEY: &str = "weir.dev/restore";
-/// Failed streams after which no others are tried.
+/// The restore stops after this many streams have failed.
 const FAILURES_MAX: usize = 10;
 
 /// The last message to restore.
@@ -121,8 +121,8 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Carries out the plan, whose losses the caller has accepted. `adapt` may change each stream's and each consumer's
-    /// metadata. After a failure it goes on with the streams that replace nothing; after a signal, with none.
+    /// Carries out the plan, whose losses the caller has accepted. `adapt` may change the metadata of each stream and
+    /// consumer. After a failure, only the streams that replace nothing are still restored. After a signal, none are.
     pub async fn run(&mut self, adapt: impl Fn(&mut Value)) -> Result<Restored> {
         self.check()?;
         if let (Existing::Refuse, Some(conflict)) =
@@ -199,7 +199,7 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// The live stream of this step is gone.
+    /// Records that this step's live stream was deleted.
     fn add_deleted(&mut self, step: &Step<'_>) {
         let id = self.safety_backup_of(step).map(str::to_owned);
         self.done.safety_backup_ids.extend(id);
@@ -214,10 +214,10 @@ impl<'a> Restore<'a> {
         step.conflict.is_some() && !self.options.skips_safety_backup
     }
 
-    /// Brings the safety backup up to date. Returns the live stream, and what can bring it back.
+    /// Updates the safety backup. Returns the live stream, and the data needed to put it back.
     async fn save_live(&mut self, step: &Step<'_>) -> Result<(Option<StreamInfo>, Option<Former>)> {
         let (account, name) = (step.account, &step.stream.name);
-        // The streams before this one may have taken long.
+        // Save it again, because restoring the earlier streams may have taken long.
         if self.needs_saving(step)
             && let Some(live) = account.stream(name).await?
             && self
@@ -268,7 +268,7 @@ impl<'a> Restore<'a> {
                 "the server cannot receive a replacement beside the live stream, so that is deleted first",
             );
         }
-        // All that is left of a process that is killed.
+        // Print the safety backup's ID now, because it is the only trace if the process is killed.
         if let (Some(Former::Saved(_)), Some(id)) = (&former, self.safety.id()) {
             say(
                 &label,
@@ -355,7 +355,8 @@ impl<'a> Restore<'a> {
         Ok(Some(staged))
     }
 
-    /// Fails if a cluster has no servers for a stream that replaces another, which it might not take back either.
+    /// Fails if the cluster cannot place a replacement stream, because it might then refuse to take the old one back
+    /// too.
     async fn check_placement(&self) -> Result<()> {
         let mut tried = Vec::new();
         for step in self.steps.iter().filter(|step| step.existing.is_some()) {
@@ -465,7 +466,8 @@ impl std::fmt::Display for Conflict {
     }
 }
 
-/// An application can create a stream that exists only with an identical configuration.
+/// Removes the restore's mark from a stream. An application can create an existing stream only with an identical
+/// configuration.
 async fn unmark(account: &Account, name: &str) -> Result<()> {
     let mut config = account.api.stream(name).await?.config;
     if let Some(metadata) = config["metadata"].as_object_mut() {

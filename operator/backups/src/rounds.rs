@@ -13,7 +13,7 @@ use crate::order::{self, Node, Reading};
 use crate::repository::Uploads;
 use crate::{Account, Repository};
 
-/// Spares the other streams of an unreachable account their timeouts.
+/// The error for the remaining streams of an unreachable account, which are skipped so that each does not time out.
 pub(crate) const NO_RESPONSE: &str = "its account stopped responding";
 const STILL_MOVING: &str = "messages kept moving into it from a stream that was read after it; repeat the backup when no redrive runs";
 

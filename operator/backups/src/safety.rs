@@ -38,7 +38,7 @@ pub(crate) struct Safety {
 }
 
 impl Safety {
-    /// Writes nothing yet.
+    /// Prepares the safety backup for a restore, without writing anything.
     pub fn before(restored: &Manifest) -> Safety {
         let series = protected_series(&restored.series).unwrap_or(&restored.series);
         let manifest = Manifest {
@@ -57,7 +57,7 @@ impl Safety {
         Safety { manifest }
     }
 
-    /// Once it is in the repository.
+    /// The backup's ID, once it is in the repository.
     pub fn id(&self) -> Option<&str> {
         Some(&*self.manifest.id).filter(|id| !id.is_empty())
     }

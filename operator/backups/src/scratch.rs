@@ -127,7 +127,7 @@ pub fn exit_with_parent() {
     });
 }
 
-/// From the ports file, once the broker has written it.
+/// Reads the client URL from the ports file, once the broker has written it.
 fn client_url(directory: &Path) -> Option<String> {
     let mut paths = directory
         .read_dir()

@@ -15,9 +15,10 @@ const RETRY_FOR: Duration = Duration::from_secs(60);
 pub(crate) struct Storage {
     options: Arc<Options>,
     store: Store,
-    /// Takes the uploads once the bucket has asked for checksums, which not every service accepts.
+    /// The store for uploads once the bucket has demanded checksums. They are off at first, because not every service
+    /// accepts them.
     checksummed: Arc<OnceLock<Store>>,
-    /// In a dry run, it takes all changes.
+    /// In a dry run, the store that receives all changes.
     scratch: Option<Store>,
 }
 
@@ -72,13 +73,13 @@ impl Storage {
         store.delete(name).await.map_err(readable)
     }
 
-    /// Without the objects of a dry run.
+    /// Lists a folder, without the objects that a dry run wrote.
     pub async fn list(&self, folder: &str) -> io::Result<Vec<Object>> {
         self.store.list(folder).await.map_err(readable)
     }
 }
 
-/// Without the causes, which the text already includes.
+/// Shortens an error and drops its causes, which the text already includes.
 fn readable(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), condensed(&error.to_string()))
 }

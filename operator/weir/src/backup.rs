@@ -342,7 +342,7 @@ async fn list(location: &Location) -> Result<()> {
     Ok(())
 }
 
-/// The fields that the headings name.
+/// Formats the objects as a table of the fields named in `head`.
 fn tabulate<const N: usize>(head: [&str; N], objects: &[Value]) -> String {
     let cell = |value: &Value| match value {
         Value::Bool(is_true) => if *is_true { "yes" } else { "no" }.to_owned(),

@@ -13,7 +13,7 @@ use crate::manifests::{Manifests, Name};
 use crate::output::print;
 use process::{Launch, Process};
 
-/// In a bridge's directory from its first start until its consumer and checkpoint are deleted.
+/// The file that exists in a bridge's directory from its first start until its consumer and checkpoint are deleted.
 const FILE: &str = "bridge.json";
 
 pub struct Bridges {
@@ -25,18 +25,18 @@ pub struct Bridges {
 
 #[derive(Default)]
 struct Local {
-    /// What may have left state on the brokers.
+    /// The Bridge as it was started, which may have left state on the brokers.
     started_as: Option<Bridge>,
     process: Option<Process>,
     printed: Option<Health>,
 }
 
-/// What the Bridges are compared with.
+/// The desired state of the Bridges.
 #[derive(Clone, Copy)]
 pub struct Desired<'a> {
     pub reconciler: &'a Reconciler,
     pub manifests: &'a Manifests,
-    /// Of the last pass over the other resources.
+    /// The report of the last pass over the other resources.
     pub report: &'a Report,
 }
 
@@ -114,7 +114,7 @@ impl Local {
         directory: &Path,
         desired: Desired<'_>,
     ) -> Result<(), Health> {
-        // The changes that Kubernetes refuses.
+        // The fields that Kubernetes treats as immutable.
         let identity = |bridge: &Bridge| {
             let (spec, namespace) = (&bridge.spec, bridge.namespace_or_default());
             let stream = spec.pipeline.source.stream.as_ref();
@@ -172,7 +172,7 @@ impl Local {
 
     fn print(&mut self, name: &Name, health: Health) -> anyhow::Result<()> {
         if self.printed.as_ref() == Some(&health) || health.reason == Reason::Starting {
-            // A restart is worth a line once it has succeeded.
+            // Report a restart only once it has succeeded.
             self.printed = Some(health);
             return Ok(());
         }
@@ -192,7 +192,7 @@ impl Local {
     }
 }
 
-/// What the process of a Bridge is started with, or why it must not run.
+/// The launch settings of a Bridge's process, or the reason why it must not run.
 fn launch(
     bridge: &Bridge,
     directory: PathBuf,

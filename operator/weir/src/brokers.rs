@@ -19,20 +19,20 @@ pub const SUBCOMMAND: &str = "broker";
 
 const CONFIGURATION_FILE: &str = "broker.conf";
 const LOG_FILE: &str = "broker.log";
-/// Between the client port and the cluster port of one broker, and the monitoring port.
+/// The offsets of a broker's cluster port and monitoring port from its client port.
 const CLUSTER_PORT_OFFSET: u16 = 2000;
 const MONITOR_PORT_OFFSET: u16 = 4000;
-/// The same for the MQTT port, by default. Not 1883, where an MQTT broker of the machine may listen.
+/// The default offset of the MQTT port. It avoids 1883, where another MQTT broker on the machine may listen.
 const MQTT_PORT_OFFSET: u16 = 50;
-/// A file in the data directories where `waitForStreams` is on by default.
+/// A marker file in a data directory, which means that `waitForStreams` is on by default there.
 const MQTT_WAITS_FILE: &str = "mqtt-waits-by-default";
-/// How long a broker has for handing over and writing out before it is killed.
+/// How long a broker may take to transfer leaderships and flush its data before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often it is checked that all brokers run.
+/// The interval at which the broker processes are checked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// A broker that ran this long was started well.
+/// A broker that has run this long counts as started successfully.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
-/// Starts in a row that may end at once.
+/// The limit on consecutive starts after which a broker exits right away.
 const MAX_FAILURES: u32 = 3;
 
 /// A cluster of brokers on loopback.
@@ -46,16 +46,16 @@ struct Broker {
     log: PathBuf,
     child: Child,
     started: Instant,
-    /// Starts in a row that ended at once.
+    /// The number of consecutive starts after which the broker exited right away.
     failures: u32,
 }
 
-/// Where the brokers are.
+/// The directories, ports and settings of the brokers.
 pub struct Layout<'a> {
     pub data: &'a Path,
     pub replicas: u16,
     pub first_port: u16,
-    /// Of the first broker, if they serve MQTT.
+    /// The first broker's MQTT port, if MQTT is enabled.
     pub mqtt_port: Option<u16>,
     pub settings: Settings,
 }
@@ -236,7 +236,8 @@ impl Brokers {
     /// Starts all brokers.
     pub fn start(layout: &Layout<'_>, bootstrap: &Bootstrap) -> anyhow::Result<Self> {
         let mut processes = Vec::new();
-        // Other users of this machine can reach the route ports. All brokers start together, so each run has its own.
+        // Routes need a password, because other users of this machine can reach their ports. All brokers start
+        // together, so each run can use a new one.
         let route_password = format!("{:032x}", rand::random::<u128>());
         for index in 0..layout.replicas {
             let name = broker_name(index);
@@ -264,8 +265,8 @@ impl Brokers {
         Ok(Brokers { processes })
     }
 
-    /// Starts brokers again that end without being told to. Resolves when one cannot be kept running,
-    /// with what its log says last. `reload` makes them read their configuration again.
+    /// Restarts brokers that exit unexpectedly. Returns an error with the end of the log when one cannot be kept
+    /// running. `reload` makes them reload their configuration.
     pub async fn keep_running(&mut self, reload: &Notify) -> anyhow::Error {
         loop {
             for broker in &mut self.processes {
@@ -281,7 +282,7 @@ impl Brokers {
             {
                 let ids = self.processes.iter().filter_map(|broker| broker.child.id());
                 for pid in ids.filter_map(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
-                    // One that has just exited reads it when it is restarted.
+                    // A broker that has just exited reads the configuration when it is restarted.
                     let _ = kill_process(pid, Signal::HUP);
                 }
             }

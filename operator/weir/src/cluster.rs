@@ -6,7 +6,7 @@ use api::cluster::{JetStream, LogLevel, MqttListener};
 use api::{ClusterSpec, Duration, Quantity};
 use serde_json::{Value, json};
 
-/// Brokers of a new cluster, and of the largest.
+/// The default and the maximum number of brokers.
 pub const BROKERS: u16 = 3;
 pub const BROKERS_MAX: u16 = 5;
 /// The sizes of a local cluster.
@@ -36,11 +36,11 @@ pub struct Settings {
     pub server: String,
     /// For the `jetstream` block.
     pub jetstream: String,
-    /// Without TLS and exposure.
+    /// The MQTT listener, without its TLS and exposure settings.
     pub mqtt: MqttListener,
 }
 
-/// What applies locally, and notes on the rest.
+/// Extracts the settings that apply locally, and returns notes about the rest.
 pub fn localize(name: String, mut spec: ClusterSpec) -> (LocalCluster, Vec<String>) {
     let mut notes = Vec::new();
     let pools = spec.pools.iter().map(|pool| pool.replicas);
@@ -54,7 +54,7 @@ pub fn localize(name: String, mut spec: ClusterSpec) -> (LocalCluster, Vec<Strin
             "{wanted} replicas become {replicas}: a local cluster has 1, 3 or 5 brokers"
         ));
     }
-    // These take what they use out of the spec.
+    // These functions remove the fields that they use from the spec.
     let settings = Settings {
         server: server_settings(&mut spec),
         jetstream: jetstream_settings(&mut spec.jetstream),

@@ -109,7 +109,8 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     }
 }
 
-/// Variables and the selected context decide only where there is no Kubernetes to ask.
+/// Whether to connect directly. Environment variables and the selected context count only if no Kubernetes cluster is
+/// available.
 async fn is_direct(options: &Options) -> bool {
     let is_given = |flag| !options.connection.values(flag).is_empty();
     let names_cluster = options.cluster.is_some()
@@ -173,7 +174,7 @@ pub fn console_login(
     }
 }
 
-/// With its namespace, unless that is the usual one.
+/// An account's title. It includes the namespace, unless that is `usual`.
 fn account_title(namespace: &str, name: &str, usual: &str) -> String {
     match namespace == usual {
         true => name.to_owned(),

@@ -64,7 +64,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
             .filter(|note| note.severity == severity)
             .count()
     };
-    // Half a conversion must not reach `kubectl apply`.
+    // A partial conversion must not reach `kubectl apply`.
     ensure!(
         count(Severity::Error) == 0,
         "nothing was written; correct or remove what the errors name"
@@ -97,7 +97,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// JSON for a document that kubectl would misread as YAML: it takes strings such as `on` and `1_000` for other types.
+/// Formats a document as YAML, or as JSON if kubectl would misread the YAML. kubectl parses unquoted strings such as
+/// `on` and `1_000` as other types.
 fn yaml(document: &serde_json::Value) -> anyhow::Result<String> {
     let text = serde_yaml::to_string(document)?;
     Ok(match api::parse_objects(text.as_bytes()) {

@@ -1,4 +1,4 @@
-//! `weir diff`: where servers differ from what resources say.
+//! `weir diff`: shows where the servers differ from the resources.
 
 use api::FieldDiff;
 use serde::Deserialize as _;

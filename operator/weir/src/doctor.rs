@@ -19,9 +19,9 @@ use serde_json::json;
 use crate::kubeconfig::Kubeconfig;
 use crate::output;
 
-/// That of `weir up`.
+/// The default data directory of `weir up`.
 const DEFAULT_DATA: &str = ".weir";
-/// Each is asked for the reports of all brokers.
+/// The maximum number of URLs. Each one is queried for the reports of all brokers.
 const URLS_MAX: usize = 16;
 const DIRECT: [&str; 2] = ["server", "context"];
 

@@ -1,4 +1,4 @@
-//! `weir export`: what any NATS servers have, as resources that adopt it.
+//! `weir export`: writes the state of any NATS servers as resources that adopt it.
 
 use api::{AccountRef, Connection, SecretKeyRef};
 use clap::Args;
@@ -77,7 +77,7 @@ fn target(options: &Options, servers: Vec<String>, login: &Credentials) -> Targe
     Target::Connection(Box::new(connection))
 }
 
-/// One document of a file, with a remark about what it can not say.
+/// One YAML document, with a comment about the settings that the resource cannot express.
 fn document(exported: &Exported) -> anyhow::Result<String> {
     let mut text = String::from("---\n");
     if !exported.lost.is_empty() {

@@ -22,7 +22,7 @@ const DEFAULT_MANIFEST: &str = include_str!("default.yaml");
 /// The files, directories and pipes to read.
 pub struct Files {
     paths: Vec<PathBuf>,
-    /// What can be read only once.
+    /// The content of inputs that can be read only once, such as pipes.
     fixed: Vec<Content>,
     recursive: bool,
     /// The data directory, which is never searched.

@@ -1,4 +1,4 @@
-//! Resources of a Kubernetes cluster, as they are reported.
+//! Reads the resources of a Kubernetes cluster and their statuses.
 
 use anyhow::{Context, bail};
 use api::{Cluster, UnmanagedList};
@@ -70,7 +70,7 @@ impl Found {
         self.outdated.is_none() && ready.is_some_and(|(status, ..)| status == "True")
     }
 
-    /// What an Account or a Cluster holds without a resource.
+    /// The objects in an Account or a Cluster that no resource manages.
     pub fn unmanaged(&self) -> UnmanagedList {
         UnmanagedList::deserialize(&self.status["unmanaged"]).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! What one `weir up` is to a machine: the only one on its data, and ended like any program.
+//! The process lifetime of `weir up`: the lock on its data directory, and its termination signals.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Keeps others off the data directory as long as the file is open.
+/// Locks the data directory against other processes for as long as the returned file is open.
 pub fn alone_on(data: &Path) -> anyhow::Result<File> {
     let path = data.join("lock");
     let lock = File::create(&path).with_context(|| format!("cannot lock {}", path.display()))?;
@@ -22,7 +22,7 @@ pub fn alone_on(data: &Path) -> anyhow::Result<File> {
     }
 }
 
-/// Returns when somebody wants the program to end: by Ctrl-C, by `kill`, or by closing its terminal.
+/// Waits for a termination signal: Ctrl-C, `kill`, or the closing of the terminal.
 pub async fn told_to_stop() -> std::io::Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let mut hung_up = signal(SignalKind::hangup())?;

@@ -1,4 +1,4 @@
-//! The file in which `weir up` keeps the statuses that Kubernetes would, for `weir doctor`.
+//! The file in which `weir up` stores resource statuses for `weir doctor`, as Kubernetes would store them.
 
 use std::path::{Path, PathBuf};
 

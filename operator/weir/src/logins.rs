@@ -27,7 +27,7 @@ impl LoginsFile {
         }
     }
 
-    /// About the entries that are left out.
+    /// Describes the entries that were left out.
     pub fn problems(&self) -> &[String] {
         self.written.as_ref().map_or(&[], |logins| &logins.problems)
     }
@@ -65,7 +65,7 @@ impl LoginsFile {
             .is_none_or(|written| written.statement != logins.statement);
         if has_changed {
             let text = logins.statement.as_ref().map_or("", |text| text.expose());
-            // A broker may be reading it.
+            // Replace the file atomically, because a broker may be reading it.
             let next = self.path.with_extension("next");
             let written =
                 write_private(&next, text).and_then(|()| std::fs::rename(&next, &self.path));
@@ -76,7 +76,7 @@ impl LoginsFile {
     }
 }
 
-/// From a Secret in the manifests, or else from a file.
+/// Reads a value from a Secret in the manifests, or else from a file.
 async fn secret(manifests: &Manifests, points: &SecretKeyRef, keys: &Directory) -> Stored {
     let SecretKeyRef { name, key } = points.clone();
     let namespace = manifests.logins.namespace.clone();

@@ -114,7 +114,7 @@ fn main() -> ExitCode {
         return server::run(std::env::args().skip(2));
     }
     let command = Cli::parse().command;
-    // What resources lack is told in the command's own words.
+    // The commands report resource problems themselves, so the reconciler's warnings are not logged.
     let filter = tracing_subscriber::EnvFilter::try_from_env("WEIR_LOG").unwrap_or_else(|_| {
         tracing_subscriber::EnvFilter::new("warn,async_nats=off,reconcile=error")
     });

@@ -15,7 +15,7 @@ use reconcile::token_login::Issuers;
 use crate::cluster::{self, LocalCluster};
 use crate::files::Content;
 
-/// Errors, or notes, that are printed for all files together.
+/// The maximum number of errors, or of notes, printed for all files together.
 const LINES_MAX: usize = 100;
 
 /// The desired state.
@@ -27,9 +27,9 @@ pub struct Manifests {
     pub bridges: BTreeMap<Name, Bridge>,
     pub bridge_policy: BridgePolicy,
     pub secrets: BTreeMap<Name, Entries>,
-    /// The Cluster's. Unlike its other fields, they change without a restart.
+    /// The Cluster's logins. Unlike its other fields, they change without a restart.
     pub logins: ClusterLogins,
-    /// What is skipped or ignored, each with its place.
+    /// Notes about skipped or ignored input, each with its location.
     pub notes: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct Name {
 
 #[derive(Debug, Default)]
 pub struct ClusterLogins {
-    /// The Cluster's.
+    /// The Cluster's namespace.
     pub namespace: String,
     pub logins: Vec<Login>,
 }
@@ -69,7 +69,7 @@ impl fmt::Display for Name {
 struct Loader {
     manifests: Manifests,
     places: HashMap<ResourceId, String>,
-    /// With their places. Which of them are used is known only after the last file.
+    /// The Secrets with their locations. Which of them are used is known only after the last file.
     secrets: Vec<(String, Secret)>,
     errors: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What `weir up` tells a person.
+//! The messages that `weir up` prints.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ const FIRST_STEPS: [&str; 3] = [
     "stream get DEMO 1",
 ];
 
-/// The error with which one broker alone refuses replicas.
+/// The error code with which a single broker refuses replicas.
 const NOT_CLUSTERED: &str = "(10074)";
 
 /// The error with which a cluster refuses more replicas than it has servers.
@@ -222,7 +222,7 @@ fn entry(user: ResourceId, method: AuthMethod) -> Entry {
     }
 }
 
-/// What a pass changed, a line each.
+/// The changes of a pass, one per line.
 pub fn changes(report: &Report) -> String {
     let lines = report.changed().map(|(id, action)| {
         let action = format!("{action:?}").to_lowercase();
@@ -240,7 +240,7 @@ pub fn changes(report: &Report) -> String {
     lines.chain(skipped).collect()
 }
 
-/// What is not as the files say, and why.
+/// The resources that do not match the files, with the reasons.
 pub fn failures(report: &Report) -> String {
     let failed = report
         .outcomes

@@ -139,7 +139,7 @@ fn of_streams(all: &[Found]) -> String {
     )
 }
 
-/// They are ready, so nothing else would list them.
+/// Lists the blocked Consumers. They are ready, so no other section shows them.
 fn of_blocked_consumers(all: &[Found]) -> String {
     let line = |consumer: &Found| match consumer.condition(api::status::DELIVERY_BLOCKED)? {
         ("True", reason, message) => Some(format!("{}: {reason}: {message}\n", consumer.id())),
@@ -183,7 +183,7 @@ fn replicas(replicas: &Value) -> String {
     replicas.join(", ")
 }
 
-/// How many of each kind there are and are ready.
+/// The total and ready counts for each kind.
 fn counts(all: &[Found]) -> String {
     let count = |kind: &str| {
         let of_kind = || all.iter().filter(move |found| found.kind == kind);

@@ -1,4 +1,4 @@
-//! Credentials of the system account, in which servers tell of themselves and are told what to do.
+//! Credentials for the system account, through which servers are monitored and administered.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -15,7 +15,7 @@ use reconcile::{Environment, Roots, system_creds};
 
 use crate::kubeconfig::Kubeconfig;
 
-/// Of the Secret in which the operator keeps a Cluster's keys.
+/// The entry with the system account's key, in the Secret where the operator keeps a Cluster's keys.
 const SYSTEM_KEY: &str = "system.nk";
 
 /// For whom credentials are made.
@@ -33,7 +33,7 @@ pub struct Options {
     kubeconfig: Kubeconfig,
 }
 
-/// Prints credentials that only who may read the Cluster's keys can make.
+/// Prints system account credentials. The caller must be allowed to read the Cluster's keys.
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let client = options.kubeconfig.client().await?;
     let secrets: Api<Secret> = match &options.namespace {
@@ -57,7 +57,7 @@ pub async fn key(secrets: &Api<Secret>, cluster: &str) -> anyhow::Result<KeyPair
     Ok(KeyPair::from_seed(String::from_utf8(seed.0)?.trim())?)
 }
 
-/// Writes credentials that do not end to a file for its owner alone.
+/// Writes non-expiring credentials to a file that only its owner can read.
 pub fn keep(file: &Path, roots: &Roots, environment: &Environment) -> anyhow::Result<()> {
     let creds = system_creds(roots.system_account(), None, environment)?;
     let mut options = OpenOptions::new();

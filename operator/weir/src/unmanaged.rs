@@ -30,7 +30,7 @@ pub fn describe(all: &[Found]) -> String {
     }
 }
 
-/// Clients choose the names.
+/// Replaces control characters, because clients choose the names.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

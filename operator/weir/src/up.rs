@@ -1,4 +1,4 @@
-//! `weir up`: brokers, keys, and the resources of files, kept true until somebody ends it.
+//! `weir up`: runs brokers, and reconciles keys and the resources of files until it is stopped.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::output::print;
 use crate::watch::{Change, Watch};
 use crate::{lifetime, notice, system};
 
-/// The installation whose mark resources of `weir up` carry.
+/// The installation name in the ownership marks of `weir up`.
 const INSTALLATION: &str = "weir-up";
 /// First and longest pause after a pass that left something to do.
 const RETRY_MIN: Duration = Duration::from_millis(200);
@@ -34,9 +34,9 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 const RESYNC: Duration = Duration::from_secs(30);
 /// How often bridges are asked for their status.
 const BRIDGE_POLL: Duration = Duration::from_millis(500);
-/// How long brokers may take to join one that has run before, until what lacks servers is given up.
+/// How long to wait for brokers to join an existing one, before giving up on resources that lack servers.
 const JOINING: Duration = Duration::from_secs(20);
-/// How long brokers may take to agree before a person is told what is missing.
+/// How long brokers may take to form a cluster before the outstanding problems are printed.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone)]
@@ -172,7 +172,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     outcome.and(stopped)
 }
 
-/// Waits until all brokers answer. A new one that is asked alone would know none of the existing accounts.
+/// Waits until all brokers respond. A new broker that is queried alone would know none of the existing accounts.
 async fn until_routed(connections: &dyn Broker, system: &Caller, brokers: u16) {
     let routed = async {
         let ping = || connections.gather(system, "$SYS.REQ.SERVER.PING.IDZ", Vec::new());
@@ -198,8 +198,8 @@ fn ensure_no_other_users(data: &Path, set: &ResourceSet) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The keys that everything is signed with. They are made for brokers that never ran: with others than their own nobody
-/// would reach again what these have stored.
+/// The root signing keys. They are generated only for brokers that never ran, because new keys would make existing data
+/// unreachable.
 async fn roots(
     keys: &Directory,
     layout: &Layout<'_>,
@@ -265,7 +265,7 @@ impl Session {
             if let Some(console) = &self.console {
                 console.show(&self.manifests.set, keys).await;
             }
-            // Brokers that form a cluster refuse a few things at first.
+            // Brokers refuse some requests while their cluster is forming.
             let may_pass =
                 report.needs_retry() || began.elapsed() < JOINING && notice::lacks_servers(&report);
             let is_worth_telling = !may_pass || began.elapsed() > PATIENCE;

@@ -23,7 +23,7 @@ pub struct Watch {
     /// `None` while the files cannot be listed.
     stamps: Option<Vec<Stamp>>,
     state: State,
-    /// What is in force.
+    /// The manifests that are currently applied.
     applied: Vec<Content>,
     ids: Vec<ResourceId>,
     polls: Interval,
@@ -99,7 +99,7 @@ impl Watch {
         }
     }
 
-    /// Whether the files have changed since the last call, which drops a delayed change.
+    /// Rereads the files' stamps and returns whether they have changed. A change cancels a delayed one.
     fn restamp(&mut self) -> bool {
         let stamps = self.files.stamps().ok();
         let has_changed = stamps != self.stamps;

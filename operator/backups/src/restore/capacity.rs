@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::format::Index;
 use crate::listed;
 
-/// What a stream takes of its account's limits.
+/// A stream's usage against its account's limits.
 #[derive(Clone, Debug)]
 pub(super) struct Footprint {
     name: String,
@@ -20,11 +20,11 @@ pub(super) struct Footprint {
     consumers: Consumers,
 }
 
-/// What a stream's consumers take of the limits.
+/// The usage of a stream's consumers against the limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Consumers {
     count: u64,
-    /// The highest of any.
+    /// The highest `max_ack_pending` of any consumer.
     max_ack_pending: u64,
 }
 
@@ -33,7 +33,7 @@ impl Consumers {
         let (mut count, mut max_ack_pending) = (0, 0);
         for (_, raw) in &index.consumers {
             let consumer: Value = serde_json::from_str(raw.get())?;
-            // Those of mirrors and sources do not count.
+            // The consumers of mirrors and sources do not count.
             if consumer["config"]["sourcing"] == true || consumer["config"]["direct"] == true {
                 continue;
             }

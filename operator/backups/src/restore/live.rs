@@ -17,14 +17,14 @@ use crate::replay::replay;
 use crate::{Account, Repository};
 
 const GOT_MESSAGES: &str = "it has received messages since the restore began, and is left as it is";
-/// At a name that is taken. A server keeps an unfinished restore's stream for about 4 s, and an operator may create the
-/// stream again after its deletion.
+/// The attempts to restore under a name that is taken. A server keeps an unfinished restore's stream for about 4 s, and
+/// an operator may recreate the stream after its deletion.
 pub(super) const ATTEMPTS_MAX: u32 = 15;
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Of the snapshot of a stream without messages, which is kept in memory.
+/// The size limit for the snapshot of a stream without messages, which is kept in memory.
 const EMPTY_SNAPSHOT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What can bring a deleted stream back.
+/// The data needed to put a deleted stream back.
 pub(super) enum Former {
     /// Its entry in the safety backup.
     Saved(Stream),
@@ -43,7 +43,8 @@ pub(super) async fn find(account: &Account, name: &str) -> Result<Option<StreamI
         let Some(found) = account.stream(name).await? else {
             return Ok(None);
         };
-        // Stream info does not show that. Any other stream refuses the empty request as invalid.
+        // Stream info does not show an unfinished restore, so send an empty snapshot request. Any other stream refuses
+        // it as invalid.
         let refusal = account.api.call_once::<Value>(&call, &Value::Null).await;
         match refusal.as_ref().err().and_then(code) {
             Some(codes::RESTORE_FAILED | codes::STREAM_NOT_FOUND) => {

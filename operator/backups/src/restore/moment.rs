@@ -101,7 +101,8 @@ fn unused_seq(index: &Index) -> u64 {
     first_seq.unwrap_or(0).saturating_sub(1)
 }
 
-/// Of the sequences up to `last_seq` that are not `live`: how many were still `known`, and how many come after `known_seq`.
+/// Counts the sequences up to `last_seq` that are not in `live`. Returns how many of them are in `known`, and how many
+/// come after `known_seq`.
 fn uncertain(live: &SequenceSet, last_seq: u64, known: &SequenceSet, known_seq: u64) -> (u64, u64) {
     let known_seq = known_seq.min(last_seq);
     let kept = count_through(live, known_seq);

@@ -17,7 +17,7 @@ use crate::repository::Depth;
 use crate::safety::{self, Safety};
 use crate::{Account, Repository, listed, order};
 
-/// What a restore's request holds beside the backup's configuration: the state, and added metadata.
+/// The size of a restore request beyond the backup's configuration: the state, and added metadata.
 const REQUEST_EXTRA_BYTES: usize = 320;
 /// An estimate for one consumer in a snapshot.
 const CONSUMER_BYTES: u64 = 4096;
@@ -41,7 +41,7 @@ pub struct Planned {
     pub backup_id: String,
     /// Before the stream's limits are applied.
     pub messages: u64,
-    /// Those of them that are older than the stream's `max_age` now.
+    /// How many of the messages are now older than the stream's `max_age`.
     pub expired: u64,
     pub last_seq: u64,
     pub conflict: Option<Conflict>,
@@ -105,7 +105,7 @@ impl<'a> Restore<'a> {
         let ids: BTreeSet<_> = restore.steps.iter().map(|it| &it.backup_id).collect();
         for id in ids {
             let steps = restore.steps.iter().filter(|it| it.backup_id == *id);
-            // Where nothing is deleted, the restore itself can find what the checksums do not.
+            // If no stream is deleted, checksums suffice, because the restore itself detects other errors.
             let streams = steps.map(|step| match step.existing {
                 Some(_) => (&step.stream, Depth::Messages),
                 None => (&step.stream, Depth::Checksums),
@@ -463,7 +463,7 @@ impl Step<'_> {
         format!("{}/{}", self.account.name, self.stream.name)
     }
 
-    /// Of the request that restores the stream or puts the live one back, whichever is larger.
+    /// The size of the request that restores the stream or puts the live one back, whichever is larger.
     fn request_bytes(&self) -> usize {
         let live = self.existing.as_ref().map(|found| &found.config);
         let sizes = live.into_iter().chain([&self.config]);
@@ -471,7 +471,7 @@ impl Step<'_> {
         sizes.max().unwrap_or(0) + REQUEST_EXTRA_BYTES
     }
 
-    /// The same estimate for what is sent after that request.
+    /// The estimated size of the snapshot that follows that request.
     fn snapshot_bytes(&self) -> u64 {
         let live = self.existing.as_ref().map(|found| found.state);
         let live = live.map_or(0, |it| it.bytes + it.consumer_count * CONSUMER_BYTES);
@@ -496,7 +496,7 @@ fn selected<'a>(manifest: &'a Manifest, options: &RestoreOptions) -> Result<Vec<
     if let Some(absent) = wanted.absent_from(manifest) {
         bail!("backup {id} has no {absent}");
     }
-    // A mistyped name would have the stream replaced that was meant to stay.
+    // Reject unknown names, because a typo would replace the stream that was meant to be skipped.
     for name in &wanted.skipped_streams {
         let missing = manifest.missing.iter().filter_map(|it| it.stream.as_ref());
         let mut names = manifest.streams.iter().map(|it| &it.name).chain(missing);

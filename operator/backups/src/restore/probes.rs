@@ -8,7 +8,8 @@ use crate::format::new_id;
 
 /// The reservation of a probe stream, for accounts that require one.
 const PROBE_BYTES: i64 = 1024;
-/// Placement errors that the deletion of the replaced stream may end. The first stands for `max_ha_assets`, which 0.1.0 names.
+/// Placement errors that deleting the replaced stream may resolve. The first stands for `max_ha_assets`, which only
+/// release 0.1.0 names.
 const CAPACITY_ERRORS: [&str; 3] = [
     "miscellaneous issue",
     "max_ha_assets",

@@ -13,7 +13,7 @@ use reconcile::{Environment, backup_creds};
 use super::key_files;
 
 pub const DEFAULT_ACCOUNT: &str = "default";
-/// Of the credentials made from --keys, which never leave the process.
+/// The lifetime of the credentials made from --keys, which never leave the process.
 const CREDS_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Args, Clone, Debug)]

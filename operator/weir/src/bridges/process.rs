@@ -20,7 +20,7 @@ const PROGRAM: &str = "weir-bridge";
 const NOT_INSTALLED: &str = "weir-bridge is neither beside weir nor on PATH; take it from a release, or run \
                              `cargo install --locked --path operator/bridge` in Weir's source";
 const LOG: &str = "bridge.log";
-/// From one start to the next.
+/// The minimum time between two starts.
 const RESTART_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a new process may take to serve its status before that is reported.
 const STARTUP: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ pub struct Launch {
     pub creds: PathBuf,
     pub arguments: Vec<String>,
     pub secrets: BTreeMap<String, Entries>,
-    /// Of an HTTP source.
+    /// The endpoint of an HTTP source.
     pub endpoint: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl Process {
         &self.launch
     }
 
-    /// Asks the process, and restarts it if it has exited.
+    /// Queries the process's health, and restarts it if it has exited.
     pub async fn health(&mut self) -> Health {
         if let Ok((child, _)) = &mut self.running
             && let Ok(Some(status)) = child.try_wait()
@@ -141,7 +141,7 @@ impl Launch {
         // If another program takes the port first, the bridge exits and is restarted with a new one.
         let monitor = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         let mut command = Command::new(program);
-        // With these, the bridge would connect elsewhere or as somebody else.
+        // These variables would make the bridge connect to other servers or as another user.
         for variable in <client::Flags>::variables() {
             command.env_remove(variable);
         }

@@ -16,7 +16,7 @@ use crate::forward::{Forward, Remote};
 use crate::{kubernetes, system};
 
 const CLIENT_PORT: u16 = 4222;
-/// Users of one Account whose Secrets are tried.
+/// The maximum number of Users per Account whose Secrets are tried.
 const CANDIDATES_MAX: usize = 8;
 
 pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::Evidence;
 
-/// Of each broker.
+/// The limit on each broker's log.
 pub const LOG_BYTES_MAX: u64 = 4 << 20;
 /// Debug and trace lines can hold payloads and logins.
 const LEVELS: [&str; 4] = ["INF", "WRN", "ERR", "FTL"];
@@ -71,7 +71,7 @@ fn files(
     files
 }
 
-/// A server chooses its name, which must not lead out of the directory.
+/// The archive path of a broker's file. The server chooses its own name, so it is sanitized against path traversal.
 fn of_broker(name: &str, file: &str) -> String {
     let is_special = |c: char| !c.is_alphanumeric() && c != '-';
     format!("brokers/{}/{file}", name.replace(is_special, "_"))

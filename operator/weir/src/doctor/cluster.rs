@@ -18,12 +18,12 @@ use crate::forward::{Forward, Remote};
 use crate::kubernetes::{self, BROKER_PODS, Found, KINDS};
 
 const MONITOR_PORT: u16 = 8222;
-/// For each step that asks Kubernetes.
+/// The timeout of each step that queries Kubernetes.
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 const LOG_LINES_MAX: i64 = 5000;
 const FORBIDDEN: u16 = 403;
 
-/// What became of one pod.
+/// The result of examining one pod.
 enum Outcome {
     Sampled(Box<monitor::Samples>),
     NotRunning(String),
@@ -127,7 +127,7 @@ async fn brokers(
     Ok(evidence)
 }
 
-/// Of the broker's container, which comes before any sidecar.
+/// The log request for the broker's container, which comes before any sidecar.
 fn log_tail(pod: &Pod) -> LogParams {
     LogParams {
         container: pod

@@ -75,7 +75,7 @@ fn tail(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Looks for starts that follow no orderly exit, shortly before the last start.
+/// Detects a crash loop: starts without a preceding orderly exit, shortly before the last start.
 fn crash_loop(broker: &str, log: &str) -> Option<CrashLoop> {
     let time = |line: &str| {
         DateTime::strptime(
