@@ -129,7 +129,7 @@ pub enum Outcome {
         response: Vec<u8>,
         work: BoxFuture<'static, ()>,
     },
-    /// Another server answers, or this one does later.
+    /// This server does not respond now. Another server responds, or this one does later.
     Silent,
     /// Another cluster answers.
     Relayed,
@@ -480,12 +480,12 @@ async fn dispatch_to_stream(
     if let Some(leadership) = local.leadership() {
         match request.verb {
             StreamInfo => leadership.settle(&local.replica).await,
-            // These need not wait for acks to be committed, because consumer info reflects them at once.
+            // These requests need not wait for acks to be committed, because consumer info reflects acks at once.
             StreamMsgGet | ConsumerInfo | ConsumerList => leadership.inbox.settle().await,
             _ => {}
         }
     } else if matches!(request.verb, ConsumerInfo | ConsumerList) {
-        // Only a leader that has started knows how many messages are pending.
+        // The pending count is known only once the leader's task has started.
         return Outcome::Leaderless;
     }
     match request.verb {

@@ -61,7 +61,7 @@ pub struct Engine {
     uplinks: Arc<uplinks::Uplinks>,
     mqtt_capture: Arc<Capture>,
     import: Arc<import::ImportDocuments>,
-    /// Streams were updated or removed.
+    /// Notified when streams are updated or removed.
     streams_changed: Arc<Notify>,
 }
 
@@ -171,7 +171,7 @@ impl Engine {
     pub fn peer_changed(&self, node: NodeId, is_up: bool) {
         self.cluster.servers.set_connected(node, is_up);
         if !is_up {
-            // Others lead its streams now, and count them.
+            // Forget the peer's usage, because other servers now lead and count its streams.
             self.quotas.forget_report(node);
         }
         if is_up {

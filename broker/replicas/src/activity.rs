@@ -24,7 +24,7 @@ pub enum Duty {
     Repack,
     CheckCopies,
     Balance,
-    // The following duties also become due after a read, so their own visits must use `Tracked::untracked`.
+    // A read also makes the following duties due, so their own visits must use `Tracked::untracked`.
     ReportPulls,
     Repair,
     ReleaseBuffers,

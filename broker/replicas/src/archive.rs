@@ -80,7 +80,7 @@ pub struct Archive {
     to_check: Mutex<BTreeSet<Folder>>,
 }
 
-/// Keeps local copies of archived segments.
+/// A replica that keeps local copies of archived segments.
 pub trait CopyHolder: Send + Sync {
     fn drop_copy(&self, seq: u64);
 }

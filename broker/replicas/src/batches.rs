@@ -10,11 +10,11 @@ use parking_lot::RwLock;
 /// Limits on open batches. They apply to atomic and to fast batches separately.
 #[derive(Debug, Clone, Default)]
 pub struct BatchLimits {
-    /// Batches of one stream; `None` for 50 atomic and 1000 fast ones.
+    /// The limit on one stream's batches. `None` means 50 atomic and 1000 fast ones.
     pub per_stream: Option<u64>,
-    /// Batches on this server; `None` for 1000 atomic and 50 000 fast ones.
+    /// The limit on this server's batches. `None` means 1000 atomic and 50 000 fast ones.
     pub total: Option<u64>,
-    /// Messages of an atomic batch; `None` for 1000.
+    /// The limit on the messages of an atomic batch. `None` means 1000.
     pub messages: Option<u64>,
     /// A batch that is idle for this long is abandoned; `None` means ten seconds.
     pub idle: Option<Duration>,

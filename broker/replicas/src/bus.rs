@@ -16,7 +16,8 @@ pub struct SubscriptionId(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatchId(pub u64);
 
-/// Called on the task that read the subscription from its connection, so it only queues work.
+/// A callback for changes of interest. It runs on the task that read the subscription from its connection, so it must
+/// only queue work.
 pub type InterestWatcher = Arc<dyn Fn() + Send + Sync>;
 
 /// A message that reached a subscription. Borrowed: a handler copies what it keeps.

@@ -15,7 +15,7 @@ use jetstream::stream::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS};
 use parking_lot::{Mutex, MutexGuard};
 pub use stream::StreamClock;
 
-/// A longer gap since the broker last ran may be a wrong clock, and is treated as a step.
+/// If the broker last ran longer ago than this, the clock may be wrong, and the gap is treated as a clock step.
 const MAX_ABSENCE_NS: i64 = 30 * 86_400_000_000_000;
 /// 2025-01-01. A clock that shows an earlier time has not been set.
 const EARLIEST_NS: i64 = 1_735_689_600_000_000_000;
@@ -110,12 +110,12 @@ struct State {
     skew_ns: i64,
     stepped_ns: i64,
     unverified_ns: i64,
-    /// The highest skew that was trusted before a step, in this run or an earlier one.
+    /// The highest skew that was trusted before a clock step, in this run or an earlier one.
     highest_skew_ns: i64,
     /// The skew before a forward step, and the monotonic time at which its probation ends.
     probation: Option<(i64, i64)>,
-    /// Set if the clock at startup did not fit the last run: the recorded time of that run, and the monotonic time
-    /// until which the mismatch makes this broker's clock implausible.
+    /// Set if the clock at startup was inconsistent with the last run. Holds that run's recorded time, and the
+    /// monotonic time until which this broker's clock counts as implausible.
     last_run: Option<(i64, i64)>,
     /// The clocks of peers minus the monotonic clock, ascending.
     peers_ns: Vec<i64>,

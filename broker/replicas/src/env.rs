@@ -77,18 +77,18 @@ impl Offer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ceilings {
     pub max_ack_pending: i64,
-    /// Messages that one pull request may ask for.
+    /// The maximum number of messages that one pull request may ask for.
     pub max_request_batch: i64,
     pub duplicate_window_ns: i64,
-    /// Consumers of a stream if neither the stream nor its account sets a limit.
+    /// The limit on a stream's consumers, if neither the stream nor its account sets one.
     pub max_consumers: i64,
-    /// Replicated streams on one server.
+    /// The limit on replicated streams on one server.
     pub max_replicated_streams: usize,
-    /// Bytes of messages in files on one server.
+    /// The limit on the bytes of messages in files on one server.
     pub max_stored_bytes: u64,
     /// The maximum number of queued API requests for one stream or one account. Further ones are refused.
     pub max_waiting_requests: usize,
-    /// Messages that wait to be proposed for one stream, and their bytes; more are refused.
+    /// The limits on the number and bytes of one stream's messages that wait to be proposed. Further ones are refused.
     pub max_buffered_messages: usize,
     pub max_buffered_bytes: usize,
     /// The feature level is not raised above this.

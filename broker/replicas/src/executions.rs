@@ -52,7 +52,7 @@ struct Table {
 
 #[derive(Default)]
 struct Entry {
-    /// The client's own copy has arrived, as opposed to one that a server forwarded.
+    /// Whether the request has arrived directly from its client, and not only forwarded by a server.
     is_heard: bool,
     is_executed: bool,
 }

@@ -36,7 +36,7 @@ impl ForeignStore {
         own.is_empty && self.state.is_recovered && !is_tie
     }
 
-    /// What happened and what an administrator can do, for the server `name` of `cluster`.
+    /// Explains the conflict and what an administrator can do, for the server `name` of `cluster`.
     pub fn explain(&self, name: &str, cluster: ClusterId, own: StoreState) -> String {
         let (server, theirs) = (&self.server, self.cluster);
         let advice = match (own.is_empty, self.state.is_empty) {

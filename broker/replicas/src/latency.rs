@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use crate::executions::RequestId;
 
-/// Requests whose arrival is remembered for a later response. The response to an older one is not measured.
+/// The number of requests whose arrival time is remembered for a later response. Responses to older ones are not
+/// measured.
 const ARRIVALS_MAX: usize = 1024;
 
 #[derive(Default)]

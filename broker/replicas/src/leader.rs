@@ -59,7 +59,7 @@ const MAX_BATCHES_PER_ROUND: usize = 16;
 /// Bounds on how long a leader with consumers or deadlines sleeps. The time doubles while nothing wakes the leader.
 const RECHECK_MIN: Duration = Duration::from_millis(500);
 const RECHECK_MAX: Duration = Duration::from_secs(60);
-/// How long a client that changed a stream waits at most for the leader to adopt the change.
+/// The longest time that a client which changed a stream waits for the leader to adopt the change.
 const MAX_FOLLOWING: Duration = Duration::from_secs(1);
 
 /// Pause after a quorum has failed to confirm that this replica leads.

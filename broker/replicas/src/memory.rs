@@ -12,9 +12,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-/// Segment reads that wait for the disk at once, each with a buffer and a thread.
+/// The limit on concurrent segment reads that wait for the disk. Each takes a buffer and a thread.
 const DISK_READS_MAX: usize = 128;
-/// Streams that write a short backlog at once, each with a thread.
+/// The limit on streams that write a short backlog concurrently. Each takes a thread.
 const DISK_WRITES_MAX: usize = 32;
 /// A read that is larger than this takes several slots.
 const DISK_READ_BYTES: usize = 256 << 10;
@@ -22,7 +22,7 @@ const DISK_READ_BYTES: usize = 256 << 10;
 const POOL_PER_CHECKPOINTS: u64 = 16;
 /// The memory for checkpoints is divided into this many semaphore permits.
 const CHECKPOINT_UNITS: u32 = 1024;
-/// A transfer to or from the archive holds a segment in two forms.
+/// The memory of one transfer to or from the archive, which holds a segment in two encodings.
 const TRANSFER_BYTES: u64 = 16 << 20;
 /// Uploads and downloads each use at most the pool size divided by these, unless a single transfer needs more.
 const POOL_PER_UPLOADS: u64 = 8;

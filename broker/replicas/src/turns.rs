@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// accounts little.
 const CONTENTION_TIME: Duration = Duration::from_millis(5);
 
-/// A stream's turn: its normal and its slow size, in small messages for each worker thread, and its maximum duration.
+/// The sizes of a stream's normal and slow turns, in small messages per worker thread, and a turn's maximum duration.
 pub(crate) const TURN_MESSAGES: usize = 2;
 const SLOW_TURN_MESSAGES: usize = 96;
 pub const TURN_TIME: Duration = Duration::from_millis(2);

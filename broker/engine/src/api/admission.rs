@@ -18,8 +18,8 @@ use super::account::{allowance_of, config_fits};
 #[derive(Debug, PartialEq, Eq)]
 enum Admitted {
     Fits,
-    /// nats-server would refuse the stream, but deployments of earlier releases rely on its admission. Publishes are
-    /// still limited.
+    /// nats-server would refuse the stream, but it is admitted because deployments of earlier releases rely on that.
+    /// Publishes are still limited.
     Overcommits(&'static str),
 }
 
@@ -149,7 +149,7 @@ fn check_memory_for_stream(
     plan: &Plan<'_>,
     share: &Share,
 ) -> Result<(), Reason> {
-    /// Kept free for each stream of the account, so that it can take its first messages.
+    /// The memory kept free for each of the account's streams, so that it can store its first messages.
     const STATE_BYTES: u64 = 16 << 10;
     let (pressure, limit) = env.memory.pressure(share, |_| true);
     // Replicas are charged when they open, which is after their proposal.

@@ -115,7 +115,8 @@ impl StreamChanges {
         Ok(body)
     }
 
-    /// The stream that the backup goes into. It has the `ownership` of a staged stream if it is to replace the live one.
+    /// The assignment of the stream that receives the backup. If it is to replace the live stream, `ownership` marks it
+    /// as staged.
     fn prepared(
         &self,
         plan: &Plan<'_>,

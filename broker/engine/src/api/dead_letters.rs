@@ -66,7 +66,7 @@ fn retention(replica: &Replica) -> Retention {
 
 async fn drain(local: &LocalStream, name: &str, change: &str) -> Result<(), ApiError> {
     let deadline = Instant::now() + WAIT_MAX;
-    // Without a leadership the change is not proposed here.
+    // If this replica is not the leader, it does not propose the change, so there is nothing to wait for.
     while let Some(leadership) = local.leadership() {
         let checked = leadership.with_settled_consumers(&local.replica, |consumers| {
             consumers.check_no_dead_letters(name, change)

@@ -11,7 +11,7 @@ use replicas::meta::{Assignment, Phase};
 
 use super::{Infos, Outcome};
 
-/// An update that names another cluster as `target`, or any update of a stream that is leaving.
+/// Handles an update that moves a stream to the cluster `target`, or any update of a stream that is already leaving.
 pub(super) async fn update(
     infos: &Infos,
     federation: &Arc<Federation>,

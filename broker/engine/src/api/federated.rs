@@ -121,7 +121,8 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
     }
 }
 
-/// On a server that has links but has not met another cluster yet: refuses to create streams that belong elsewhere.
+/// Refuses to create streams that belong to another cluster, on a server that has links but has not met another cluster
+/// yet.
 pub(super) fn check_unjoined(
     meta: &MetaGroup,
     federation: &Arc<Federation>,

@@ -28,8 +28,8 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
     }
 }
 
-/// Why a stream is offline, if this server is the one to report it. It is if it has the only replica, or is the first
-/// replica of a stream that a newer release wrote.
+/// Why a stream is offline, if this server is the one to report that. This server reports it if it has the only
+/// replica, or the first replica of a stream that a newer release wrote.
 pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
     let assignment = cluster

@@ -111,7 +111,7 @@ impl StreamChanges {
                 "the stream to replace has changed",
             ));
         }
-        // Another stream may have taken its subjects or the quota meanwhile.
+        // Validate again, because another stream may have taken the subjects or the quota meanwhile.
         let context = changes::context(
             &self.env,
             &self.accounts,

@@ -31,8 +31,8 @@ const STOP_DEADLINE: Duration = Duration::from_secs(5);
 /// A standalone group writes a checkpoint when its log is larger than this, which bounds what a restart applies again.
 /// A replicated group keeps its log while there is space, for replicas that were offline.
 const LOCAL_LOG_BYTES_MAX: u64 = 8 << 20;
-/// An idle standalone group writes a checkpoint when its log is larger than this. It is also the least garbage that is
-/// worth a checkpoint.
+/// An idle standalone group writes a checkpoint when its log is larger than this. It is also the minimum reclaimable
+/// space that justifies a checkpoint.
 const IDLE_BYTES_MAX: u64 = 64 << 10;
 /// Both log limits apply only once the log is this many times the size of the state that a checkpoint rewrites, such as
 /// the state of all consumers.
@@ -91,9 +91,9 @@ impl Checkpointer {
             .collect();
         logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
-        // Short logs are skipped only at the newest level. Below it an older release may start next, and may not replay
-        // a log to the same result. They are not skipped if there are few logs either, because those checkpoints all
-        // run in parallel.
+        // Skip short logs only at the newest feature level. Below it, an older release may start next and replay a log
+        // to a different result. Do not skip them if there are few logs either, because those checkpoints all run in
+        // parallel.
         if self.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
             logs.truncate(long);
         }

@@ -28,11 +28,11 @@ use crate::api::readers;
 /// The interval of periodic checks. They catch changes that happened while another server led the stream.
 const LOOK: Duration = Duration::from_secs(10);
 
-/// A consumer for a stream that does not copy this one any more.
+/// A consumer whose mirror or source no longer copies this stream.
 struct Abandoned {
     local: Arc<LocalStream>,
     name: String,
-    /// A new request for the consumer changes its deliver subject.
+    /// Identifies this use of the consumer, because a new request for it changes its deliver subject.
     deliver_subject: String,
 }
 

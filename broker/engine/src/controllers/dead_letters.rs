@@ -78,7 +78,7 @@ struct Copier<'a> {
     name: String,
     /// The server that answered last.
     target_leader: Option<NodeId>,
-    /// The latest disk read.
+    /// Keeps the result of the latest disk read in memory.
     loaded: Option<messages::Loaded>,
 }
 

@@ -129,7 +129,7 @@ async fn probe(env: &Env) {
                 file.write_all_at(&[0], 0)?;
                 file.sync_data()
             };
-            // The watch records the outcome.
+            // The disk watch records the outcome.
             blocking::spawn(write).await.ok();
         }
         sleep(left.unwrap_or(PROBE_INTERVAL)).await;

@@ -39,7 +39,7 @@ const TICK: Duration = Duration::from_millis(500);
 
 pub(crate) struct Reconciler {
     cluster: Arc<Cluster>,
-    /// For the replicas' supervisors, and for responses.
+    /// Used by the replicas' supervisors, and to send responses.
     api: Arc<Api>,
     quotas: Arc<Quotas>,
     streams_changed: Arc<Notify>,
@@ -141,7 +141,7 @@ impl Reconciler {
         }
     }
 
-    /// Corrects one stream's replica. A staged one may have taken the live stream's key meanwhile.
+    /// Corrects one stream's replica. A staged replica may have taken the live stream's key meanwhile.
     async fn reconcile(&mut self, key: &StreamKey, meta: Meta) {
         self.correct(key, meta).await;
         if let Some(live) = replaced_key(key) {
@@ -149,7 +149,7 @@ impl Reconciler {
         }
     }
 
-    /// Corrects drift until the rest depends on a running operation, on the stream's leader or on a later attempt.
+    /// Corrects drift until what remains must wait for a running operation, the stream's leader or a later attempt.
     async fn correct(&mut self, key: &StreamKey, meta: Meta) {
         let cluster = self.cluster.clone();
         let registry = &cluster.registry;

@@ -41,7 +41,8 @@ pub(super) fn deleted_before_led(
     }
 }
 
-/// Responds to the creation of a stream whose replica here cannot be opened, unless another one may lead.
+/// Responds to a stream's create request if its replica here cannot be opened, unless another replica may become the
+/// leader.
 pub(super) fn failed_to_open(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, reason: &str) {
     if stream.replicas.len() == 1 {
         refuse_creation(env, stream, reply, &ApiError::stream_offline_reason(reason));

@@ -18,7 +18,7 @@ use replicas::peer::{Space, rpc};
 use super::usage;
 use crate::health::zones;
 
-/// A move starts while fewer than this are running.
+/// The limit on running moves, at which no new move starts.
 const MOVES_AT_ONCE: usize = 4;
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 

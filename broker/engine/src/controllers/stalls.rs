@@ -19,7 +19,7 @@ pub(super) struct Stalls {
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     registry: Arc<Registry>,
-    /// Streams without a quorum, by group.
+    /// The streams without a quorum by group, each with the time of its last report.
     lost: BTreeMap<u64, i64>,
     is_full: bool,
 }

@@ -51,7 +51,7 @@ pub(crate) struct Quotas {
     of_accounts: Mutex<BTreeMap<String, AccountQuotas>>,
     /// The accounts whose quotas the next update recomputes.
     stale: Mutex<BTreeSet<String>>,
-    /// Some limits have changed since [`Overcommit::check`].
+    /// Whether any limits have changed since the last [`Overcommit::check`].
     has_new_limits: AtomicBool,
     files: Arc<Quota>,
     memory: Arc<Quota>,
@@ -140,7 +140,7 @@ impl Quotas {
         *known = Report { serial: 0, usage };
     }
 
-    /// False if the peer has to send a full report.
+    /// Applies a peer's incremental report. Returns false if the peer must send a full report.
     pub(crate) fn amend_report(&self, peer: NodeId, serial: u64, changes: &UsageByAccount) -> bool {
         let mut elsewhere = self.elsewhere.lock();
         self.invalidate(changes.keys().cloned());

@@ -259,7 +259,7 @@ impl Driver {
         };
         let members = group.members();
         let here = self.engine.env().node();
-        // A rejoining replica is admitted like a new server. It may not know any members yet, whereas a removed one does.
+        // A rejoining replica is admitted like a new server. Unlike a removed replica, it may not know any members yet.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
         // A founder lists itself as a voter from the start, and may have been removed before it got a record.
         let is_recorded = self

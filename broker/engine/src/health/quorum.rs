@@ -45,7 +45,7 @@ pub struct QuorumReport {
     /// The number of streams with a replica on this server, and the number without one.
     pub held_count: usize,
     pub missing_count: usize,
-    /// The lists are given only on request.
+    /// The lists are filled only on request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub held: Vec<StreamReport>,
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -144,7 +144,7 @@ impl Job {
         Some(job)
     }
 
-    /// The memory that it takes.
+    /// The request's size in memory.
     pub fn size(&self) -> usize {
         size_of::<Job>()
             + self.subject.len()

@@ -15,7 +15,7 @@ use super::Job;
 
 /// How much later a request may reach one server than another.
 const SKEW: Duration = Duration::from_secs(1);
-/// The corresponding delay over a congested route.
+/// How much later a request may reach one server than another, over a congested route.
 const SKEW_MAX: Duration = Duration::from_secs(5);
 
 /// The leader of a stream. Returns `None` if it is unknown, or if the last known leader is this replica and it has
@@ -150,7 +150,7 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     }
 }
 
-/// The count of what leaders have sent to the local replica of the group responsible for a request; see [`Group::taken`].
+/// How much data leaders have sent to the local replica of the group that handles this request; see [`Group::taken`].
 pub fn taken(
     meta: &MetaGroup,
     registry: &Registry,
@@ -184,8 +184,8 @@ pub fn has_just_led(
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
 }
 
-/// If this server became the leader shortly before a request arrived, or later: the time of the election, and the
-/// servers that may have led before.
+/// Returns the election time and the possible earlier leaders, if this server was elected after a request arrived or
+/// shortly before.
 pub fn recent_predecessors(
     cluster: &Arc<Cluster>,
     account: &str,

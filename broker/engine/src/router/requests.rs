@@ -39,7 +39,7 @@ pub enum Admission {
     InDoubt,
     /// This server led until a moment ago. If it cannot respond, it forwards the request to the next leader.
     Late,
-    /// The request timed out waiting for a leader. If this server has no response, no other has one.
+    /// The request timed out waiting for a leader. If this server cannot respond, no other will.
     Overdue,
 }
 
@@ -209,7 +209,7 @@ impl Router {
         });
     }
 
-    /// Whether this server knows a request as executed. A new leader asks this before it executes the request.
+    /// Whether this server knows that a request was executed. A new leader asks this before it executes the request.
     pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
         Job::from_forwarded(request)
             .is_some_and(|job| self.cluster.env.executions.contains(job.id()))

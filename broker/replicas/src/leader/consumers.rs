@@ -45,7 +45,7 @@ const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
 /// How long the progress of a mirror's or source's consumer may be delayed. The copying stream tracks its own position.
 const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
 
-/// All deliveries of the stream, and which of them have something to do.
+/// The deliveries of all of the stream's consumers, with queues of those that have work.
 #[derive(Default)]
 pub struct Consumers {
     account: String,
@@ -66,7 +66,7 @@ pub struct Consumers {
     deadlines: BTreeSet<(i64, u32)>,
     reports: handover::Reports,
     phase: Phase,
-    /// Confirmations of acknowledgements and resets, due when the progress collected with them is committed.
+    /// Confirmations of acks and resets, which are sent once the progress collected with them is committed.
     confirmations: Vec<Outgoing>,
     /// Consumers that do not deliver until a request that creates or updates them is answered.
     held: BTreeSet<String>,
@@ -195,7 +195,8 @@ impl Consumers {
         self.get(name).map(|consumer| &consumer.delivery)
     }
 
-    /// The number of finished deliveries of each consumer whose replicated state has not reached that number yet.
+    /// Each consumer's count of finished deliveries, for the consumers whose replicated state has not reached that
+    /// count yet.
     pub fn finished(&mut self, replica: &Replica) -> Vec<(String, u64)> {
         self.touched
             .order

@@ -15,7 +15,7 @@ use crate::peer::{WaitingPulls, rpc};
 /// Longest wait for the consumers' progress to commit. The successor repeats the deliveries that were not committed.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pulls in one request to another server.
+/// The maximum number of pull requests in one RPC to another server.
 const REQUEST_PULLS_MAX: usize = 10_000;
 
 impl LocalStream {

@@ -35,7 +35,7 @@ pub struct Outbox {
     publishes: VecDeque<Proposal>,
     /// Atomic batches that are not complete.
     atomic: AtomicBatches,
-    /// Whether the last proposal was for one publisher.
+    /// Whether the last proposal had a single publisher.
     was_single: bool,
     /// No tick is proposed before this time.
     next_tick_ns: i64,

@@ -1,7 +1,7 @@
-//! Paces a sender by the connections of its receivers, also where those are on another server.
+//! Paces a sender by the backlog of its receivers' connections, even on other servers.
 //!
-//! The local backlog is looked up. For remote receivers the other servers are asked after every [`PROBE_BYTES`], while
-//! sending goes on within a window; small flows never ask.
+//! The local backlog is read directly. For remote receivers, the other servers are probed after every [`PROBE_BYTES`],
+//! while sending continues within a window. Small flows never probe.
 
 use std::sync::Arc;
 use std::time::Duration;

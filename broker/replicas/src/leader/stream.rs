@@ -18,7 +18,7 @@ pub struct LocalStream {
 
     pub gets: Gets,
     pub remote_pulls: RemotePulls,
-    /// Cloned by each pull or ack that is buffered for the next leader.
+    /// A counter of the pulls and acks that are buffered for the next leader. Each holds a clone.
     pub buffered: Arc<()>,
     pub updates: PendingUpdates,
 }

@@ -20,10 +20,10 @@ use crate::replica::acks::publish_reply;
 pub struct Subscriptions {
     bus: Arc<dyn Bus>,
     account: String,
-    /// The stream's subjects with their subscriptions.
+    /// The stream's subjects, each with its subscription.
     subjects: Vec<(String, SubscriptionId)>,
     requests: Vec<SubscriptionId>,
-    /// The direct gets that are answered, with their subscriptions.
+    /// The direct get subjects that are served, each with its subscription.
     direct: Vec<(String, SubscriptionId)>,
     gets: Arc<GetHandler>,
     rate_limit: Arc<RateLimit>,
@@ -206,7 +206,7 @@ impl Handler for Publishes {
     fn start_dry_run(&self, message: &Incoming<'_>) {
         if let Some(trace) = message.trace {
             let follower = trace.enter(&self.stream);
-            // A dry run beyond the limit only reports that the message reached the stream.
+            // If there are too many dry runs, the trace only reports that the message reached the stream.
             self.leadership.inbox.start_dry_run(message, follower).ok();
         }
     }

@@ -56,7 +56,7 @@ pub struct Assignment {
         with = "stored::optional"
     )]
     pub changed_from: Option<Box<StreamConfig>>,
-    /// Only in a super-cluster, or during a replacement.
+    /// The stream's special state, which it has only in a super-cluster or during a replacement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ownership: Option<Ownership>,
 }

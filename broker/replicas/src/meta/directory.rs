@@ -32,7 +32,7 @@ pub struct Member {
 #[serde(default)]
 pub struct Entry {
     pub state: EntryState,
-    /// Stays the same when the stream moves; 0 while it is only claimed.
+    /// The stream's creation time, which a move preserves. It is 0 while the name is only claimed.
     pub created_ns: i64,
     pub subjects: Vec<String>,
     /// Subjects that the stream has claimed and may be about to get.
@@ -185,7 +185,7 @@ impl Entry {
     }
 }
 
-/// Whether some subject matches a pattern of each.
+/// Whether any subject matches a pattern in both lists.
 pub fn overlap(ours: &[String], theirs: &[String]) -> bool {
     ours.iter().any(|one| {
         let mut others = theirs.iter();

@@ -1,4 +1,4 @@
-//! What one server passes to another on behalf of clients.
+//! The client messages and requests that one server forwards to another.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::bus::Incoming;
 
-/// Names a batch of one stream.
+/// Identifies a forwarded batch of one stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchId {
-    /// The start of the server that forwards it.
+    /// The start ID of the forwarding server.
     pub start: u64,
     pub number: u64,
 }
@@ -59,22 +59,22 @@ pub struct ForwardedRequest {
     pub hops: u8,
 }
 
-/// What identifies a request beside its reply subject, which a client of any account can copy.
+/// Identifies a request in addition to its reply subject, which a client of any account could copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestKey {
     pub account: String,
     pub subject: String,
 }
 
-/// Who waits at one consumer.
+/// The pull requests that wait at one consumer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WaitingPulls {
-    /// Of the stream.
+    /// The stream's group.
     pub group: u64,
     pub consumer: String,
-    /// Empty from feature level 3.
+    /// The waiting pulls below feature level 3. Empty from that level on.
     pub readers: Vec<Reader>,
-    /// Only from feature level 3.
+    /// The full report, which is sent only from feature level 3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub report: Option<PullReport>,
 }

@@ -1,4 +1,4 @@
-//! How requests and answers lie on a connection: `length: u32 LE, kind: u8, id: u64 LE, body`.
+//! The framing of requests and responses on a connection: `length: u32 LE, kind: u8, id: u64 LE, body`.
 
 use std::io;
 
@@ -11,11 +11,12 @@ const FRAME_BYTES_MAX: usize = 80 * 1024 * 1024;
 pub enum Kind {
     Request = 0,
     Answer = 1,
-    /// In place of an answer; the body is the reason as text. Level 1 peers close the connection on it.
+    /// An error in place of a response, with the reason as text in its body. Level 1 peers close the connection when
+    /// they get one.
     Error = 2,
 }
 
-/// Appends the start of a frame whose body is `prefix` and `rest_bytes` more.
+/// Appends a frame's header and `prefix`. The caller appends the remaining `rest_bytes` of the body.
 pub fn put_head(out: &mut BytesMut, kind: Kind, id: u64, prefix: &[u8], rest_bytes: usize) {
     out.put_u32_le((1 + 8 + prefix.len() + rest_bytes) as u32);
     out.put_u8(kind as u8);
@@ -38,7 +39,7 @@ pub fn split(input: &mut BytesMut) -> io::Result<Option<(Kind, u64, Bytes)>> {
     if input.len() < 4 + length {
         return Ok(None);
     }
-    // Copied: log entries live on in memory, and a slice would keep the whole read buffer with them.
+    // Copy the frame, because log entries stay in memory, and a slice would keep the whole read buffer alive.
     let mut frame = Bytes::copy_from_slice(&input[4..4 + length]);
     input.advance(4 + length);
     let kind = match frame.get_u8() {

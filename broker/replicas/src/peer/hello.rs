@@ -12,14 +12,14 @@ use crate::level::LevelRange;
 
 /// The node id as 16 hex digits, because not every JSON reader keeps 64-bit numbers.
 const NODE_KEY: &str = "weir_node";
-/// Absent at level 1.
+/// The key of the supported feature levels. It is omitted at level 1.
 const LEVELS_KEY: &str = "weir_levels";
 
-/// Absent in the first release.
+/// The key of the store's lineage. The first release omits it.
 const LINEAGE_KEY: &str = "weir_lineage";
-/// Absent unless there are any.
+/// The key of the fenced stores. It is omitted if there are none.
 const FENCED_STORES_KEY: &str = "weir_fenced_stores";
-/// Each is absent unless true.
+/// The keys of the store's state flags. Each is omitted unless it is true.
 const EMPTY_KEY: &str = "weir_empty";
 const RECOVERED_KEY: &str = "weir_recovered";
 
@@ -31,7 +31,7 @@ pub struct Hello {
     pub store: StoreState,
 }
 
-/// The cluster that a store belongs to, and those that forced recoveries replaced with it.
+/// The cluster that a store belongs to, and the earlier clusters that it replaced through forced recoveries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Lineage {
     pub cluster: Option<ClusterId>,
@@ -55,7 +55,7 @@ impl Lineage {
         other.cluster.is_some_and(|id| self.fenced.contains(&id))
     }
 
-    /// Lists the own cluster first; the list is empty before the store has one.
+    /// Adds the lineage to a hello. The store's own cluster comes first, and the list is empty until it has one.
     fn encode(&self, hello: &mut Value) {
         let ids = self.cluster.iter().chain(&self.fenced);
         hello[LINEAGE_KEY] = ids.map(ClusterId::to_string).collect();

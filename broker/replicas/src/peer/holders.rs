@@ -12,7 +12,8 @@ use crate::peer::{Rpc, rpc};
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const ONLINE_POLL: Duration = Duration::from_millis(250);
 
-/// `None` unless `node` leads the stream and answers in time. `here` handles the request if that is this server.
+/// Offers the batch to `node`, or calls `here` if that is this server. Returns `None` unless `node` leads the stream
+/// and responds in time.
 pub async fn offer<T>(
     env: &Env,
     node: NodeId,
@@ -25,7 +26,7 @@ pub async fn offer<T>(
     if !env.peers.is_online(node) {
         return None;
     }
-    // The stream has a new leader long before the call to a silent server times out.
+    // Give up when the server goes offline, because the stream elects a new leader long before the call would time out.
     let is_offline = async {
         while env.peers.is_online(node) {
             sleep(ONLINE_POLL).await;

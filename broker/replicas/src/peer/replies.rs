@@ -17,22 +17,23 @@ pub struct MessageCopy {
     pub payload: Vec<u8>,
 }
 
-/// A server's capacity that no messages take, and the size of some of its replicas.
+/// A server's free capacity, and the sizes of some of its replicas.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Space {
     pub free_file_bytes: u64,
     pub free_memory_bytes: u64,
-    /// By group.
+    /// The replicas' sizes, by group.
     pub replica_bytes: BTreeMap<u64, u64>,
 }
 
-/// How far one replica of a stream got.
+/// The end of one stream replica's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
     pub term: u64,
     pub index: u64,
     pub voter_sets: Vec<BTreeSet<NodeId>>,
-    /// The term and index at which an earlier replica on this server ended. It votes for no log before that.
+    /// The term and index at which an earlier replica on this server ended. The server does not vote for a candidate
+    /// with an older log.
     #[serde(default)]
     pub former_end: (u64, u64),
     /// A founder that has voted can no longer bootstrap the group.
@@ -47,7 +48,7 @@ pub struct LogEnd {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct AccountReport {
     pub usage: TierUsage,
-    /// Requests of the API, and those of them that were refused.
+    /// The total number of API requests, and the number that were refused.
     pub api_total: u64,
     pub api_errors: u64,
 }
@@ -57,16 +58,17 @@ pub struct AccountReport {
 pub struct DeadLetterReceipt {
     /// The letters up to this number are committed.
     pub through: u64,
-    /// Why the next one is not.
+    /// Why the next dead letter was not stored.
     pub error: Option<String>,
 }
 
-/// One server's report on a subject server: the groups that the reporter leads, and its own failed replicas.
+/// One server's report about another, the *subject*. It covers the groups that the reporter leads, and the reporter's
+/// own failed replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReports {
     /// Groups that keep a quorum of current replicas without the subject.
     pub holding: Vec<u64>,
-    /// Groups that do not, with the reason.
+    /// Groups that would lose their quorum without the subject, each with the reason.
     pub relying: Vec<(u64, String)>,
     /// Groups of two current replicas, which pause without the subject and lose nothing.
     #[serde(default)]
@@ -111,6 +113,6 @@ pub enum ImportTopic {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ImportPage {
     pub text: String,
-    /// Of the whole document, in bytes.
+    /// The length of the whole document, in bytes.
     pub length: usize,
 }

@@ -125,7 +125,7 @@ rpcs! {
     "level": AcceptedLevel {} -> Level;
     /// The callee's own clock in Unix nanoseconds, unless that is likely to be wrong.
     "time": Time {} -> Option<i64>;
-    /// The time that the callee goes by, without steps that are on probation. Only from feature level 3.
+    /// The time that the callee trusts, which excludes clock steps on probation. Only from feature level 3.
     "trusted_time": TrustedTime {} -> i64;
     /// The meta group's read index; `None` unless the callee is its leader.
     "meta_index": MetaReadIndex {} -> Option<u64>;
@@ -203,7 +203,7 @@ rpcs! {
     /// Describes the callee's client that sent an API request; null if it has none.
     "asker": DescribeRequester {
         reply: String,
-        /// Absent from level 1 callers, which get null.
+        /// Level 1 callers omit this, and get a null reply.
         #[serde(default)]
         request: RequestKey,
     } -> Value;
@@ -241,7 +241,8 @@ impl Request {
     }
 }
 
-/// Inside an internally tagged enum serde does not parse integer map keys, which tiers are; a JSON value does.
+/// Deserializes through a JSON value, because serde cannot parse integer map keys, such as tiers, inside an internally
+/// tagged enum.
 fn usage_by_account<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<BTreeMap<String, TierUsage>, D::Error> {
@@ -258,7 +259,7 @@ pub struct StoreDeadLetters {
 }
 
 impl StoreDeadLetters {
-    /// The first byte, which no JSON request has.
+    /// The first byte of the request. No JSON request starts with it.
     const KIND: u8 = 1;
 
     fn decode(encoded: Bytes) -> Result<Self, Damaged> {
@@ -292,7 +293,7 @@ impl Rpc for StoreDeadLetters {
 #[derive(Debug, Clone)]
 pub struct StoreCaptured {
     pub group: u64,
-    /// Each with its reply subject.
+    /// The messages, each with its reply subject.
     pub messages: Vec<(Publish, Option<Bytes>)>,
 }
 

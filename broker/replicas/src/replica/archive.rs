@@ -32,7 +32,7 @@ use crate::archive::{Archive, ArchiveError, Folder, Owners};
 use crate::level::Level;
 use crate::peer::rpc;
 
-/// Segments that each stage of a pass moves at most, so that one stream neither holds up the others nor fills the disk.
+/// The most segments that each stage of a pass moves, so that one stream neither delays the others nor fills the disk.
 const SEGMENTS_PER_STAGE: usize = 16;
 /// While a long backlog is archived, the minimum time between checkpoints that would free no file.
 const BUSY_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
@@ -63,7 +63,7 @@ struct PassMemory {
     listed_at: Option<Instant>,
     /// The members that did not answer when they were last asked about retired objects.
     silent: Vec<NodeId>,
-    /// Live objects that the last listing lacked.
+    /// Live objects that were missing from the last listing.
     unlisted: Vec<Object>,
     settling: Option<collect::Settling>,
     /// When the checkpoints for `settling` were last written.
@@ -84,7 +84,7 @@ struct Pass<'a> {
     /// Whether this replica needs all of its segments on disk.
     keeps_all: bool,
     is_current: bool,
-    /// The object that was last found complete.
+    /// The object that was most recently verified as complete.
     verified: Option<ObjectName>,
     has_more: bool,
 }

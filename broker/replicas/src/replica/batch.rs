@@ -57,7 +57,7 @@ impl PublishBatch {
         publishes.any(|(publish, reply)| place(publish, reply.as_ref()).is_some())
     }
 
-    /// For each publish, the subject that encodes its position in a fast batch, or an empty one.
+    /// For each publish, the subject that encodes its position in a fast batch. It is empty for other publishes.
     pub fn places(&self) -> Vec<Bytes> {
         let publishes = self.publishes.iter().zip(&self.replies);
         let places = publishes.map(|(publish, reply)| place(publish, reply.as_ref()));

@@ -14,7 +14,7 @@ use crate::memory;
 
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
-    /// The memory of its state.
+    /// The memory charged for the replica's state.
     pub(super) memory: Holding,
     storage: RwLock<Share>,
     /// The stream's open fast batches.
@@ -72,7 +72,8 @@ impl Replica {
         self.env.memory.pressure(self.memory_share(), hosts_replica)
     }
 
-    /// Checks the limits on storing `bytes` more. `adds_state` tells whether that takes memory beyond an index entry.
+    /// Checks the limits on storing `bytes` more. `adds_state` returns whether storing takes memory beyond an index
+    /// entry.
     pub fn check_growth(
         &self,
         bytes: u64,

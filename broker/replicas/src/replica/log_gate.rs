@@ -19,7 +19,8 @@ pub(super) struct LogGate {
 }
 
 impl LogGate {
-    /// Only commands that store messages are large. The others must pass, because they free space.
+    /// Whether the gate applies to an action. Only commands that store messages are large, and the others must pass
+    /// because they free space.
     pub(super) fn applies_to(action: &Action) -> bool {
         matches!(
             action,

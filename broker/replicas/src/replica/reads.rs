@@ -20,7 +20,7 @@ use crate::memory::Memory;
 /// The disk reads that one call may do without the lock, enough for a binary search. Further reads happen under the
 /// lock, so that the call ends even if its target keeps changing.
 const COLD_READS_MAX: usize = 64;
-/// The corresponding limit on the rounds of a [`Preload`], enough for all the messages that a command prefetches.
+/// The limit on the rounds of a [`Preload`]. It is enough for all the messages that a command prefetches.
 const ROUNDS_MAX: usize = 1024;
 /// A read that takes longer did not come from the page cache.
 const SLOW_READ: Duration = Duration::from_micros(500);

@@ -10,7 +10,7 @@ use messages::Filters;
 use super::Replica;
 use crate::level::Level;
 
-/// Whether the update needs a scan. Other streams than mirrors and sources need none, because they refused the header.
+/// Whether the update needs a scan. Only mirrors and sources do, because other streams have refused the header.
 pub fn needs_scan(replica: &Replica, desired: &StreamConfig) -> bool {
     let current = replica.config();
     desired.allow_msg_ttl

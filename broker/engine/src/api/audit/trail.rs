@@ -100,7 +100,8 @@ pub fn record(env: &Env, account: &str, subject: &str, client: &Value, response:
     let object = [event.target, event.stream, event.consumer];
     let object = Vec::from_iter(object.into_iter().filter(|it| !it.is_empty())).join(" > ");
     tracing::info!(account, action = event.action, ?object, user = ?event.user, client = ?event.client, host = event.host, "audit");
-    // Clients that watch all events with a wildcard expect only nats-server's.
+    // Require a literal subscription, because clients that watch all events with a wildcard expect only nats-server's
+    // events.
     if env.bus.has_literal_interest(account, AUDIT)
         && let Ok(payload) = serde_json::to_vec(&event)
     {

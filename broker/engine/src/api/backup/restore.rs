@@ -35,7 +35,7 @@ use crate::api::{Api, consumer_limits};
 
 /// How long a client may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
-/// Chunks that may wait. A client sends the next one when the last is confirmed.
+/// The maximum number of queued chunks. A client sends the next chunk when the previous one is confirmed.
 const WAITING_CHUNKS: usize = 16;
 /// The maximum size of one entry: the largest message, or a consumer's delivery state.
 const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;

@@ -49,7 +49,7 @@ impl Assignments {
         self.groups.contains(&folder.group) && !self.holders.contains_key(&folder.group)
     }
 
-    /// Whether the folder has the own objects of a former replica that was here, or on a server that has been removed.
+    /// Whether the folder holds the own objects of a former replica, either of this server or of a removed server.
     fn has_left(&self, folder: Folder, here: NodeId) -> bool {
         let node = NodeId(folder.owner);
         !folder.is_shared
@@ -133,7 +133,7 @@ impl Cleanup {
         }
     }
 
-    /// A full cleanup also searches the own folders of the replicas here.
+    /// Runs one cleanup. A full cleanup also searches the folders of this server's current replicas.
     async fn clean(
         &self,
 

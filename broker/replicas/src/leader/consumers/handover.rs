@@ -18,7 +18,8 @@ use crate::replica::Replica;
 /// The maximum number of one consumer's pull requests that are reported to the other replicas in case of a crash. Any
 /// further ones are reported as lost by the servers that forwarded them.
 const REPORTED_PULLS_MAX: usize = 1000;
-/// Pulls of one consumer that a transfer carries over. A longer queue is ended with a status.
+/// The maximum number of one consumer's pull requests that a transfer carries over. If there are more, they are ended
+/// with a status.
 const TRANSFERRED_PULLS_MAX: usize = 10_000;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

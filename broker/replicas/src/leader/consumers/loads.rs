@@ -16,7 +16,7 @@ const LOADS_MAX: usize = 64;
 pub(super) struct Loads {
     slots: Arc<Semaphore>,
     running: BTreeSet<u32>,
-    /// Consumers that found no free slot.
+    /// Consumers that wait for a free slot for their disk read.
     deferred: Queue,
     finished: Arc<Mutex<Vec<(u32, Load)>>>,
 }

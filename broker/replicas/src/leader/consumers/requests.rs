@@ -79,7 +79,7 @@ impl Consumers {
                 .is_some_and(|(_, one)| one.delivery.config().ack_policy != AckPolicy::None)
         };
         let Some(id) = id.filter(takes_acks) else {
-            // Send no "no responders" if a leafnode has interest: during a migration, the consumer may belong to a
+            // Do not reply "no responders" if a leafnode has interest. During a migration, the consumer may belong to a
             // stream of the same name in another domain.
             let is_unknown = |_: &Bytes| {
                 !replica

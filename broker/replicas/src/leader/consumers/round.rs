@@ -24,7 +24,7 @@ const READ_RETRY_NS: i64 = 100_000_000;
 const JOBS_MAX: usize = 16;
 /// Up to this many ready consumers always stay on the leader's task.
 const FEW_CONSUMERS: usize = 4;
-/// The work that is worth waking another worker for, in small messages.
+/// The minimum work that justifies waking another worker, in units of a small message.
 const JOB_COST: usize = 512;
 /// The fixed cost of one consumer's run, and the number of bytes that cost as much as one small message.
 const RUN_COST: usize = 4;
@@ -273,7 +273,7 @@ impl Job {
 }
 
 impl Run {
-    /// Returns the bytes of the messages that it has read.
+    /// Reads the consumer's next messages, and returns their total size.
     fn read(&mut self, round: &Round, machine: &StreamMachine) -> usize {
         let consumer = &mut self.entry.1;
         self.actions

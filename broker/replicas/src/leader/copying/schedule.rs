@@ -1,4 +1,4 @@
-//! Which sources have work, so that a round visits no others.
+//! Tracks which sources have work, so that a round visits only those.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -24,7 +24,7 @@ use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
 const MAX_IN_FLIGHT: usize = 16;
 /// The maximum number of unhandled bytes from one source. The excess is dropped and requested again.
 const MAX_ARRIVED_BYTES: usize = 64 * 1024 * 1024;
-/// The origin's consumer is asked to wait while a source has more than this that the log has not applied.
+/// The origin's consumer is paused while a source has more unapplied bytes than this.
 const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 /// Memory that a message takes besides its text.
 const MESSAGE_OVERHEAD_BYTES: usize = 192;

@@ -24,7 +24,7 @@ pub(super) struct Barrier {
     finished: Notify,
 }
 
-/// The number of the latest round in each state.
+/// The latest round number that has reached each stage.
 #[derive(Default)]
 struct Rounds {
     desired: u64,

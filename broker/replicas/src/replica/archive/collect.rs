@@ -31,7 +31,7 @@ pub(super) struct Settling {
     unchecked: Vec<Object>,
 }
 
-/// This replica needs no object that was retired up to this version of the table.
+/// The table version up to which this replica needs none of the retired objects.
 pub fn settled_version(replica: &Replica) -> u64 {
     match replica.env.archive {
         Some(_) => replica

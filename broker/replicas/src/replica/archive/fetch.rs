@@ -13,7 +13,7 @@ use super::{own_folder, shared_folder, with_files};
 use crate::archive::{Archive, ArchiveError, CopyHolder};
 use crate::replica::{Replica, repair};
 
-/// How long nothing is fetched for consumers after a failure.
+/// How long downloads for consumers pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often a read is repeated because its copy was evicted meanwhile.
 const READS_MAX: usize = 8;

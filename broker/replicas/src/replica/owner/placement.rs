@@ -24,7 +24,7 @@ impl Owner {
             return Err(MachineError::passing("a snapshot is being installed"));
         }
         if let Some(reason) = &state.failed {
-            // A command that was not applied must not count as done.
+            // Refuse the checkpoint, which would otherwise cover a command that was not applied.
             return Err(MachineError::new(reason.as_str()));
         }
         let blob = encode(&state.machine);

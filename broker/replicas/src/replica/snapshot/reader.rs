@@ -28,7 +28,7 @@ pub struct Reader {
     complete: bool,
     is_resumed: bool,
     sends_references: bool,
-    /// The latest disk read.
+    /// Keeps the result of the latest disk read in memory.
     loaded: Option<messages::Loaded>,
 }
 

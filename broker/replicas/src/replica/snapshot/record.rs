@@ -40,7 +40,7 @@ pub(super) struct End {
 /// Which messages the sender has.
 #[derive(Default)]
 pub(super) struct Summary {
-    /// `None` from a sender that left nothing out.
+    /// The sender's message count. `None` if it left nothing out.
     pub messages: Option<u64>,
     /// No command after this index has erased a message.
     pub erased_until: u64,

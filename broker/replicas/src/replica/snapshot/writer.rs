@@ -41,7 +41,7 @@ const STAGING_TTL: Duration = Duration::from_secs(600);
 /// The state that earlier transfers to this replica have left for the next.
 #[derive(Default)]
 pub(in crate::replica) struct Staging {
-    /// Numbers the writers; only the latest may write.
+    /// The number of the latest writer, which is the only one that may write.
     writer: u64,
     staged: Option<Staged>,
     /// This replica's messages are not a prefix of its leader's.
@@ -533,7 +533,7 @@ impl SnapshotWriter for Writer {
         if staging.writer != self.number {
             return Err(MachineError::new("superseded by a newer snapshot transfer"));
         }
-        // Staged files are not part of the tracked state.
+        // Request a sweep explicitly, because changes to staged files are not tracked.
         replica.activity.revisit(Duty::Sweep);
         self.input.extend_from_slice(&chunk);
         while let Some(head) = self.input.first_chunk::<4>() {
