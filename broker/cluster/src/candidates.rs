@@ -33,7 +33,8 @@ impl Candidates {
                 .filter(|node| standing.is_member(meta, *node))
                 .collect()
         });
-        // A server whose admission was abandoned keeps its record, but may never return.
+        // Skip a server that began to join but never became a voter, and is now offline. The meta state still lists it,
+        // but it may never return.
         let is_abandoned = |node: NodeId, load: &Load| {
             load.replicas.streams == 0 && !standing.is_voter(node) && !servers.is_online(node)
         };
@@ -52,8 +53,8 @@ impl Candidates {
             .collect();
         let group = servers.meta.group();
         let (by_node, free_memory_bytes) = servers.meta.read(|meta| {
-            // A store that is replacing another counts as offline until it votes. If the former store returned before
-            // that, it would get the new store's replicas.
+            // A store that is replacing another counts as offline until it is a voter. Otherwise the former store could
+            // return first, and would get the replicas that were placed on the new one.
             let is_contested =
                 |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
             let has_disk = |node| group.as_ref().is_none_or(|group| group.may_lead(node));

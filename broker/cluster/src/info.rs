@@ -147,7 +147,8 @@ impl Servers {
         })
     }
 
-    /// The members of a group as a follower sees them, without itself unless there is no leader.
+    /// The status of a group's voters, as far as a follower knows it. This server is included only while there is no
+    /// leader.
     fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<ReplicaStatus> {
         let here = self.env.node();
         let voters = group.members().voters.into_iter();

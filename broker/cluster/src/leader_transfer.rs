@@ -22,7 +22,8 @@ pub async fn hand_over_all(servers: &Servers, registry: &Registry, is_stopping: 
             if let Some(group) = local.replica.group()
                 && let Some(target) = successor(servers, group, |_| true)
             {
-                // A successor that is left without a quorum could neither serve nor end the waiting pulls.
+                // At shutdown, skip the orderly handover if the other replicas have no quorum: the successor could
+                // neither serve nor end the waiting pulls.
                 let transfer = match is_stopping && !others_have_quorum(servers, group) {
                     true => group.transfer_leader(Some(target)).await,
                     false => {

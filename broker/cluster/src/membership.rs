@@ -112,8 +112,8 @@ impl MembershipChanges {
         if voters.contains(&node) || meta.read(|meta| meta.retiring().contains(&node)) {
             return Ok(());
         }
-        // As a learner, the server finds the leader and reports its facts. That record shows which store it replaces,
-        // if any.
+        // Add the server as a learner, so that it finds the leader and reports its facts. Its record in the meta state
+        // then shows which store it replaces, if any.
         group.add_learner(node).await?;
         // Wait for the record before making the server a voter, except at level 1. A level 1 server turns JetStream off
         // if it sees another voter with its name, so the old voter must be replaced at once.
@@ -124,7 +124,8 @@ impl MembershipChanges {
         let namesakes: Vec<NodeId> = meta.read(|meta| {
             let servers = meta.servers().iter();
             let named = servers.filter(|(other, facts)| **other != node && facts.name == name);
-            // A founder votes from the start, and may have lost its store before it got a record.
+            // Include the store that had this name at bootstrap. It was a voter from the start, and may have been lost
+            // before the meta state recorded it.
             let unrecorded = founder.filter(|it| *it != node && !meta.servers().contains_key(it));
             named.map(|(other, _)| *other).chain(unrecorded).collect()
         });

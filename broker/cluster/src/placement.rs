@@ -190,7 +190,8 @@ fn overlap<'a>(servers: impl IntoIterator<Item = &'a Candidate>) -> Overlap {
 /// Why a server cannot hold a replica, regardless of which other servers are chosen.
 fn objection(candidate: &Candidate, required: &Requirements<'_>) -> Option<Reason> {
     let mismatch = tag_mismatch(&candidate.tags, required.tags);
-    // A replica that is offline for a while is no reason to build another one.
+    // A server that already holds a replica stays eligible while it is offline, so that a short outage does not rebuild
+    // the replica elsewhere.
     if mismatch.is_some() || required.keep.contains(&candidate.node) {
         mismatch
     } else if candidate.free_bytes < required.bytes {

@@ -162,7 +162,7 @@ pub(crate) struct Driver<P> {
     is_paused: bool,
     /// Nothing is read until it has elapsed.
     waiting: Option<Pin<Box<Sleep>>>,
-    /// Nor until this queue has room.
+    /// Nothing is read until the queue that this waiter polls has room.
     waiter: Option<Box<Waiter>>,
     /// Created when a link first needs it.
     paused_subscriptions: Option<Arc<PausedSubscriptions>>,
@@ -251,7 +251,8 @@ impl<P: Protocol> Driver<P> {
         let has_more = !matches!(&self.leftover[..], b"" | b"PING\r\n");
         let socket = self.socket.as_deref().filter(|_| !has_more);
         unless_closed(&self.connection, socket, self.protocol.login(options)).await?;
-        // It may have been verified against old claims, before it was a member of its account.
+        // If claims changed during the login, it may have been verified against the old ones. The connection was not in
+        // its account yet, so the change did not reauthenticate it.
         let has_account = matches!(self.connection.kind, OriginKind::Client | OriginKind::Leaf);
         if has_account && self.claim_changes.load(Ordering::Acquire) != claim_changes {
             self.connection.signal(signal::REAUTHENTICATE);
@@ -565,7 +566,8 @@ impl<P: Protocol> Driver<P> {
             let paused = self.paused_subscriptions.get_or_insert_default();
             paused.pause(&self.connection, notice);
         }
-        // A leafnode link belongs to one account. It waits itself unless its notices are enough.
+        // A link that accounts share never waits. A leafnode link belongs to one account, so it waits unless it can ask
+        // its peer to pause the publishers and the ticket is not urgent.
         let waits = |ticket: &budget::Ticket| {
             !self.connection.is_shared() && (ticket.is_urgent || !sends_notices)
         };

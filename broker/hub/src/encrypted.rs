@@ -44,7 +44,7 @@ const RECORD_BYTES: usize = 16 * 1024;
 
 /// The keys, certificates and record buffer of a session.
 const SESSION_BYTES: usize = 8 * 1024;
-/// The same during the handshake.
+/// The estimated memory of a session during its handshake.
 const HANDSHAKE_BYTES: u64 = 7 * 1024;
 
 thread_local! {
@@ -57,7 +57,7 @@ pub(crate) struct Encrypted {
     session: Connection,
     /// Received ciphertext whose plaintext did not fit into the caller's buffer.
     unread: Vec<u8>,
-    /// About as many bytes as the session has yet to write.
+    /// An estimate of the bytes that the session has yet to write.
     unwritten: usize,
 }
 

@@ -244,7 +244,8 @@ fn spawn_flushes(flush: &Arc<SharedFlush>, threads: usize) {
     let Ok(runtime) = tokio::runtime::Handle::try_current() else {
         return;
     };
-    // This worker is one of the threads, but the task that it spawns last stays in its LIFO slot.
+    // The current worker counts as one of `threads`. It still needs a task, because the last one spawned stays in its
+    // LIFO slot and wakes no other worker.
     let tasks = threads.min(runtime.metrics().num_workers());
     if tasks > 1 {
         for flush in std::iter::repeat_n(flush.clone(), tasks) {

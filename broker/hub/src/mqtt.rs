@@ -40,7 +40,8 @@ use routing::{Router, rate::Rate};
 
 /// Time for CONNECT where no authentication timeout applies.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections beyond `max_connections` whose CONNECT is awaited, to refuse it in their protocol version. Any more are closed at once.
+/// The limit on connections beyond `max_connections` that are kept open until their CONNECT, so that they can be
+/// refused in their own protocol version. Any more are closed at once.
 const REFUSALS_MAX: usize = 1024;
 const DISCONNECT_POLL: Duration = Duration::from_millis(10);
 

@@ -2,19 +2,19 @@
 //!
 //! Every page is a function from [`Sources`], the live parts of a server, and its options to a
 //! structure with nats-server's JSON keys; [`serve`] puts them on HTTP and the server's system
-//! services put them on the bus. The crate changes nothing and remembers nothing but how often it
-//! was asked. Only `metrics` knows Prometheus.
+//! services put them on the bus. The crate changes no server state, and counts the requests that it
+//! serves. Only `metrics` knows Prometheus.
 //!
-//! Questions that probes and rolling restarts ask have three answers:
+//! Probes and rolling restarts use three endpoints:
 //!
-//! | question | ask |
+//! | Question | Request |
 //! |---|---|
-//! | has the process started, is it alive (a broker that catches up is) | `/healthz?js-enabled-only=true` |
-//! | does it take clients, whatever becomes of JetStream | `/healthz?js-server-only=true` |
-//! | does it take part in the cluster: JetStream has recovered and knows its meta leader | `/healthz?js-meta-only=true` |
-//! | are all its streams in order, too | `/healthz` |
-//! | can it be stopped now, and has it caught up | `/safez`, see [`safez`] |
-//! | has it a quorum, and what would a forced recovery keep | `/quorumz`, see [`engine::QuorumReport`] |
+//! | Is the process alive, even if it is still catching up? | `/healthz?js-enabled-only=true` |
+//! | Does it accept clients, regardless of JetStream's state? | `/healthz?js-server-only=true` |
+//! | Has JetStream recovered, and does it know its meta leader? | `/healthz?js-meta-only=true` |
+//! | Are all of its streams healthy too? | `/healthz` |
+//! | Can it be stopped now, and has it caught up? | `/safez`, see [`safez`] |
+//! | Does it have a quorum, and what would a forced recovery keep? | `/quorumz`, see [`engine::QuorumReport`] |
 //!
 //! Start with [`varz::varz`], then `http`.
 

@@ -38,7 +38,7 @@ pub(crate) struct AssignedStream {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Assignment {
-    /// Distinguishes it from an earlier stream or consumer of the same name.
+    /// The creation time, which distinguishes it from an earlier stream or consumer of the same name.
     pub(crate) created: String,
     pub(crate) config: Value,
     pub(crate) group: Group,

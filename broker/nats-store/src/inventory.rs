@@ -51,7 +51,7 @@ pub(crate) struct StreamReplica {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamState {
     pub messages: u64,
-    /// As a server counts them.
+    /// The size of the messages, as a server counts it.
     pub bytes: u64,
     pub first_seq: u64,
     pub last_seq: u64,

@@ -60,7 +60,8 @@ impl PlannedStream {
         format!("{}/{}", self.account, self.name)
     }
 
-    /// As a backup has them. The origins get new creation times, so no position names its origin's identity.
+    /// The source positions in the format of a backup. The identities are empty, because imported origins get new
+    /// creation times.
     pub fn positions(&self) -> Value {
         let positions = self.source_positions.iter();
         positions
@@ -289,8 +290,9 @@ impl<'a> Planner<'a> {
                     .to_owned(),
             );
         }
-        // Entries that a former leader has only in its log were never committed. With the same last sequence, the
-        // replica with fewer messages has applied more deletions. Equal replicas take turns, which spreads the work.
+        // Prefer a replica without uncommitted entries: those that only a former leader's log has were never committed.
+        // With the same last sequence, the replica with fewer messages has applied more deletions. Ties rotate among
+        // the stores, which spreads the work.
         let term = found.replicas.iter().map(|(_, it)| it.term).max();
         let rank = |(store, replica): &&(usize, &StreamReplica)| {
             let is_committed = replica.logged_messages == 0 || Some(replica.term) == term;

@@ -71,7 +71,7 @@ struct Stored {
     last_seq: u64,
     /// Nothing was appended since the index was written.
     is_current: bool,
-    /// And no block was deleted.
+    /// The index is current, and no block was deleted since it was written.
     is_complete: bool,
 }
 
@@ -100,7 +100,8 @@ impl Stored {
         })
     }
 
-    /// A block that is gone although removing several messages would have appended a record, unless they expired.
+    /// The first indexed block that is missing although it held several live messages. Removing those would have
+    /// appended a record, unless they expired.
     fn lost_block(&self) -> Option<u32> {
         let mut after_seq = 0;
         self.indexed_blocks.iter().find_map(|(number, last_seq)| {
@@ -152,7 +153,8 @@ fn outline(log: &Log) -> Result<Outline, Error> {
 struct History<'a> {
     folder: &'a Folder,
     config: &'a StreamConfig,
-    /// When the configuration was written, until the first later message. Other limits may have applied before.
+    /// The time at which the configuration was written. It is cleared at the first later message. Earlier messages may
+    /// have been subject to other limits.
     configured_ns: Option<i64>,
     live: Live,
     positions: Positions,

@@ -49,7 +49,8 @@ impl Decoder {
         let field = |value: &Value| value.as_u64().unwrap_or(0);
         let command = match item {
             Item::Snapshot([SNAPSHOT_MAGIC, _version, state @ ..]) => {
-                // It follows the count, the size and the range of the messages.
+                // The number of rejected proposals is the fifth field, after the message count, the size, and the first
+                // and last sequence.
                 let input = &mut &*state;
                 let rejected = (0..5).try_fold(0, |_, _| number(input))?;
                 Some(Command::Snapshot { rejected })
@@ -78,7 +79,7 @@ impl Decoder {
             Item::Command([PURGE, text @ ..]) => {
                 let purge = json(text)?;
                 let (request, last_seq) = (&purge["request"], field(&purge["last_seq"]));
-                // One that keeps a count cannot be repeated, so nats-server does not replay it either.
+                // Skip a purge with `keep`. It is not idempotent, so nats-server does not replay it either.
                 (field(&request["keep"]) == 0).then(|| Command::Purge {
                     filter: request["filter"].as_str().unwrap_or_default().to_owned(),
                     through_seq: field(&request["seq"]).wrapping_sub(1).min(last_seq),

@@ -26,7 +26,8 @@ use crate::{
     outbound::{CHUNK_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
 };
 
-/// A small backlog is checked in steps of this, so that shared counters stay off the path of a single message.
+/// A small backlog is checked only each time it grows by this many bytes, so that a single message touches no shared
+/// counter.
 const CHECK_STEP_BYTES: usize = 16 * 1024;
 /// A publisher is slowed down slightly when a target's backlog exceeds `max_pending` divided by this.
 const BEHIND_SHARE: usize = 32;
@@ -52,7 +53,8 @@ impl Account {
                 is_remote |= sub.remote().is_some();
                 is_congested(sub)
             };
-            // One slow member must not stop a queue group, but a route carries the messages of others too.
+            // A queue group is congested only if all of its local members are, so that one slow member cannot stop it.
+            // One congested route is enough, because it also carries other traffic.
             let is_congested = matches.plain().any(&mut is_congested)
                 || matches.queues().any(|queue| {
                     queue.remote().any(&mut is_congested)
@@ -131,8 +133,8 @@ fn apply_backpressure(
         target.set_full(true);
     }
     let is_scarce = holds_scarce_memory(out);
-    // Only senders that cannot wait flood an account. A link that all accounts share is closed only when the whole pool
-    // is exhausted.
+    // Close a blocked connection if its account is flooded, which only senders that cannot wait can cause. A link that
+    // all accounts share is closed only when the whole pool is exhausted.
     out.lacked_memory |= is_scarce
         && out.writer == Writer::Blocked
         && out.share().is_flooded()

@@ -129,7 +129,8 @@ pub(crate) fn reply_prefix(link: &Link, message: &Message<'_>) -> Option<ReplyPr
             let own = account
                 .has_new_interest(&reply)
                 .then_some(mesh.reply_prefix);
-            // A service may relay a request with the reply subject that it was shown.
+            // Prefer a remembered prefix, because a service may relay a request with the unprefixed reply subject that
+            // it received.
             account.reply_routes.get(&reply).or(own)
         }),
     }
@@ -179,7 +180,8 @@ pub(crate) fn encode(
         (false, _) => (0, payload),
     };
     let has_passes = !link.is_nats_server_route();
-    // nats-server would give a message that is passed on to its plain subscribers again.
+    // Without a pass count, do not forward a message a second time: nats-server would deliver it to its plain
+    // subscribers again.
     while has_passes || passes == 0 {
         let (now, later) = queues.split_at(fitting(queues, spare_bytes));
         let mut origin = smallvec::SmallVec::<[u8; 64]>::new();

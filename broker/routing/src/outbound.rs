@@ -22,8 +22,8 @@ use self::payload::Payload;
 pub(crate) use self::payload::SharedBody;
 use crate::traffic::{Tally, Traffic};
 
-/// A chunk is closed when it has this many bytes; the next message starts another. Somewhat more than
-/// one read brings in, so that what one read sends to one target is one write.
+/// A chunk is closed when it has this many bytes; the next message starts another. It is somewhat larger than one
+/// socket read, so that the messages of one read reach each target in a single write.
 pub(crate) const CHUNK_BYTES: usize = 288 * 1024;
 /// Chunks kept by one thread for reuse.
 const POOL_CHUNKS: usize = 8;
@@ -93,7 +93,8 @@ pub struct Outbound {
     sent: u64,
     /// The capacity of all chunks. Shared payloads have their own charge.
     capacity: usize,
-    /// Follows `capacity`, unless the queue holds a few bytes that are about to be written.
+    /// The memory charge for `capacity`. It is not updated while the queue holds only a few bytes that are about to be
+    /// written.
     memory: Holding,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
@@ -110,7 +111,8 @@ pub struct Outbound {
     pub bytes: u64,
     /// The messages that consumers have delivered, and that the peer may therefore acknowledge.
     pub(crate) consumer_deliveries: u64,
-    /// The total of a client's account, and the part of `messages` and `bytes` that has been added to it.
+    /// The traffic total of a client's account. `reported` is the part of `messages` and `bytes` that has been added to
+    /// it.
     total: Option<Arc<Tally>>,
     reported: Traffic,
 }
@@ -254,7 +256,8 @@ impl Outbound {
             return;
         }
         self.next_check = 0;
-        // A reused buffer would stay nearly empty for as long as the backlog lasts.
+        // Copy the line out of an oversized pooled buffer, which would otherwise stay nearly empty for as long as the
+        // backlog lasts.
         let line = (self.tail.capacity() > 4 * self.tail.len()).then(|| self.tail.clone());
         if let Some(line) = line {
             self.grow(line.capacity(), 0);
@@ -290,7 +293,8 @@ impl Outbound {
         } else if self.tail.is_empty() {
             None
         } else if self.share().is_congested() {
-            // The subscribers of one subject grow in step. Doubling them all would flood the account with one message.
+            // Grow in small steps. The queues of one subject's subscribers fill together, so doubling them all for one
+            // message would flood the account.
             let small = (self.capacity / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
             Some(Vec::with_capacity(size.max(small)))
         } else if self.tail.len() + size > CHUNK_BYTES {

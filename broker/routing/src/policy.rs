@@ -33,7 +33,7 @@ pub enum Tier {
     Leafnode,
     /// The one with the lowest round-trip time.
     Gateway,
-    /// The sender chose this server, whose last member has left since.
+    /// Used only if the sender chose this server, and its last local member has left since.
     Fallback,
     Never,
 }

@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 
 const WITHOUT_JETSTREAM_KEY: &str = "weir_without_jetstream";
 
-/// Tells the other servers that this one will not run JetStream, or withdraws that. JetStream must be off.
+/// Announces to the other servers that this one will not run JetStream, or withdraws the announcement if `is_without`
+/// is false. JetStream must be off.
 pub fn declare_without_jetstream(hub: &Arc<Hub>, is_without: bool) {
     hub.routes.set_info_extra(match is_without {
         true => json!({ WITHOUT_JETSTREAM_KEY: true }),

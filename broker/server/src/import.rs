@@ -201,7 +201,8 @@ impl Import {
                 .as_ref()
                 .is_some_and(|it| it.inventory.is_empty());
             if is_empty && !stages.not_importing.is_empty() {
-                // A new server joins an ordinary cluster. If that was meant to import, its other servers still wait.
+                // This is a new, empty server that joins a cluster which is not importing. If that cluster was meant to
+                // import, its other servers keep waiting.
                 return Ok(());
             }
             if let Some(reason) = stages.reason_to_wait() {

@@ -141,7 +141,8 @@ impl JetStream {
             executions: Default::default(),
             random: Random::new(rand::random()),
             level,
-            // Before any stream leads: session stores and the targets of moves listen there.
+            // The system account must be known before any stream has a leader, because session stores and the targets
+            // of moves subscribe in it.
             system: system_account::name(options).into(),
             archive: archive.transpose().context("jetstream archive")?,
         };

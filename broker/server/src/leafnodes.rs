@@ -40,7 +40,7 @@ pub fn hub_options(
     let defaults = options.default_jetstream_domain.iter();
     let open = defaults.filter(|(_, domain)| domain.is_empty());
     let open: Vec<String> = open.map(|(account, _)| account.clone()).collect();
-    // Otherwise both sides would execute each request.
+    // Only accounts without local JetStream use the hub's. Otherwise both sides would execute each request.
     let using_hub = open
         .iter()
         .filter(|it| !crate::accounts::may_have_jetstream(options, it));

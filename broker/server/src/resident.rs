@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use budget::{Holding, Pool, Purpose};
 
-/// Stands for the process in the metrics of accounts.
+/// The account name under which metrics show this charge.
 const ACCOUNT: &str = "(process)";
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The same while less than a quarter of the limit is resident.
+/// The check interval while less than a quarter of the limit is resident.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 struct Excess {

@@ -83,7 +83,8 @@ impl Switch {
         self.import_status.lock().clone()
     }
 
-    /// While there is a status, an unfinished import may be opened, and the server is not healthy.
+    /// Sets or clears the import status. While it is set, the store of an unfinished import may be opened, and the
+    /// server reports as unhealthy.
     pub fn set_import_status(&self, status: Option<&str>) {
         *self.import_status.lock() = status.map(str::to_owned);
     }

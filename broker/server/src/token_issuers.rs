@@ -53,7 +53,8 @@ impl TokenIssuers {
                 None => {
                     let source = Source::open(&issuer.keys)
                         .with_context(|| format!("token issuer {:?}", issuer.name))?;
-                    // Its provider may be down, so it starts with the keys that were last fetched from there.
+                    // Start with the keys that were last fetched from the same source, because the provider may be
+                    // down.
                     let mut former = previous.0.iter();
                     if let Some((_, former)) =
                         former.find(|(it, _)| it.keys.source == issuer.keys.source)
@@ -95,7 +96,8 @@ impl TokenIssuers {
         self.0.iter().map(rule).collect()
     }
 
-    /// Asks for a refresh of an issuer's keys, and waits for it unless it has to wait for a pause.
+    /// Requests a refresh of an issuer's keys, and waits for it. Returns at once if the refresher is in its pause after
+    /// the last refresh.
     pub async fn request_refresh(&self, name: &str) {
         let found = self.0.iter().find(|(issuer, _)| issuer.name == name);
         let Some((_, refresher)) = found.filter(|(_, it)| it.task.get().is_some()) else {

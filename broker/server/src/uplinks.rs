@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use engine::Running;
 use hub::{Hub, LeafRemoteStatus};
 
-/// Delays expire, remotes are reloaded and JetStream restarts without a change of any link.
+/// Polling is needed because an expired delay, a reload of the remotes and a JetStream restart cause no link event.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the remotes as long as the hub exists.

@@ -150,7 +150,8 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     }
 }
 
-/// How much data leaders have sent to the local replica of the group that handles this request; see [`Group::taken`].
+/// The count of [`Group::taken`] for the local replica that handles this request: that of the stream, or else that of
+/// the meta group. It grows whenever a leader sends the replica data.
 pub fn taken(
     meta: &MetaGroup,
     registry: &Registry,

@@ -87,7 +87,8 @@ impl Clients {
         self.broadcast(false);
     }
 
-    /// Asks those clients to leave. Later updates do not ask again, since libraries call a handler each time.
+    /// Sends clients a lame duck INFO, which asks them to reconnect elsewhere. Later updates omit the flag, because
+    /// client libraries call their lame duck handler each time they see it.
     pub(crate) fn announce_lame_duck(&self) {
         self.broadcast(true);
     }

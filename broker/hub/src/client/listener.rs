@@ -232,7 +232,7 @@ pub(crate) async fn negotiate_tls(
         .accept_tls(stream, &tls, greeting.cid, greeting.peer)
         .await
     {
-        // In a task of its own, so that the connection does not keep the handshake's much larger one.
+        // Serve the client on a new task, so that the much larger handshake task can be freed.
         Some(io) => drop(task_cpu::spawn(
             "client",
             clients.start(io, greeting, handshake_first).run(),

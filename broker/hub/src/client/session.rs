@@ -203,7 +203,8 @@ impl Session {
         }
     }
 
-    /// A message waits once, so that it keeps its place among the waiting publishers.
+    /// Whether a large message must wait for a paused link. Each message waits at most once, so that it keeps its place
+    /// among the waiting publishers.
     #[cold]
     fn waits_for_link(&mut self, publish: &Publish<'_>) -> bool {
         let (subject, bytes) = (&*publish.subject, publish.message.len());
@@ -327,7 +328,8 @@ impl Session {
         Ok(())
     }
 
-    /// A stream ignores a device's message that is marked for it. When a client publishes that again, it is a new one.
+    /// Publishes a message without its MQTT capture header. Streams ignore messages with that header, but one that a
+    /// client republishes is a new message and must be stored.
     #[cold]
     fn publish_unmarked(&mut self, publish: &Publish<'_>) {
         if wire::headers::get(publish.headers(), wire::mqtt::CAPTURED).is_none() {

@@ -16,9 +16,10 @@ use crate::{stream::AsyncStream, transport::Transport};
 
 /// A peer that is silent for this long in the middle of an operation is closed if its account is short of that memory.
 const STALL_MAX: Duration = Duration::from_secs(10);
-/// Time between further checks of that.
+/// The interval at which a peer that has been silent for [`STALL_MAX`] is checked again.
 const STALL_RECHECK: Duration = Duration::from_millis(500);
-/// The buffer of a long operation starts at this size, and grows to so many times the bytes that have arrived.
+/// The buffer of a long operation starts at this size, and grows to [`GROWTH_FACTOR`] times the bytes that have
+/// arrived.
 const FIRST_STEP_BYTES: usize = 64 * 1024;
 const GROWTH_FACTOR: usize = 4;
 /// A connection that holds part of an operation is closed when it has waited this long for the memory for the rest. Such
@@ -58,11 +59,13 @@ impl<'a> InboundBudget<'a> {
         }
     }
 
-    /// Two sizes of the account's queues. Below the first, buffers grow as their bytes arrive, so that slow senders hold
-    /// little. Up to the second, an operation gets all of its memory at once, so that it can finish.
+    /// Two thresholds for the memory in the account's queues. Below the first, buffers grow as their bytes arrive, so
+    /// that slow senders hold little. Up to the second, an operation gets all of its memory at once, so that it can
+    /// finish.
     fn input_limits(self, share: &Share) -> [u64; 2] {
         let sixteenths = match self {
-            // Strangers and throttled senders hold their memory for long.
+            // Unauthenticated and rate-limited senders get lower thresholds, because they hold their memory for a long
+            // time.
             InboundBudget::Anonymous => [1, 2],
             InboundBudget::Account {
                 is_rate_limited: true,

@@ -9,17 +9,17 @@ use routing::backpressure::Lag;
 pub(super) const READ_BYTES_MAX: usize = 256 * 1024;
 /// A subscriber with a backlog gets long writes anyway, so longer reads would only take memory.
 const READ_BYTES_MIN: usize = 64 * 1024;
-/// What the read size regains with each read that meets no backlog.
+/// The read size grows by this much after each read whose subscribers have no backlog.
 const READ_BYTES_STEP: usize = 2 * 1024;
 /// How long a publisher waits when a subscriber falls behind: long enough for the subscriber to catch up while its
 /// backlog is still small.
 const PAUSE: Duration = Duration::from_millis(1);
 /// A publisher that sends less than this at a time is assumed to do request-reply, not bulk publishing.
 const FLOOD_BYTES: usize = 16 * 1024;
-/// How long a publisher waits when a subscriber is about to be closed as a slow consumer: at least this long,
+/// The minimum time that a publisher waits when a subscriber is about to be closed as a slow consumer.
 const STALL: Duration = Duration::from_millis(4);
-/// and this long for each 64 KiB that it has sent. That is nats-server's longest stall, so a subscriber that keeps up
-/// there does so here.
+/// The length of that stall for each 64 KiB that the publisher has sent. It equals nats-server's longest stall, so a
+/// subscriber that keeps up with nats-server also keeps up here.
 const STALL_PER_64_KIB: Duration = Duration::from_millis(10);
 
 /// The size of the next read, after one of at most `current` bytes met `lag`.
@@ -27,7 +27,8 @@ pub(super) fn next_read_bytes(current: usize, lag: Lag) -> usize {
     match lag {
         Lag::None => READ_BYTES_MAX.min(current + READ_BYTES_STEP),
         Lag::Backlog | Lag::Behind => READ_BYTES_MIN,
-        // Short reads would prolong the stalls until a subscriber that has stopped is closed.
+        // Use long reads: with short ones, the publisher would be stalled more often before a stuck subscriber reaches
+        // its limit and is closed.
         Lag::Critical => READ_BYTES_MAX,
     }
 }

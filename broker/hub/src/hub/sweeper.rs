@@ -49,8 +49,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const RTT_STALE: Duration = Duration::from_secs(3600);
 /// A socket that has been full for this long is written again at every tick.
 const WRITE_RETRY: Duration = Duration::from_millis(500);
-/// Write deadlines that a link may take while its peer is heard. A proxy on a slow path reopens its receive window in
-/// steps of 64 KiB or more, so the socket accepts nothing for long although data flows.
+/// The factor by which a link's write deadline is extended while data still arrives from its peer. A proxy on a slow
+/// path reopens its receive window in steps of 64 KiB or more, so the socket can accept nothing for a long time
+/// although data flows.
 const LIVE_LINK_DEADLINES: u32 = 9;
 /// Longest pause between two client disconnects in lame duck mode.
 const DRAIN_PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -168,7 +169,7 @@ impl Policy {
 #[derive(Default)]
 struct ClientChecks {
     timers: Timers,
-    /// The timers were computed with these: for other clients, and for those over WebSocket.
+    /// The policies from which the timers were computed: that of ordinary clients, then that of WebSocket clients.
     policies: Option<[Policy; 2]>,
 }
 

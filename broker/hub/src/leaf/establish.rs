@@ -43,7 +43,8 @@ struct Peer {
     has_headers: bool,
     max_message: usize,
     is_isolated: bool,
-    /// It may have an empty `default_js_domain` for the account.
+    /// The peer may send JetStream API requests without a domain prefix, as it does if the account has an empty
+    /// `default_js_domain`.
     sends_api: bool,
     /// Its permissions, expressed like a client's.
     rules: PermissionRules,
@@ -121,7 +122,8 @@ impl LeafSession {
             has_headers: options.headers,
             max_message: usize::MAX,
             is_isolated: options.isolate,
-            // A nats-server does not say whether it will. It holds the requests back itself if not.
+            // A nats-server does not announce this. Assume that it may, because it filters those requests itself
+            // otherwise.
             sends_api: options.weir_sends_api || options.weir_link == 0 && !options.is_hub,
             rules,
         };
@@ -305,7 +307,8 @@ impl LeafSession {
             ]
             .concat()
         });
-        // Of two sites that are each other's hub, only one returns markers, so that always the same link closes.
+        // If two sites are each other's hub, only one of them sends loop markers back, so that the same link closes
+        // every time.
         let own_site = (
             leaves.cluster_name(),
             &leaves.shared.options().server.server_id,
@@ -353,7 +356,7 @@ impl LeafSession {
             connection.set_account(&mut facts, Some(account.clone()));
             facts.was_admitted = true;
         }
-        // A leafnode follows the pauses of the hub that it has dialled.
+        // Pause notices go only from a hub to a leafnode that dialled it.
         let is_hub = response.is_some() && peer.kind == LinkKind::Spoke;
         let knows_pauses = peer.server.weir_link >= crate::link::VERSION_WITH_PAUSES;
         connection.set_trait(routing::connection::traits::NOTICES, is_hub && knows_pauses);
@@ -367,7 +370,8 @@ impl LeafSession {
         };
         leaves.table.lock().links.insert(connection.id, established);
         let login = connection.facts.lock().login.clone();
-        // The driver does this at a login, which a dialled link does not have.
+        // Charge the outbound queue to the account. The driver normally does that at login, but a link that this server
+        // dialled has no login.
         connection.out.lock().charge_to(account.share());
         self.bound = Some(Box::new(Bound {
             throttle: login.map(|login| Throttle::new(&account, connection.clone(), &login)),

@@ -1,7 +1,8 @@
-//! Breaks a loop of links, which shows when an account's marker comes back to its server.
+//! Detects and breaks loops of leafnode links. A loop exists when an account's loop marker subscription comes back to
+//! its own server.
 //!
-//! The marker comes back on every link of the loop, and on the newest as soon as that is bound. An older link therefore
-//! waits for the marker to be withdrawn, so that a wrong remote does not take working links down.
+//! The marker comes back on every link of the loop, and on the newest as soon as that link is bound. An older link
+//! therefore waits for the marker to be withdrawn, so that a misconfigured remote does not take working links down.
 
 use std::{
     sync::{Arc, Weak},
@@ -17,7 +18,7 @@ use crate::close;
 
 /// A link up to this age closes at once.
 const NEW_LINK_AGE: Duration = Duration::from_millis(50);
-/// An older one waits as long as it has existed, and at most this long. Messages circle meanwhile.
+/// An older link waits for as long as it has existed, up to this limit. Messages keep looping meanwhile.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct LoopWatch {

@@ -18,7 +18,8 @@ use crate::{close, link::RemoteServer};
 const ANSWER_TIME: Duration = Duration::from_millis(250);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A digest of the names that the links of one leafnode have in common. Servers of a cluster exchange it.
+/// Identifies a leafnode across reconnects: a hash of its server name, its cluster name and the accounts at both ends.
+/// The servers of a cluster exchange it.
 pub(super) type Identity = String;
 
 /// `None` if the peer did not name itself and its account.

@@ -46,7 +46,8 @@ pub(super) fn message_limit(login: &Login, account: &Account, server: &Limits) -
     }
 }
 
-/// The same for a hub that announces only its `max_payload`: nats-server, or an older release.
+/// The largest message that may be sent to a hub that announces only its `max_payload`, as nats-server and older
+/// releases do.
 pub(super) fn implied_message_limit(hub: &ServerInfo) -> usize {
     match usize::try_from(hub.max_payload) {
         Ok(0) | Err(_) => usize::MAX,
@@ -182,8 +183,9 @@ impl LeafSession {
         }
     }
 
-    /// A stream ignores a device's message that is marked for it. Only brokers of the stream's own cluster write that mark, and
-    /// their messages do not return over a leafnode link, so one that arrives here was published again.
+    /// Receives a message without its MQTT capture header, which would make streams ignore it. Only brokers of the
+    /// stream's own cluster write that header, and their messages never return over a leafnode link. So a message that
+    /// arrives with it was republished.
     fn receive_unmarked(&mut self, message: &route::Message<'_>) -> Result<(), Error> {
         match wire::mqtt::without_capture_mark(message.headers(), message.payload()) {
             None => self.receive(message),

@@ -47,7 +47,8 @@ pub(crate) fn leaf_filter(
 ) -> Filter {
     let own = shared.jetstream();
     let is_system = account == shared.router.system_account();
-    // A server without JetStream may be routed to some that have it. It says so with their domain, or with the hint.
+    // A server without JetStream may have routes to servers that run it. It indicates that by configuring their domain,
+    // or with the hint `will_extend`.
     let is_in_system = own.is_on || !own.domain.is_empty() || leafnodes.will_extend;
     let shares_domain = is_in_system && own.domain == remote.domain;
     // Only the side that dials knows whether another of its links carries the system account. If none does, its own

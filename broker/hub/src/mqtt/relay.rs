@@ -24,13 +24,14 @@ use tokio::time::{Instant, MissedTickBehavior};
 const DEFAULT_REPLICAS: usize = 3;
 /// Time between two attempts to create the stream.
 const CREATE_MS: u64 = 1000;
-/// While the waiting frames have so many bytes, the relay's task dispatches them, which frees the store's or the route's.
-/// Fewer are not worth a wake-up, and with more the sender has to be slowed down.
+/// The range of queued frame bytes in which dispatching is handed to the relay's task, which frees the task of the
+/// store or route. Fewer bytes are not worth a wake-up. With more, the sender dispatches them itself, which slows it
+/// down.
 const HANDOFF_BYTES: Range<usize> = 4 << 10..1 << 20;
-/// Bytes of publishes that wait for streams, from which a connection may have only one of them. So a stream without a
-/// leader does not stop the devices that publish elsewhere.
+/// Once this many bytes of publishes wait for streams, each connection may have only one such publish in flight. A
+/// stream without a leader then does not stop the devices that publish to other streams.
 const THROTTLE_WRITE_BYTES: usize = 8 << 20;
-/// From so many, all connections stop reading.
+/// Once this many bytes of publishes wait for streams, all connections stop reading.
 const MAX_WRITE_BYTES: usize = 32 << 20;
 
 /// Error codes of the JetStream API.

@@ -442,7 +442,7 @@ impl Session {
         } else {
             self.backlog.extend(events);
         }
-        // A device that was taken over is often gone, and its socket full.
+        // Drop the deliveries if the socket is full: a device whose session was taken over is often gone.
         if is_closed && self.host.connection.is_blocked() {
             self.backlog
                 .retain(|event| !matches!(event, Event::Deliver(_)));

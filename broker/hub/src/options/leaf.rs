@@ -110,7 +110,7 @@ pub struct RemoteSettings {
     pub deny_exports: Vec<String>,
     /// The interest of this server's other leafnodes is not sent to the remote.
     pub isolate: bool,
-    /// Asks the remote for the same.
+    /// Asks the remote not to send the interest of its other leafnodes either.
     pub request_isolation: bool,
     pub compression: Compression,
     pub websocket_compression: bool,

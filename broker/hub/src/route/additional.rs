@@ -78,7 +78,8 @@ async fn maintain_one(
         if let Some(current) = routes.options() {
             cluster = current;
         }
-        // Several servers may share one address, so it does not always lead to this server.
+        // Alternate between the first connection's remote address and the advertised one. Several servers may share an
+        // address, so it does not always lead to the same peer.
         let address = match backoff.failures % 2 {
             0 => location.remote_address.to_string(),
             _ => location.advertised.clone(),

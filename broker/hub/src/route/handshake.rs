@@ -38,7 +38,8 @@ use crate::{
 const LINE_MAX_BYTES: usize = 1024 * 1024;
 /// Bytes read at once while looking for that line.
 const READ_BYTES: usize = 4096;
-/// With TLS, the dialler starts. One that has not after this time is a release before 0.3.0, which waits for a plain INFO.
+/// How long to wait for the dialler's TLS ClientHello. A dialler that has sent none by then is a release before 0.3.0,
+/// which expects a plaintext INFO first.
 const CLIENT_HELLO_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A connection to another server that has not become a route yet.
@@ -371,7 +372,8 @@ impl Routes {
         (!theirs.is_empty()).then(|| CurrentLevel::new(cluster.compression.level(&theirs, None)))
     }
 
-    /// The same for nats-server, by the INFO at the start of `early`. If that only negotiates compression, it is removed.
+    /// The compression level for a connection to nats-server, from the INFO at the start of `early`. That INFO is
+    /// removed if it only negotiates compression.
     fn level_for_nats_server(
         &self,
         early: &mut Vec<u8>,

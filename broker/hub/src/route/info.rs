@@ -57,7 +57,7 @@ pub(super) struct PeerInfo {
     pub link_version: u64,
     pub has_jetstream: bool,
     pub is_nats_server: bool,
-    /// From nats-server: about a gateway or a connection for one account, and not about a server to route to.
+    /// The INFO is from nats-server and describes a gateway or a connection for one account, not a server to route to.
     pub is_irrelevant: bool,
     pub links: Advertisements,
     /// Its desired connection pool.

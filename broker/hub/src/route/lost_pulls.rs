@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 const RETRY: Duration = Duration::from_millis(100);
 /// How long a pull waits for a replica of its stream.
 const WAIT_MAX: Duration = Duration::from_secs(15);
-/// Pulls that wait for that. Beyond it, the oldest are dropped.
+/// The limit on pulls that wait for a replica. Beyond it, the oldest are dropped.
 const WAITING_MAX: usize = 10_000;
 
 /// For a route that has closed, or whose server has become unresponsive.
@@ -22,7 +22,8 @@ pub(super) fn report(link: Arc<Link>) {
 
 async fn run(link: Arc<Link>) {
     let mut waiting: VecDeque<(Instant, Interrupted)> = VecDeque::new();
-    // Pulls keep going to an unresponsive server until another one takes them.
+    // Keep collecting pulls while the route is open but unresponsive, because they are still sent on it until another
+    // server takes over.
     let mut takes_pulls = true;
     while takes_pulls || !waiting.is_empty() {
         let now = Instant::now();

@@ -19,10 +19,10 @@ use super::{
     info::{PeerInfo, info_line},
 };
 
-/// The start of the error with which it gives up the connection for its system account.
+/// The start of the error with which nats-server gives up its dedicated connection for the system account.
 pub(super) const NO_DEDICATED_ROUTE: &str = "Not possible to have a dedicated route";
 
-/// It dials again as soon as a route is closed, so a refusal waits this long.
+/// How long a refusal of nats-server is delayed, because it dials again as soon as a route is closed.
 pub(super) const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 pub(super) const JETSTREAM_REFUSAL: &str =
     "Weir cannot join a JetStream cluster of nats-server; see weir migrate";
@@ -76,7 +76,8 @@ impl Routes {
         }
     }
 
-    /// Makes them negotiate compression again. Their INFO does not say whether they would now agree to it.
+    /// Closes the routes to nats-servers, so that compression is negotiated again. Their INFO does not show whether
+    /// they would now agree to it.
     pub(super) fn reconnect_nats_servers(&self) {
         let table = self.table.lock();
         for peer in table.peers.values().filter(|peer| peer.info.is_nats_server) {

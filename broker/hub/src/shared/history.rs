@@ -147,7 +147,8 @@ impl Shared {
         }
     }
 
-    /// Every connection that a limit has closed is counted here, unless its account has refused it and counted that.
+    /// Counts a connection that was closed because of a limit. One that its account refused is skipped, because the
+    /// account has counted it.
     fn count_forced_close(&self, connection: &Connection, reason: CloseReason) {
         let facts = connection.facts.lock();
         let (account, was_admitted) = (facts.account.clone(), facts.was_admitted);

@@ -57,7 +57,8 @@ impl Tcp {
         }
     }
 
-    /// `None` unless writes are being retried and the socket has room or has failed.
+    /// Writes directly to the socket after [`Tcp::retry_writes`], ignoring its reported readiness. Returns `None` if no
+    /// retry was requested or the socket is still full.
     #[inline]
     fn retried_write(&self, pieces: &[IoSlice<'_>]) -> Option<io::Result<usize>> {
         if !self.ignores_readiness.load(Relaxed) {

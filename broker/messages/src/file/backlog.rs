@@ -88,7 +88,8 @@ impl Backlog {
         }
     }
 
-    /// Drops what is queued for a segment that has no messages any more. During a write, that is left to the next one.
+    /// Drops the queued writes of a segment that has no messages left. If a write is in progress, the segment is only
+    /// marked, and the next write drops them.
     pub(super) fn discard(&self, segment: &SegmentWriter) {
         let Some(_turn) = self.turn.try_lock() else {
             segment.queue.lock().is_discarded = true;

@@ -99,7 +99,7 @@ pub struct PendingIndexes {
     pub growing_bytes: u64,
     /// Roughly the size of the list of segments, which is also part of every checkpoint.
     pub segment_list_bytes: u64,
-    /// Opening had to read the indexes of many segments, which a checkpoint would spare the next start.
+    /// Opening the store had to read the indexes of many segments. A checkpoint would save the next start that work.
     pub is_overdue: bool,
     /// The part of the indexes that exceeds the size of a segment. It grows steadily, so it can be charged in advance.
     pub reserved_bytes: u64,

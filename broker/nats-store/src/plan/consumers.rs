@@ -115,7 +115,8 @@ impl Planner<'_> {
         Ok(Some(best))
     }
 
-    /// For a consumer without a stored state, which `is_expected` if it kept it in memory or never wrote it.
+    /// The state to import for a consumer that has no stored state. `is_expected` means that this is normal, because
+    /// the consumer kept its state in memory or never wrote it.
     fn initial_state(
         &mut self,
         label: &str,

@@ -205,8 +205,8 @@ impl Assignment {
         }
     }
 
-    /// This staged stream as the replacement of `live`; `None` if it was not staged for `live`, or `live` cannot be
-    /// replaced now.
+    /// The assignment that this staged stream gets when it replaces `live`. `None` if it was not staged for `live`, or
+    /// `live` cannot be replaced now.
     pub fn in_place_of(&self, live: &Assignment) -> Option<Assignment> {
         let is_for_it = matches!(self.ownership, Some(Ownership::Staged { replaces, .. }) if replaces == live.group);
         (is_for_it && live.ownership.is_none()).then(|| Assignment {

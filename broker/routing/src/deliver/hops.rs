@@ -54,7 +54,7 @@ impl<'a> Hop<'a> {
         let link = &*remote.link;
         let from = message.relayed.and_then(|relayed| relayed.site);
         let is_echo = from.is_some() && from == remote.site.as_ref().map(|site| site.as_bytes());
-        // A message that a hub imports is not an echo for the spoke's other account.
+        // A message may return to its spoke through an import, because it is then for another account there.
         let is_echo = is_echo && (import.is_none() || link.kind != LinkKind::Spoke);
         if is_echo || link.connection.is_closed() || sub.denies(&message.subject) {
             return None;
@@ -174,7 +174,8 @@ fn send_on<F: MaybeTrace>(
     if let (Some(reply), true) = (message.reply, connection.has_trait(traits::REPLIES)) {
         connection.grant_reply(&reply);
     }
-    // Before the connection is locked: these may read the account's interest, under whose lock interest is announced.
+    // Call these before locking the connection, because they may lock the account's interest. Announcements lock the
+    // interest first and then the connection.
     link.note_pull(message, queues);
     let prefix = reply_prefix(link, message);
     let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)

@@ -93,7 +93,7 @@ impl Notice {
         interest.account.take_if(|_| link.kind == OriginKind::Leaf);
         let mut line = Vec::new();
         route::encode::pause(&mut line, &interest, is_paused);
-        // A longer interest was not announced either.
+        // Skip a line that is too long. The interest itself was then too long to be announced.
         if line.len() <= FIELDS_BYTES_MAX {
             link.send(line.len(), |out| out.extend_from_slice(&line));
         }

@@ -100,7 +100,7 @@ impl Inbound {
             shown: fields.shown.as_deref(),
         };
         authorize(Principal::Link(link), envelope)?;
-        // A spoke could divert any subject with a prefix of its choice.
+        // Ignore the prefix from an untrusted link, because a spoke could use it to divert any subject.
         let reply_prefix = fields.reply_prefix.filter(|_| link.is_trusted());
         if let Some(reply) = fields.reply.as_deref() {
             if let Some(prefix) = reply_prefix {
@@ -200,7 +200,8 @@ fn deliver_mapped(
         return;
     };
     if link.ingress_group().is_some() {
-        // The hub sent it to this server alone, which serves the whole cluster with it.
+        // The hub sent the message to only this server of the cluster. Treat it as coming from a spoke, so that it is
+        // forwarded to the others.
         relayed.from = LinkKind::Spoke;
         relayed
             .reply_prefix

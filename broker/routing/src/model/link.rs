@@ -61,8 +61,8 @@ pub enum Dialect {
         is_isolated: bool,
         /// The peer's loop markers are sent back to it if it is also a spoke of this server or cluster.
         returns_markers: bool,
-        /// Every server of a clustered spoke has the same mappings and imports, and must not each get the message. They
-        /// announce those subjects as this queue group.
+        /// The queue group in which a clustered spoke announces the subjects of its mappings and imports. All of its
+        /// servers have the same ones, and only one of them may receive each message.
         ingress_group: Option<Box<[u8]>>,
         /// The peer's limit on the bytes of headers and payload. It closes the link if a message exceeds it.
         max_message: AtomicUsize,

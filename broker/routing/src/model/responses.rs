@@ -15,7 +15,7 @@ use crate::{reserved, worklist::Reminder};
 /// The lengths of an account's prefix and of a token.
 const PREFIX_LEN: usize = 6;
 const TOKEN_LEN: usize = 11;
-/// Imports through which a reply subject is followed back to its requester.
+/// The limit on the imports through which a reply subject is followed back to its requester.
 const MAX_REPLY_HOPS: usize = 8;
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 

@@ -222,7 +222,8 @@ fn local_subject(import: &Import, renaming: Option<&Renaming>) -> Vec<u8> {
         .to_vec()
 }
 
-/// An export without its access list, which may name every account and on which no binding depends.
+/// A copy of an export without its access list. The list can be as long as the number of accounts, and no binding
+/// depends on it.
 fn terms(export: &Export) -> Export {
     Export {
         access: Access::Accounts(Vec::new()),

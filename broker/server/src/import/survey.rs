@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// Space beyond the messages, for their indexes and the WAL.
 const MARGIN_PERCENT: u64 = 10;
-/// Problems that one error lists.
+/// The maximum number of problems that one error message lists.
 const LISTED_MAX: usize = 20;
 
 #[derive(Serialize, Deserialize)]
@@ -124,8 +124,8 @@ fn replicas(stream: &PlannedStream) -> usize {
         .map_or(1, |count| count.max(1) as usize)
 }
 
-/// The bytes that are needed and available, if the file streams do not fit: on a server, those that every server holds,
-/// or else all replicas in the cluster.
+/// The needed and the available bytes, if the file streams do not fit. It first checks the streams that every server
+/// holds against the smallest server, and then all replicas against the whole cluster.
 fn shortage(
     plan: &Plan,
     size: impl Fn(&PlannedStream) -> u64,

@@ -184,7 +184,7 @@ impl Requester {
     }
 
     fn send(&mut self, subject: &str, payload: Bytes) {
-        // A leader takes two requests with one reply subject for copies of each other.
+        // Use a new reply subject each time, because a leader treats requests with the same one as duplicates.
         let reply = format!("{}.{:x}", self.inbox, rand::random::<u64>());
         let request = Outgoing {
             reply: Some(reply.into()),

@@ -60,7 +60,7 @@ pub fn set_aside(store_dir: &Path, identity: &Identity) -> anyhow::Result<()> {
         .context("the store has no parent directory")?;
     let mut aside = (1..).map(|copy| parent.join(format!("fenced-{}-{copy}", identity.node)));
     let aside = aside.find(|dir| !dir.exists()).unwrap_or_default();
-    // The layout lets `store_dir` name the new directory.
+    // Keep the `jetstream` subdirectory, so that the new directory can be used as a `store_dir`.
     let moved = DiskFs
         .create_dir_all(&aside)
         .and_then(|()| DiskFs.rename(store_dir, &aside.join("jetstream")))

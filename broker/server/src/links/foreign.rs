@@ -13,7 +13,7 @@ use super::Links;
 use crate::fencing::Fenced;
 
 const POLL: Duration = Duration::from_millis(250);
-/// How long a server counts after it has left. A survivor leaves while it restarts for its recovery.
+/// How long a disconnected server is remembered. The survivor of a forced recovery disconnects while it restarts.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// The stores of recently disconnected servers, by server name.

@@ -166,7 +166,7 @@ async fn discover(client: &HttpClient, issuer: &str) -> anyhow::Result<String> {
         "{url} is for the issuer {:?}",
         found.issuer
     );
-    // An issuer on another host must not direct requests to this one's plain HTTP ports.
+    // An HTTPS issuer must not name a plain HTTP URL, or it could direct requests to this host's local ports.
     let is_downgrade = issuer.starts_with("https:") && !found.jwks_uri.starts_with("https:");
     ensure!(
         is_key_url(&found.jwks_uri) && !is_downgrade,

@@ -15,7 +15,8 @@ use crate::login::{
 
 /// The newest version of the client protocol.
 const PROTOCOL_MAX: i64 = 1;
-/// For each reserved connection of an account's management user.
+/// The number of subscriptions that each reserved connection of an account's management user may have, regardless of
+/// limits.
 const RESERVED_SUBSCRIPTIONS: usize = 16;
 
 impl Session {

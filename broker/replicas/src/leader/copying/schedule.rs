@@ -16,7 +16,7 @@ pub(super) struct Schedule {
     by_deadline: BTreeSet<(i64, Key)>,
 }
 
-/// Makes the leader run one source.
+/// Marks one mirror or source as ready, and wakes the leader's task to run it.
 #[derive(Clone)]
 pub(super) struct Waker {
     key: Key,

@@ -28,7 +28,7 @@ pub(crate) struct Forwarded {
     text: Box<[u8]>,
     subject_len: usize,
     reply_len: usize,
-    /// The age of the route's connection.
+    /// When the pull was sent, in milliseconds since the route's connection started.
     pub(crate) sent_ms: u64,
     /// See [`received`].
     pub(crate) received_before: Option<u64>,

@@ -34,8 +34,8 @@ impl LaneScheduler {
         }
     }
 
-    /// The leases to record before `fact`: one for each message that the fact settles while a worker is still
-    /// processing it.
+    /// The leases to record before `fact` is applied. If `fact` acknowledges or removes a message that a worker is
+    /// still processing, a lease keeps the message's lane occupied.
     pub(in crate::consumer) fn leases_before(
         &self,
         fact: &Fact,
