@@ -47,7 +47,8 @@ pub(crate) struct Stored {
     through_seq: u64,
     live: SequenceSet,
     segments: Vec<Segment>,
-    /// An earlier reading of this backup. The next one adds messages to it, if the stream's limits admit both.
+    /// The result of an earlier read of this stream in the same backup. The next read adds its messages to it, if the
+    /// stream's limits allow both.
     extended: Option<(Stream, Index)>,
     /// An upper bound for the part of the stream's size that is in newly stored messages.
     added_bytes: u64,
@@ -190,7 +191,8 @@ pub(crate) async fn capture(
     }
 }
 
-/// A value that was replaced before it was read is missing, and so is its successor.
+/// The number of values that the snapshot missed. If a value is replaced before it is read, the snapshot has neither it
+/// nor its successor.
 fn missed_values(info: &StreamInfo, stored: &Stored) -> u64 {
     match order::rewrites_messages(&info.config) {
         true => info.state.messages.saturating_sub(stored.live.count()),
@@ -220,7 +222,7 @@ fn extend(stored: &mut Stored, info: &mut StreamInfo, files: &mut Files) -> bool
     if replaces || exceeds("max_msgs", all.count()) || exceeds("max_bytes", bytes_at_most) {
         return false;
     }
-    // The consumers stay as they were, so they have not finished any of the added messages.
+    // Keep the consumer states of the earlier read, in which none of the added messages is acknowledged.
     (stored.live, files.consumers) = (all, index.consumers);
     info.state.first_seq = earlier.first_seq.min(info.state.first_seq);
     info.state.bytes = bytes_at_most;

@@ -22,7 +22,8 @@ pub struct Chosen {
     pub manifest: Manifest,
     /// The last backup that had finished by [`Selector::covering_ns`].
     pub(crate) earlier: Option<Manifest>,
-    /// The latest backup of the series, if it was passed over because it lacks something that is wanted by name.
+    /// The latest backup of the series, if it was skipped because it lacks an account, namespace or stream that the
+    /// restore names.
     pub(crate) passed_over: Option<String>,
 }
 
@@ -100,7 +101,7 @@ impl Repository {
         }
     }
 
-    /// Refuses to choose between backups of different data.
+    /// Chooses the backup to restore. Fails if the candidates are backups of different data.
     pub async fn choose(&self, selector: &Selector, wanted: &Wanted) -> Result<Chosen> {
         let (id, passed_over) = match &selector.id {
             Some(id) => (id.clone(), None),
@@ -133,8 +134,9 @@ impl Repository {
         })
     }
 
-    /// The selector's series, the latest first and never empty, and whether each backup has all that is wanted by name.
-    /// An unreadable manifest that may be the wanted one is an error: an older backup is never chosen in its place.
+    /// The backups of the selector's series, latest first and never empty. Each has a flag for whether it holds
+    /// everything that the restore names. An unreadable manifest is an error if it may be the requested backup, so that
+    /// an older one is never chosen in its place.
     async fn series(&self, selector: &Selector, wanted: &Wanted) -> Result<Vec<(Summary, bool)>> {
         let mut found = Vec::new();
         let mut is_final = false;

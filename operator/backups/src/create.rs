@@ -74,7 +74,8 @@ async fn create_locked(
     let mut attempts = 1..ATTEMPTS_MAX;
     let mut streams = loop {
         let (streams, unread) = read_streams(repository, &found, &parents, &mut uploads).await?;
-        // Another survey shows whether a dead-letter stream or a copy was added. A silent account would only delay it.
+        // List the streams again, to detect a dead-letter stream or a copy that was added meanwhile. Skip that if
+        // something was unreadable, because an unresponsive account would only cause a delay.
         let (now, unsurveyed) = match unread.is_empty() {
             true => survey(accounts, &mut request, &parents).await,
             false => Default::default(),
@@ -206,7 +207,8 @@ async fn infos<'a>(
     found
 }
 
-/// The latest copy of each stream by label, back to the last complete backup of the same source and names.
+/// The latest saved copy of each stream, by label. It searches the backups with the same series, source and selected
+/// names, back to the last complete one.
 async fn previous_streams(
     repository: &Repository,
     request: &Request,

@@ -55,7 +55,7 @@ pub(crate) async fn identify(repository: &Repository, new: &Manifest) -> Result<
         .clone())
 }
 
-/// Whether the old backup has a stream that was used, and that the new one does not report as missing.
+/// Whether the old backup has a stream that ever held a message, and that the new backup does not report as missing.
 fn could_displace(new: &Summary, old: &Manifest) -> bool {
     let mut used = old.streams.iter().filter(|stream| stream.last_seq > 0);
     used.any(|stream| !new.absent.iter().any(|part| part.includes(stream)))

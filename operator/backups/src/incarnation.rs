@@ -74,7 +74,8 @@ pub(crate) async fn have_same_message(
     found.is_ok_and(|found| found == Some(own))
 }
 
-/// The last backup of each incarnation, with the stream's label, if it has messages there.
+/// For each incarnation of a stream: the ID of its last backup, and the stream's label. An incarnation that is empty in
+/// its last backup has no entry.
 #[derive(Default)]
 pub(crate) struct LastBackups(HashMap<(String, String), (String, String)>);
 
@@ -97,7 +98,8 @@ impl LastBackups {
     }
 }
 
-/// Fails if a requested stream has replaced one with a higher sequence that an earlier backup still holds.
+/// Fails if a requested stream was recreated, and an earlier backup holds its predecessor with more messages and a
+/// higher last sequence.
 pub(crate) async fn check_not_replaced(
     repository: &Repository,
     chosen: &Manifest,

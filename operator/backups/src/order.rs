@@ -12,7 +12,8 @@ use serde_json::Value;
 
 /// The longest chain of streams that is ordered. The limit also breaks cycles.
 const DEPTH_MAX: usize = 32;
-/// How often one stream is read. If messages still move past the backup then, it is incomplete.
+/// The limit on reads of one stream. If messages still move into it unsaved after that many, it is reported as
+/// incomplete.
 const READS_MAX: u32 = 8;
 const DEAD_LETTER_ORIGINS: &str = "weir.dev/dead-letters-from";
 const MQTT_JOURNAL: &str = "$MQTT_state";
@@ -32,8 +33,8 @@ enum Flow {
     Redrive,
 }
 
-/// A constraint that one stream is read before another. For a flow that removes messages, the stream that they leave is
-/// read first.
+/// An ordering constraint: stream `first` is read before stream `then`. If the flow removes messages from a stream,
+/// that stream is `first`.
 #[derive(Clone, Copy)]
 struct Precedence {
     first: usize,
@@ -81,7 +82,8 @@ fn precedences(nodes: &[Node<'_>]) -> Vec<Precedence> {
     all
 }
 
-/// A stream that can now receive messages moved out of one of the streams in `before`, and could not then.
+/// Finds a stream that has become the destination of messages that move out of one of the streams in `before`. Returns
+/// its index in `now`.
 pub(crate) fn new_destination(before: &[Node<'_>], now: &[Node<'_>]) -> Option<usize> {
     fn moves<'a>(nodes: &[Node<'a>]) -> impl Iterator<Item = ([(&'a str, &'a str); 2], usize)> {
         let all = precedences(nodes)
@@ -115,7 +117,8 @@ pub(crate) struct Reading {
     /// The streams to read, each with its round and place.
     due: BTreeSet<(u32, usize, usize)>,
     round: u32,
-    /// The first round may lack messages even if none was redriven.
+    /// A flow other than a redrive caused a second round, so the first round may lack messages even if none was
+    /// redriven.
     pub has_other_cycle: bool,
 }
 
@@ -149,10 +152,10 @@ impl Reading {
         Some(at)
     }
 
-    /// Notes that a stream was read. If messages have left it that the backup lacks, `lost_age` is the most time that they
-    /// can have spent in it.
+    /// Records that a stream was read, and schedules further reads. `lost_age` is set if messages left the stream
+    /// before they were saved, and is the longest time that they can have spent in it.
     ///
-    /// Returns the streams to which such messages may have gone, and which cannot be read again.
+    /// Returns the streams that may have received such messages but have reached [`READS_MAX`].
     pub fn note(&mut self, read: usize, lost_age: Option<Duration>) -> Vec<usize> {
         let mut exhausted = Vec::new();
         for &Precedence { first, then, flow } in &self.precedences {
@@ -184,8 +187,8 @@ pub(crate) fn for_restore(nodes: &[Node<'_>]) -> Vec<usize> {
     ranks(nodes.len(), &Vec::from_iter(edges))
 }
 
-/// Lowers the `ends` of mirrors that passed their origins during the backup. A mirror that was already beyond that
-/// point in `before` has a different history, and keeps all of its messages.
+/// Lowers the last sequences in `ends` of mirrors that overtook their origins during the backup. A mirror that was
+/// already ahead in `before`, at the start, has a different history and keeps all of its messages.
 pub(crate) fn align_mirrors(nodes: &[Node<'_>], before: &[u64], ends: &mut [u64]) {
     let mut links = links(nodes);
     links.retain(|(copy, _)| nodes[*copy].2["mirror"].is_object());

@@ -466,8 +466,8 @@ impl std::fmt::Display for Conflict {
     }
 }
 
-/// Removes the restore's mark from a stream. An application can create an existing stream only with an identical
-/// configuration.
+/// Removes [`RUN_KEY`] from a stream's metadata. Otherwise an application's request to create the stream would fail,
+/// because the configurations would differ.
 async fn unmark(account: &Account, name: &str) -> Result<()> {
     let mut config = account.api.stream(name).await?.config;
     if let Some(metadata) = config["metadata"].as_object_mut() {

@@ -96,7 +96,7 @@ pub(crate) async fn read_streams(
                     );
                 }
                 needs_all_rounds |= has_redriven;
-                // An extended reading lacks only messages that arrived after the previous one began.
+                // A read that extends the previous one lacks only messages that arrived after the previous one began.
                 let age = previous_read
                     .filter(|_| is_extended)
                     .map_or(Duration::MAX, |it| it.elapsed());

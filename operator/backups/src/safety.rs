@@ -67,7 +67,8 @@ impl Safety {
         streams.find(|stream| stream.account == account.name && stream.name == name)
     }
 
-    /// Adds the live streams, or brings them up to date. Each builds on the given backup of it, if it continues that.
+    /// Saves the live streams, or updates their saved copies. Each is incremental to the given backup of it, if the
+    /// live stream continues that backup.
     pub async fn save(
         &mut self,
         repository: &Repository,

@@ -70,7 +70,8 @@ impl Wanted {
             .collect()
     }
 
-    /// Reduces a selection to the respects in which two backups that have all the named parts can differ.
+    /// Clears the parts of a selection that the restore restricts by name, and the keys flag. Backups are compared only
+    /// on what remains.
     pub(crate) fn relevant(&self, selection: &Selection) -> Selection {
         let any_account = self.account.is_none();
         Selection {
@@ -97,7 +98,7 @@ impl Selection {
         (!names.is_empty()).then(|| names.iter().cloned().collect())
     }
 
-    /// Exactly what a backup holds.
+    /// The selection that names exactly the accounts and streams in a backup.
     pub(crate) fn held_by(manifest: &Manifest) -> Selection {
         let streams = || manifest.streams.iter();
         Selection {

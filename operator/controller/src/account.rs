@@ -16,7 +16,7 @@ pub fn seed_place(account: &Account) -> (String, String) {
     }
 }
 
-/// The namespace and name of the Cluster that an Account names, or that it has been on since it was created.
+/// The namespace and name of an Account's Cluster: the one in `clusterRef`, or else the one that its status records.
 pub fn host_of(account: &Account) -> Option<(String, String)> {
     if let Some(reference) = &account.spec.cluster_ref {
         let namespace = reference.namespace.clone().or(account.namespace())?;

@@ -56,7 +56,7 @@ pub struct Topology {
     sites: Sites,
     /// The ID of this installation, once it is known.
     owner: OnceCell<OwnerId>,
-    /// For each object, an instant and the age of its status at that instant.
+    /// For each object, the age of its status and the instant at which that age was recorded.
     written: Mutex<HashMap<ResourceId, (Instant, Duration)>>,
 }
 

@@ -9,16 +9,16 @@ use crate::finding::ACCOUNT;
 use crate::text::{bytes, counted, duration};
 use crate::{Check, Finding, Observation, Sample};
 
-/// An older event is only a note.
+/// An event older than this is reported as a note instead of a finding.
 pub const RECENT_SECONDS_MAX: f64 = 45.0;
-/// As in the alerts.
+/// The fraction at which a quota counts as nearly full. The alerts use the same threshold.
 const QUOTA_NEARLY_FULL: f64 = 0.8;
 const CERTIFICATE_SECONDS_MIN: f64 = 14.0 * 86_400.0;
-/// Of each second, summed over an account's connections.
+/// The least waiting time that is reported, in seconds per second, summed over an account's connections.
 const WAITING_MIN: f64 = 0.1;
 /// A heavy tenant sends at least this part of all messages or bytes.
 const HEAVY_SHARE_MIN: f64 = 0.8;
-/// Above either, the busiest account is worth a note even if nothing waits.
+/// Above either of these rates, the busiest account gets a note even if no connection is waiting.
 const BUSY_MESSAGES_MIN: f64 = 20_000.0;
 const BUSY_BYTES_MIN: f64 = 20e6;
 
@@ -103,7 +103,8 @@ fn quota(observation: &Observation, usage: &Usage) -> Finding {
 
 fn event(sample: &Sample, event: &Event) -> Option<Finding> {
     let (check, title) = match (event.kind, event.reason.as_str()) {
-        // A slow subscriber is reported by name, and the other two are routine.
+        // Skip these refusals. The first two mean a slow subscriber, which another check reports by name. The other two
+        // are routine.
         (
             EventKind::Refusal,
             "max_pending" | "write_deadline" | "stale_connection" | "stream_rate",
@@ -122,7 +123,8 @@ fn event(sample: &Sample, event: &Event) -> Option<Finding> {
         });
         Some(same.map_or(0.0, |it| it.count as f64))
     };
-    // Where the usage is known, that says whether the limit is still reached.
+    // For these limits, the usage shows whether the limit is still reached. So their refusals count as over as soon as
+    // they stop.
     let has_usage = matches!(
         &*event.reason,
         "account_storage" | "server_storage" | "disk_full" | "account_connections" | "stream_full"
@@ -201,7 +203,7 @@ pub fn expiring(object: String, left: f64) -> Finding {
     }
 }
 
-/// Per second, in all brokers.
+/// Rates per second, summed over all brokers.
 #[derive(Clone, Copy, Default)]
 struct Rates {
     messages: f64,

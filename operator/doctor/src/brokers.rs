@@ -9,13 +9,14 @@ use crate::{Check, Finding, Observation, Sample, Unreachable};
 
 /// A broker that has announced its shutdown may be away this long, as in a rolling update.
 const RESTART_SECONDS_MAX: f64 = 120.0;
-/// The mean time of a slow disk's syncs, and the age of an operation that shows it.
+/// A disk counts as slow once its mean sync time reaches this, or the age of one operation reaches
+/// [`SLOW_OPERATION_SECONDS_MIN`].
 const SLOW_SYNC_SECONDS_MIN: f64 = 0.25;
 const SLOW_OPERATION_SECONDS_MIN: f64 = 1.0;
-/// A volume is nearly full below both.
+/// A volume is nearly full when its free space is below both this percentage and [`FREE_BYTES_MIN`].
 const FREE_PERCENT_MIN: u64 = 15;
 const FREE_BYTES_MIN: u64 = 10 << 30;
-/// From this part of its limit on, storage refuses messages of a usual size.
+/// The fraction of its limit at which storage starts to refuse messages of a typical size.
 pub const FULL: f64 = 0.98;
 
 pub fn examine(observation: &Observation) -> Vec<Finding> {
@@ -47,7 +48,8 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
         ));
     }
     for sample in &observation.samples {
-        // A broker that alone knows no leader is cut off, which is reported above.
+        // If other brokers have a meta leader, one without a leader is only cut off. That is reported above, so drop
+        // its `NoQuorum` finding.
         found.extend(
             health(sample)
                 .into_iter()
@@ -159,7 +161,7 @@ fn membership(observation: &Observation) -> Vec<Finding> {
             .reports()
             .flat_map(members)
             .any(|it| it.name == one.name);
-        // An address may be that of a member which is reported above.
+        // A broker that is known only by its address may be one of the offline members that are reported above.
         let is_explained =
             shutdown_age(observation, &one.name).is_some() || !is_member && !offline.is_empty();
         found.push(

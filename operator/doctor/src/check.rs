@@ -91,7 +91,7 @@ checks! {
 }
 
 impl Check {
-    /// While one of these is found, this check adds nothing but repetitions of it.
+    /// The checks whose findings explain this one. While any of them has a finding, this check only repeats it.
     pub(crate) fn causes(self) -> &'static [Check] {
         use Check::*;
         match self {

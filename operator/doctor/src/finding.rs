@@ -36,13 +36,13 @@ pub struct Finding {
 pub struct Diagnosis {
     /// What is wrong now, the worst first.
     pub findings: Vec<Finding>,
-    /// What has passed, is expected to pass, or may be intended.
+    /// Problems that are over, are expected to end by themselves, or may be intended.
     pub notes: Vec<Finding>,
-    /// Further findings and notes, of checks that have many.
+    /// The number of findings and notes that were left out because their check has too many.
     pub omitted: usize,
     /// What could not be examined, and why.
     pub unseen: Vec<String>,
-    /// Those that answered.
+    /// The brokers that responded.
     pub brokers: Vec<String>,
 }
 

@@ -34,7 +34,7 @@ pub fn diagnose(observation: &Observation) -> Diagnosis {
     all.extend(accounts::examine(observation));
     all.extend(resources::examine(observation));
 
-    // Each broker reports what concerns the whole cluster.
+    // Sort and remove duplicates, because every broker reports the problems of the whole cluster.
     all.sort_by_key(|it| (it.is_note, it.severity, it.check));
     let mut seen = BTreeSet::new();
     all.retain(|it| {

@@ -7,7 +7,8 @@ use diagnostics::{Report, Usage};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Between two reports of a broker. It gives the rates, and what lasts less, such as an election, is not reported.
+/// The time between two reports of a broker. Rates are computed over it, and a shorter condition, such as an election,
+/// is not reported.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
@@ -18,7 +19,8 @@ pub struct Observation {
     pub listing: Listing,
     pub resources: Vec<Resource>,
     pub lacks_operator: bool,
-    /// Something renews JWTs. A connected client keeps its old one until that expires, and then reconnects with the new one.
+    /// JWTs are renewed automatically. A connected client keeps its old one until that expires, and then reconnects
+    /// with the new one.
     pub renews_credentials: bool,
     pub unseen: Vec<String>,
     /// In seconds since 1970.
@@ -45,7 +47,7 @@ pub struct Unreachable {
 pub struct CrashLoop {
     pub broker: String,
     pub failures: usize,
-    /// Of the last one.
+    /// The cause of the last failure.
     pub cause: String,
 }
 
@@ -94,7 +96,7 @@ impl Observation {
         }
     }
 
-    /// Lists the members as unseen that others reach, but that have made no report.
+    /// Adds to `unseen` the members that other brokers see as online, but that have sent no report.
     pub fn note_silent_members(&mut self) {
         let members = self
             .reports()
@@ -128,7 +130,7 @@ impl Observation {
 }
 
 impl Sample {
-    /// Whether the earlier report shows it too, if there is one.
+    /// Whether the earlier report also satisfies `shows`. True if there is no earlier report.
     pub(crate) fn confirms(&self, shows: impl Fn(&Report) -> bool) -> bool {
         self.earlier.as_ref().is_none_or(shows)
     }

@@ -10,7 +10,7 @@ use crate::{Check, Finding, Observation, Sample};
 
 /// An origin sends a heartbeat every second.
 const ORIGIN_SILENCE_SECONDS_MIN: f64 = 30.0;
-/// In messages of an origin, or entries of a log. Less is usual under load.
+/// The least lag that is reported, in messages of an origin or entries of a log. A smaller lag is normal under load.
 const LAG_MIN: u64 = 10_000;
 
 pub fn examine(observation: &Observation) -> Vec<Finding> {
@@ -45,7 +45,8 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
                 sample.confirms(|earlier| before(earlier).iter().any(|it| it.check == now.check))
             });
             found.extend(lasting.map(|it| {
-                // The broker's own finding says whether it is missing or only restarts.
+                // Lag is only a note while a broker is starting or offline. The broker checks report whether it is
+                // missing or just restarting.
                 let is_expected =
                     it.check == Check::ReplicaLag && (is_any_starting || is_any_offline);
                 it.in_account(&stream.account).note_if(is_expected)

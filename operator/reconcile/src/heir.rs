@@ -13,7 +13,8 @@ use crate::set::{Lookup, Selection};
 use crate::status::Verdict;
 use crate::validate::{Address, Approval, Validated, ValidatedAsset, validate};
 
-/// How far apart the creations and deletions of one rename may be seen.
+/// How long to wait for the other half of a rename, because its creations and deletions are not observed at the same
+/// time.
 pub(crate) const RENAME_GRACE: SignedDuration = SignedDuration::from_secs(10);
 /// A resource that was created longer than this before a deletion is not a renamed copy of the deleted one.
 const RENAME_DURATION_MAX: SignedDuration = SignedDuration::from_hours(1);

@@ -38,7 +38,8 @@ impl OwnerId {
         Mark(format!("{id}@{}", self.0))
     }
 
-    /// The resource of this installation that a mark names.
+    /// Parses an ownership mark into the resource that it names. `None` if it is malformed or belongs to another
+    /// installation.
     pub(crate) fn resource_of(&self, mark: &Mark) -> Option<ResourceId> {
         let id = mark.0.strip_suffix(&self.0)?.strip_suffix('@')?;
         let (kind, rest) = id.split_once('/')?;

@@ -95,8 +95,8 @@ impl Outcome {
         };
         let end = user.overlap_ends_at.as_ref()?;
         let left = now.duration_until(end.0).try_into().ok();
-        // The overlap may have ended since the reconciliation, so reconcile at once.
-        // After a failure the status is stale, so do not.
+        // If the overlap has ended since the reconciliation, reconcile again at once. Skip that after a failure,
+        // because the status is then stale.
         left.or_else(|| {
             self.sync()
                 .is_true(status::SYNCED)

@@ -107,7 +107,8 @@ impl Bridges {
 }
 
 impl Local {
-    /// Deletes the state of a bridge that is gone, or whose position does not apply to its successor.
+    /// Deletes the state of a Bridge that was removed, or whose saved position does not apply to the Bridge that
+    /// replaces it.
     async fn retire(
         &mut self,
         successor: Option<&Bridge>,

@@ -106,7 +106,7 @@ pub fn configured(data: &Path) -> anyhow::Result<Vec<Configured>> {
     brokers.collect()
 }
 
-/// The default of `waitForStreams`: on for a new directory, which records that.
+/// The default of `waitForStreams`. It is on for a new data directory, where a marker file records that for later runs.
 pub fn mqtt_waits_by_default(data: &Path) -> anyhow::Result<bool> {
     let marker = data.join(MQTT_WAITS_FILE);
     if !data.join(broker_name(0)).exists() {

@@ -12,7 +12,7 @@ pub const BROKERS_MAX: u16 = 5;
 /// The sizes of a local cluster.
 pub const SIZES: [u16; 3] = [1, BROKERS, BROKERS_MAX];
 
-/// Fields of which only some parts may apply, so that the ignored parts are named.
+/// Fields that apply only in part without Kubernetes. Notes name their ignored subfields instead of the whole field.
 const MIXED: [&str; 7] = [
     "jetstream",
     "serverTags",

@@ -46,7 +46,7 @@ struct Access {
     servers: Servers,
     /// Not part of `servers`, as it does not apply to the system account.
     inbox_prefix: Option<String>,
-    /// Or why there is none.
+    /// The system account's login, or the reason why there is none.
     system: Result<Caller, String>,
     accounts: Vec<(String, Caller)>,
 }

@@ -78,7 +78,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let mut evidence = gather(options).await?;
     evidence.observation.now = SystemTime::UNIX_EPOCH.elapsed()?.as_secs_f64();
     let diagnosis = doctor::diagnose(&evidence.observation);
-    // Nothing is known of brokers that were not asked.
+    // If no broker could be examined, an empty list of findings does not mean that the cluster is healthy.
     let is_blind = diagnosis.brokers.is_empty() && !diagnosis.unseen.is_empty();
     output::record(json!({"healthy": diagnosis.findings.is_empty() && !is_blind}));
     output::report(diagnosis.to_string(), json!(diagnosis))?;

@@ -20,7 +20,8 @@ pub struct Remote {
     /// Such as `service/main`.
     pub object: String,
     pub port: u16,
-    /// Whether kubectl's errors are returned instead of shown. Only for a short use, because nothing reads later ones.
+    /// Whether kubectl's errors are returned instead of printed. Use it only for a short-lived forward, because nothing
+    /// drains kubectl's stderr after startup.
     pub is_quiet: bool,
 }
 
@@ -82,7 +83,8 @@ impl Forward {
     /// Restarts kubectl when its pod goes away.
     pub async fn keep_running(&mut self) -> Infallible {
         loop {
-            // kubectl prints a line for each connection, and would block on a full pipe. Either step fails only if it is gone.
+            // Drain kubectl's output: it prints a line for each connection, and would block on a full pipe. Both calls
+            // fail only if kubectl has exited.
             let _ = tokio::io::copy(&mut self.output, &mut tokio::io::sink()).await;
             let _ = self.child.wait().await;
             tokio::time::sleep(RESTART_DELAY).await;

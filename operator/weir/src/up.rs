@@ -221,7 +221,7 @@ struct Session {
     reconciler: Reconciler,
     bridges: Bridges,
     watch: Watch,
-    /// What is in force, and the resources that are still being deleted.
+    /// The applied manifests, and the resources that are still being deleted.
     manifests: Manifests,
     /// What the brokers were started with.
     cluster: Option<LocalCluster>,

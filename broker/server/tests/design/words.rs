@@ -48,7 +48,7 @@ const RELEASED_NAMES: [&str; 3] = ["AnswerNotUnderstood", "KeyDamaged", "NoAnswe
 #[rustfmt::skip]
 const EXCEPTIONS: List<'_> = &[
     ("api", "nobody=3 say=1 somebody=2 wanted=1"),
-    ("backups", "say=1 wanted=12"),
+    ("backups", "say=1 wanted=8"),
     ("bridge", "answer=2 ask=1 nobody=4 tell=1 wanted=2"),
     ("budget", "room=1"),
     ("client", "say=1"),

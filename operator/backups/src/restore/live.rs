@@ -96,7 +96,8 @@ impl Former {
                 outcome => return outcome,
             }
             tokio::time::sleep(RETRY_DELAY).await;
-            // An application or an operator may have created it again. If it stays, the next attempt says so.
+            // An application or an operator may have created the stream again, so try to delete it. If that fails, the
+            // next attempt reports it.
             let (account, name) = (step.account, &step.stream.name);
             clear(account, name, remnant(account, name).await.as_deref())
                 .await

@@ -194,7 +194,8 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Takes each stream whose backup is older than the wanted time from a safety backup, which it makes if necessary.
+    /// For streams whose backup is older than the requested time, uses a safety backup instead. Creates that backup if
+    /// necessary.
     async fn cover_time(&mut self) -> Result<()> {
         let time_ns = self.time_ns().filter(|_| !self.options.is_backup_named);
         let Some(time_ns) = time_ns.filter(|time_ns| *time_ns <= now_ns()) else {
@@ -479,7 +480,8 @@ impl Step<'_> {
     }
 }
 
-/// Lets the steps whose backup is older than the time use this later backup, if it has the very same stream.
+/// Switches the steps whose backup is older than `time_ns` to the `later` backup, if it has the stream with the same
+/// name and creation time.
 fn adopt(steps: &mut [Step<'_>], later: &Manifest, time_ns: i64) {
     for step in steps.iter_mut().filter(|step| step.started_ns < time_ns) {
         let is_same =

@@ -174,8 +174,8 @@ impl State {
         self
     }
 
-    /// Updates the cluster ID. Another cluster replaces the known one only if no volume of the known one is left, or if the known
-    /// one has no streams and a survivor of the other has some.
+    /// Updates the recorded cluster ID. It changes only if no volume of the recorded cluster is left, or if that
+    /// cluster has no streams and a survivor of another cluster has some.
     fn follow_cluster_id(&mut self, servers: &[Server], reports: &Reports) {
         let Some(leader) = reports.values().find(|report| report.leads) else {
             return;
@@ -192,7 +192,8 @@ impl State {
         }
         if self.cluster_id.as_ref() == Some(&leader.cluster_id) {
             self.fence(&leader.fenced);
-            // The status never knew the survivor's cluster if the resource was recreated while it was down.
+            // If the resource was recreated while the survivor was down, the status never recorded the survivor's
+            // cluster ID.
             let is_recoverable = |report: &&Report| {
                 leader.stream_count() == 0
                     && report.held_count > 0

@@ -35,7 +35,7 @@ pub enum Trouble {
     #[error("its pod cannot be created: {message}")]
     Rejected {
         message: String,
-        /// The rejection has lasted longer than a quota takes to notice that the previous pod is gone.
+        /// The rejection has lasted too long to be a ResourceQuota that still counts the previous pod.
         lasts: bool,
     },
     #[error("PVC {claim} is not bound: {why}")]

@@ -47,7 +47,8 @@ use owned::Owned;
 /// The resync interval of a Bridge. Polling is needed because not all changes of pods and Secrets cause a watch event.
 const SETTLED: Duration = Duration::from_secs(30);
 const UNSETTLED: Duration = Duration::from_secs(5);
-/// The resync interval is at least this times the number of Bridges, which bounds the rate of requests and status writes.
+/// The time allotted to one Bridge. The resync interval is at least this multiplied by the number of Bridges, which
+/// bounds the rate of requests and status writes.
 const TURN: Duration = Duration::from_millis(500);
 
 /// Why a Bridge's pod must not run, or why its reconciliation failed.

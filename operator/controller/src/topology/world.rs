@@ -113,7 +113,7 @@ impl World {
         }
     }
 
-    /// The Cluster that an Account names or has been on, as `namespace/name`.
+    /// An Account's Cluster, as `namespace/name`: the one in `clusterRef`, or else the one that its status records.
     pub fn host_of(&self, account: &ResourceId) -> Option<String> {
         let (namespace, name) =
             crate::account::host_of(get(&self.accounts, account)?.0.as_ref().ok()?)?;

@@ -142,7 +142,8 @@ impl Servers {
     async fn connect(&self, caller: &Caller) -> Result<Client, Failure> {
         self.options(caller)
             .name(self.login.name.as_deref().unwrap_or("weir reconcile"))
-            // The next request replaces a lost connection. Without one, it would reconnect for ever.
+            // Limit reconnects, or an unused connection would retry forever. The next request replaces a lost
+            // connection anyway.
             .max_reconnects(self.urls().len())
             .connect(self.urls())
             .await

@@ -55,7 +55,7 @@ pub(super) async fn decide(
     )
 }
 
-/// The imports on the brokers that are no longer allowed.
+/// The imports in `served`, the claims that the brokers hold, that the account may no longer have.
 pub(super) async fn withdrawn(
     registry: Registry<'_>,
     id: &ResourceId,
@@ -108,7 +108,7 @@ fn by_rules(
              allowedNamespaces"
         ));
     }
-    // Under another policy the brokers may have exports that the resource does not list.
+    // Unless the exporter's management policy is `Full`, the brokers may have exports that its resource does not list.
     match exports.is_empty() && exporter.spec.management_policy == ManagementPolicy::Full {
         true => Decision::Dormant,
         false => Decision::Allowed,

@@ -46,7 +46,8 @@ impl RevocationList {
         of(key).max(of(EVERY_KEY))
     }
 
-    /// Tokens issued up to this time should be renewed, because a merge would revoke them after another half list of revocations.
+    /// The issue time up to which tokens should be renewed. Once the list grows by another half of [`MAX_REVOCATIONS`],
+    /// merging its oldest entries would revoke them.
     pub(super) fn renewal_cutoff(&self) -> Option<i64> {
         self.cutoff_leaving(MAX_REVOCATIONS / 2)
     }

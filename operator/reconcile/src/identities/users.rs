@@ -297,7 +297,8 @@ pub(crate) async fn adopt(registry: Registry<'_>, id: &ResourceId) -> Result<(),
         return Ok(());
     };
     let mut open = registry.open_ledger(account_of(&token)).await?;
-    // If the ledger already names its Account, a User that it lacks was deleted, and its credentials may be retained on purpose.
+    // Only a new ledger, which names no Account yet, adopts credentials. A User that is missing from an older ledger
+    // was deleted, and its credentials may have been retained on purpose.
     if open.ledger.account().is_none()
         && !open.ledger.knows(id)
         && !open.ledger.is_superseded(id, &token)
@@ -368,7 +369,8 @@ fn check_validity(
         return Validity::Issue(Action::Updated);
     }
     if claims.issuer != signer.key.public_key() {
-        // A renewal, if the issuer is a previous signing key or the account key, which no longer signs users.
+        // It counts as a renewal if the issuer is a previous signing key or the account key, which no longer signs
+        // users.
         let is_former = claims.issuer == signer.account || signer.others.has(&claims.issuer);
         return Validity::Issue(match is_former {
             true => Action::Renewed,

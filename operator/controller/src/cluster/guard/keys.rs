@@ -31,7 +31,8 @@ pub fn to_change(cluster: &Cluster, accounts: &[Account], secrets: &[Metadata]) 
             .as_str()
             .map(str::to_owned),
     );
-    // The key of a deleted Account is not foreign and stays protected, because its streams may remain.
+    // Only the keys of Accounts on other Clusters are excluded. The key of a deleted Account stays protected, because
+    // its streams may remain.
     let foreign = elsewhere.iter();
     let foreign =
         foreign.flat_map(|account| ACCOUNT_ENDINGS.map(|ending| account.name_any() + ending));

@@ -133,7 +133,8 @@ impl Rollout {
         self.key = tls.key.clone();
     }
 
-    /// Makes the newest entry trust a certificate. Returns whether that changed anything.
+    /// Pins a certificate's key in the newest trusted entry. A new entry is added first if the CA or the rotation
+    /// request differs. Returns whether anything changed.
     fn trust(&mut self, tls: &TlsSecret, request: Option<&str>) -> bool {
         let before = self.state.trusted.clone();
         let presented = x509::pin(&self.certificate).unwrap_or_default();
