@@ -57,13 +57,14 @@ class Workload:
     def __init__(self, seed: int, replicas: int) -> None:
         self.random, self.replicas = random.Random(seed), replicas
         self.unacknowledged: list[tuple[str, str]] = []
+        self.has_origin = False
 
     def config(self, name: str) -> dict[str, Any]:
         own = COPIES.get(name) or {"subjects": [f"{name}.*"], **STREAMS.get(name, {})}
         return {"name": name, "num_replicas": 1 if name == "LATE" else self.replicas, **own}
 
     def create(self, client: Client) -> None:
-        for name in [*STREAMS, "ORIGIN"]:
+        for name in STREAMS:
             client.call(f"$JS.API.STREAM.CREATE.{name}", self.config(name))
         for name in STREAMS:
             for consumer, settings in self.consumers(name).items():
@@ -71,8 +72,11 @@ class Workload:
                 client.call(f"$JS.API.CONSUMER.CREATE.{name}.{consumer}", {"stream_name": name, "config": config})
 
     def create_copies(self, client: Client) -> None:
-        for name in COPIES:
+        for name in ["ORIGIN", *COPIES]:
             client.call(f"$JS.API.STREAM.CREATE.{name}", self.config(name))
+        # On nats-server, a source that connects after another has stored a message skips the older ones.
+        until("both sources are connected", lambda: all(it["active"] >= 0 for it in client.call("$JS.API.STREAM.INFO.SOURCED")["sources"]))
+        self.has_origin = True
 
     @staticmethod
     def consumers(stream: str) -> dict[str, dict[str, Any]]:
@@ -95,7 +99,8 @@ class Workload:
         assert "error" not in response or "Expected" in str(headers), response
 
     def write_origin(self, client: Client, _: str) -> None:
-        assert "error" not in publish(client, f"ORIGIN.{self.random.randrange(3)}", b"copied")
+        if self.has_origin:
+            assert "error" not in publish(client, f"ORIGIN.{self.random.randrange(3)}", b"copied")
 
     def sequence(self, client: Client, stream: str) -> int:
         state = client.call(f"$JS.API.STREAM.INFO.{stream}")["state"]
