@@ -10,13 +10,16 @@ use jetstream::StreamConfig;
 use jetstream::config::Discard;
 use stream_snapshot::Entry;
 
+/// What a record takes besides its subject, headers and payload.
+const RECORD_BYTES: usize = 30;
+
 /// The size of a message as nats-server counts it.
 pub(crate) fn stored_size(message: &Entry) -> u64 {
     let headers = match message.headers.len() {
         0 => 0,
         length => 4 + length,
     };
-    (30 + message.name.len() + headers + message.payload.len()) as u64
+    (RECORD_BYTES + message.name.len() + headers + message.payload.len()) as u64
 }
 
 #[derive(Clone, Copy, Default)]
@@ -111,6 +114,25 @@ impl Live {
         }
     }
 
+    /// Adds a placeholder for an erased message, and removes what it displaced. Returns false, and does nothing, if there
+    /// is no such limit or if the result would depend on the subject, which was erased too.
+    pub(crate) fn add_erased(&mut self, seq: u64, bytes: usize) -> bool {
+        let limits = &self.limits;
+        if limits.messages.or(limits.bytes).is_none()
+            || limits.per_subject.is_some()
+            || limits.allows_rollups
+        {
+            return false;
+        }
+        self.add(&Entry {
+            seq,
+            payload: vec![0; bytes.saturating_sub(RECORD_BYTES)].into(),
+            ..Entry::default()
+        });
+        self.trim_stream();
+        true
+    }
+
     /// Removes what a message that was just added has displaced.
     pub(crate) fn apply_limits(&mut self, message: &Entry) {
         let rollup = wire::headers::get(&message.headers, "Nats-Rollup");
@@ -155,9 +177,14 @@ impl Live {
                 && limits.bytes.is_none_or(|max| bytes <= max)
     }
 
+    /// The first and last sequence of the run that contains a live message.
+    pub(crate) fn run_of(&self, seq: u64) -> Option<(u64, u64)> {
+        let (first, last) = self.runs.range(..=seq).next_back()?;
+        (*last >= seq).then_some((*first, *last))
+    }
+
     pub(crate) fn remove(&mut self, seq: u64) {
-        let run = self.runs.range(..=seq).next_back();
-        let Some((&first, &last)) = run.filter(|(_, last)| **last >= seq) else {
+        let Some((first, last)) = self.run_of(seq) else {
             return;
         };
         match first < seq {

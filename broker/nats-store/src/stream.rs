@@ -49,7 +49,10 @@ pub(crate) fn read(folder: &Folder, log: Option<&Log>) -> Result<(StreamReplica,
             (messages, stored.bytes, stored.last_seq)
         } else {
             let mut history = History::new(folder, &config, &outline)?;
-            history.read_blocks(&stored)?;
+            if !history.read_blocks(&stored, true)? {
+                history = History::new(folder, &config, &outline)?;
+                history.read_blocks(&stored, false)?;
+            }
             if let Some(log) = log {
                 history.read_log(log)?;
             }
@@ -190,13 +193,16 @@ impl<'a> History<'a> {
         })
     }
 
-    fn read_blocks(&mut self, stored: &Stored) -> Result<(), Error> {
+    /// With `counts_erased`, an erased message counts towards the limits until its tombstone, so what it displaced stays
+    /// removed. Returns false if one has no tombstone: it has then displaced too much.
+    fn read_blocks(&mut self, stored: &Stored, counts_erased: bool) -> Result<bool, Error> {
         let (folder, config) = (self.folder, self.config);
         let expires = config.max_age_ns > 0 || config.allow_msg_ttl;
         if let Some(number) = stored.lost_block().filter(|_| !expires) {
             return Err(Error::new(&folder.block_path(number), "file is missing"));
         }
         let (mut is_indexed, mut stored_seq) = (stored.live.cursor(), 0);
+        let mut erased = Vec::new();
         for number in &stored.blocks {
             let may_be_torn = !stored.is_current && Some(number) == stored.blocks.last();
             self.torn_bytes = folder.read_block(*number, may_be_torn, |record| {
@@ -205,7 +211,18 @@ impl<'a> History<'a> {
                         self.live.remove(seq);
                         self.last_seq = self.last_seq.max(seq);
                     }
-                    Record::Erased(seq) => stored_seq = stored_seq.max(seq),
+                    Record::Erased { seq, bytes } => {
+                        let is_replayed =
+                            seq > stored_seq.max(stored.last_seq) && self.configured_ns.is_none();
+                        if counts_erased
+                            && is_replayed
+                            && bytes > 0
+                            && self.live.add_erased(seq, bytes)
+                        {
+                            erased.push(seq);
+                        }
+                        stored_seq = stored_seq.max(seq);
+                    }
                     // nats-server also passes over a sequence that it has stored twice.
                     Record::Message(message) if message.seq <= stored_seq => {}
                     Record::Message(message) => {
@@ -226,7 +243,9 @@ impl<'a> History<'a> {
         if stored.is_current {
             self.last_seq = self.last_seq.max(stored.last_seq);
         }
-        Ok(())
+        Ok(erased
+            .into_iter()
+            .all(|seq| self.live.run_of(seq).is_none()))
     }
 
     fn append(&mut self, message: &Entry) {

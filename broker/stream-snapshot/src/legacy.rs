@@ -177,7 +177,7 @@ impl LegacyReader {
                         self.tombstones.push(seq);
                     }
                 }
-                Ok(Some(Record::Erased(seq))) => self.stored(seq),
+                Ok(Some(Record::Erased { seq, .. })) => self.stored(seq),
                 // nats-server also passes over a sequence that it has stored twice.
                 Ok(Some(Record::Message(entry))) if entry.seq <= self.stored_seq => {}
                 Ok(Some(Record::Message(entry))) => {

@@ -12,7 +12,11 @@ use crate::Keys;
 const TIME_NS: i64 = 1 << 62;
 
 fn record(block: &str, seq: u64, subject: &[u8], payload: &[u8]) -> Vec<u8> {
-    let position = [seq.to_le_bytes(), (TIME_NS + seq as i64).to_le_bytes()].concat();
+    let position = [
+        seq.to_le_bytes(),
+        (TIME_NS + i64::from(seq as u32)).to_le_bytes(),
+    ]
+    .concat();
     let checksum = Checksum::new(block).of(&[&position, subject, payload].concat());
     let length = (30 + subject.len() + payload.len()) as u32;
     let subject_length = (subject.len() as u16).to_le_bytes();
@@ -53,8 +57,12 @@ fn write(path: &Path, content: &[u8]) {
 
 /// The sequences of a stream with two stored messages, followed by `tail` in the block and `commands` in the log.
 fn sequences(tail: &[u8], commands: &[Vec<u8>]) -> Result<Vec<u64>, String> {
+    limited_sequences(-1, tail, commands)
+}
+
+fn limited_sequences(max_msgs: i64, tail: &[u8], commands: &[Vec<u8>]) -> Result<Vec<u64>, String> {
     let (dir, keys) = (tempfile::tempdir().unwrap(), Keys::default());
-    let config = json!({"name": "S", "Created": "then"}).to_string();
+    let config = json!({"name": "S", "Created": "then", "max_msgs": max_msgs}).to_string();
     let checksum = data_encoding::HEXLOWER.encode(&Checksum::new("S").of(config.as_bytes()));
     write(&dir.path().join("S/meta.inf"), config.as_bytes());
     write(&dir.path().join("S/meta.sum"), checksum.as_bytes());
@@ -95,6 +103,19 @@ fn an_incomplete_last_write_is_ignored_and_a_corrupt_one_is_not() {
     assert_eq!(sequences(&[0; 100], &[]), Ok(vec![1, 2]));
     third[25] ^= 1;
     assert!(sequences(&third, &[]).unwrap_err().contains("checksum"));
+}
+
+#[test]
+fn what_an_erased_message_displaced_stays_removed() {
+    let erased = record("S-1", 1 << 63 | 3, b"", b"random");
+    let tombstone = record("S-1", 1 << 62 | 3, b"", b"");
+    assert_eq!(
+        limited_sequences(2, &[&erased[..], &tombstone].concat(), &[]),
+        Ok(vec![2])
+    );
+    // Without a tombstone it may have been erased before the next message came.
+    let tail = [erased, record("S-1", 4, b"s", b"four")].concat();
+    assert_eq!(limited_sequences(2, &tail, &[]), Ok(vec![2, 4]));
 }
 
 #[test]

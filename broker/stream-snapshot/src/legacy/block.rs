@@ -20,8 +20,12 @@ pub const TRUNCATED: &str = "record is truncated";
 
 pub enum Record {
     Message(Entry),
-    /// A sequence that is used, but has no message.
-    Erased(u64),
+    /// A sequence that is used, but has no message. `bytes` is the size of the erased message as limits count it, or 0
+    /// if the sequence was skipped.
+    Erased {
+        seq: u64,
+        bytes: usize,
+    },
     /// The message with this sequence, of this block or an earlier one, is deleted.
     Tombstone(u64),
 }
@@ -74,7 +78,11 @@ impl Block {
         Ok(Some(if seq & TOMBSTONE != 0 {
             Record::Tombstone(seq & !(TOMBSTONE | ERASED))
         } else if seq & ERASED != 0 || seq == 0 {
-            Record::Erased(seq & !ERASED)
+            let is_skipped = length == HEAD_BYTES + CHECKSUM_BYTES;
+            Record::Erased {
+                seq: seq & !ERASED,
+                bytes: if is_skipped { 0 } else { length },
+            }
         } else if headers_length > body.len() {
             return Err("invalid header length");
         } else {
