@@ -66,6 +66,8 @@ class Workload:
     def create(self, client: Client) -> None:
         for name in STREAMS:
             client.call(f"$JS.API.STREAM.CREATE.{name}", self.config(name))
+        # nats-server 2.10 empties a stream at a restart while it has the message at its `first_seq`.
+        client.call("$JS.API.STREAM.MSG.DELETE.LATE", {"seq": client.call("LATE.0", b"first")["seq"]})
         for name in STREAMS:
             for consumer, settings in self.consumers(name).items():
                 config = {"durable_name": consumer, "ack_policy": "explicit", "ack_wait": HOUR_NS, **settings}
