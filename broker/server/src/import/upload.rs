@@ -11,7 +11,7 @@ use engine::listening::Listening;
 use jetstream::ApiError;
 use nats_store::{Messages, PlannedStream};
 use serde_json::{Value, json};
-use stream_snapshot::{BackupWriter, Entry, PADDING};
+use stream_snapshot::{BackupWriter, PADDING};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -39,7 +39,10 @@ pub(super) async fn upload(
     let (mut attempts, mut delay) = (1..ATTEMPTS_MAX, RETRY_DELAY_MIN);
     while let Err(error) = attempt(engine, stream, messages.clone()).await {
         if attempts.next().is_none() {
-            return Err(error.context(format!("cannot import {}", stream.label())));
+            return Err(error.context(format!(
+                "cannot import {}, which import_skip can leave out",
+                stream.label()
+            )));
         }
         tracing::warn!("import: {} will be tried again: {error:#}", stream.label());
         tokio::time::sleep(delay).await;
@@ -90,8 +93,12 @@ async fn attempt(
         .context("the response has no subject")?;
 
     let (sender, mut pieces) = mpsc::channel(1);
-    let (label, files, total) = (stream.label(), stream.files(), stream.state.messages);
-    let reader = tokio::task::spawn_blocking(move || encode(&files, messages.as_deref(), &sender));
+    let (label, total) = (stream.label(), stream.state.messages);
+    let mut writer = BackupWriter::uncompressed(0);
+    stream.files().iter().for_each(|file| writer.add(file));
+    // The stream's identifier must precede any padding.
+    sender.try_send((writer.take(usize::MAX), 0))?;
+    let reader = tokio::task::spawn_blocking(move || encode(writer, messages.as_deref(), &sender));
     let chunk_bytes = (api.bus.max_payload(&stream.account) as usize).clamp(1, CHUNK_BYTES_MAX);
     let mut logged = Instant::now();
     loop {
@@ -115,14 +122,13 @@ async fn attempt(
     api.confirm(0).await
 }
 
-/// Sends the backup in pieces of whole S2 chunks, each with the number of messages so far.
+/// Sends the rest of the backup in pieces of whole S2 chunks, each with the number of messages so far.
 fn encode(
-    files: &[Entry],
+    mut writer: BackupWriter,
     messages: Option<&Messages>,
     to: &mpsc::Sender<(Bytes, u64)>,
 ) -> anyhow::Result<()> {
-    let (mut writer, mut count) = (BackupWriter::uncompressed(0), 0);
-    files.iter().for_each(|file| writer.add(file));
+    let mut count = 0;
     for (messages, batch) in messages
         .iter()
         .flat_map(|it| (0..it.batch_count()).map(move |batch| (it, batch)))
