@@ -20,7 +20,7 @@ use stream_snapshot::{Entry, RETAINED_ENTRY, SequenceSet};
 
 use crate::api::stream::{InfoRequest, StreamState};
 use crate::config::StreamConfig;
-use crate::stream::lineages::{history_keys, origin_key};
+use crate::stream::lineages::{history_keys, origin_key, start_time_key};
 use crate::stream::{Position, StreamMachine};
 
 pub use restoring::{RestoreError, Restoring};
@@ -76,7 +76,9 @@ impl SourcePosition {
 /// The keys of the position table entries that record how far each source was copied.
 fn position_keys(config: &StreamConfig) -> Vec<String> {
     let sources = config.sources.iter().map(|source| source.key());
-    sources.flat_map(|key| [origin_key(&key), key]).collect()
+    sources
+        .flat_map(|key| [origin_key(&key), start_time_key(&key), key])
+        .collect()
 }
 
 /// The first entries of a backup, captured at one moment, and the sequence at which its messages continue.

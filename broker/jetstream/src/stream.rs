@@ -29,7 +29,7 @@ mod gaps;
 mod headers;
 mod invariants;
 mod limits;
-pub(crate) mod lineages;
+pub mod lineages;
 mod manage;
 mod prefetch;
 mod publish;

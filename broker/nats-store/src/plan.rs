@@ -11,6 +11,7 @@ use std::fmt;
 use jetstream::StreamConfig;
 use jetstream::consumer::CreateLimits;
 use jetstream::snapshot::Restoring;
+use jetstream::stream::lineages::start_time_key;
 use serde_json::{Value, json};
 use stream_snapshot::{Entry, Item};
 
@@ -349,6 +350,14 @@ impl<'a> Planner<'a> {
                 best.logged_messages
             ));
         }
+        let by_time = start_time_key("");
+        let sources = best
+            .source_positions
+            .keys()
+            .filter_map(|key| key.strip_prefix(&by_time)?.split(' ').next());
+        texts.extend(sources.map(|source| {
+            format!("no position in the source {source} is stored; it continues at the time of the stream's last message")
+        }));
         if best.torn_bytes > 0 {
             texts.push(format!(
                 "an incomplete write of {} bytes at its end is ignored",

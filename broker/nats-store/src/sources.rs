@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use jetstream::StreamConfig;
+use jetstream::config::StreamSource;
+use jetstream::stream::lineages::start_time_key;
 use stream_snapshot::Entry;
 use stream_snapshot::legacy::{number, take};
 
+use crate::inventory::StreamState;
 use crate::raft::little_endian;
 
 const VERSION: u8 = 1;
@@ -12,7 +16,7 @@ const VERSION: u8 = 1;
 /// The last sequence that was copied from each source, by the source's key.
 #[derive(Default)]
 pub struct Positions {
-    pub(crate) by_source: BTreeMap<String, u64>,
+    by_source: BTreeMap<String, u64>,
     /// The stream's first sequence that the positions do not reflect.
     next_seq: u64,
 }
@@ -43,7 +47,9 @@ impl Positions {
     pub(crate) fn observe(&mut self, message: &Entry) {
         let header = wire::headers::get(&message.headers, "Nats-Stream-Source");
         let header = header.and_then(|header| std::str::from_utf8(header).ok());
-        if let Some(header) = header.filter(|_| message.seq >= self.next_seq)
+        let is_new = message.seq >= self.next_seq;
+        self.next_seq = self.next_seq.max(message.seq + 1);
+        if let Some(header) = header.filter(|_| is_new)
             && let [origin, seq, filters, destinations, ..] =
                 header.split(' ').collect::<Vec<_>>()[..]
             && let Ok(seq) = seq.parse()
@@ -51,5 +57,35 @@ impl Positions {
             self.by_source
                 .insert(format!("{origin} {filters} {destinations}"), seq);
         }
+    }
+
+    /// The entries of Weir's position table. Like nats-server, a source without a position continues at `last_time_ns` if
+    /// the stream has removed its first messages, which may have been that source's.
+    pub(crate) fn entries(
+        mut self,
+        config: &StreamConfig,
+        state: &StreamState,
+        last_time_ns: i64,
+    ) -> BTreeMap<String, u64> {
+        let has_removed = state.first_seq > config.first_seq.max(1);
+        let Some(start_ns) = u64::try_from(last_time_ns)
+            .ok()
+            .filter(|ns| has_removed && *ns > 0)
+        else {
+            return self.by_source;
+        };
+        // With only one input, messages that left no record are later copies from it.
+        if config.sources.len() == 1
+            && config.subjects.is_empty()
+            && self.next_seq <= state.last_seq
+        {
+            self.by_source.clear();
+        }
+        for key in config.sources.iter().map(StreamSource::key) {
+            if !self.by_source.contains_key(&key) {
+                self.by_source.insert(start_time_key(&key), start_ns);
+            }
+        }
+        self.by_source
     }
 }

@@ -42,25 +42,21 @@ pub(crate) fn read(folder: &Folder, log: Option<&Log>) -> Result<(StreamReplica,
     let stored = Stored::open(folder)?;
     let outline = log.map(outline).transpose()?.unwrap_or_default();
     replica.term = outline.term;
-    let (messages, bytes, last_seq) =
-        if stored.is_complete && !outline.has_commands && config.sources.is_empty() {
-            let blocks = stored.indexed_blocks.into_iter();
-            let messages = Messages::new(folder.clone(), stored.live, blocks, None, Vec::new())?;
-            (messages, stored.bytes, stored.last_seq)
-        } else {
-            let mut history = History::new(folder, &config, &outline)?;
-            if !history.read_blocks(&stored, true)? {
-                history = History::new(folder, &config, &outline)?;
-                history.read_blocks(&stored, false)?;
-            }
-            if let Some(log) = log {
-                history.read_log(log)?;
-            }
-            let (messages, last_seq) = history.finish(&stored, &mut replica)?;
-            let bytes = messages.verify()?;
-            (messages, bytes, last_seq)
-        };
-    replica.state = StreamState::of(&messages, bytes, last_seq);
+    if stored.is_complete && !outline.has_commands && config.sources.is_empty() {
+        let blocks = stored.indexed_blocks.into_iter();
+        let messages = Messages::new(folder.clone(), stored.live, blocks, None, Vec::new())?;
+        replica.state = StreamState::of(&messages, stored.bytes, stored.last_seq);
+        return Ok((replica, messages));
+    }
+    let mut history = History::new(folder, &config, &outline)?;
+    if !history.read_blocks(&stored, true)? {
+        history = History::new(folder, &config, &outline)?;
+        history.read_blocks(&stored, false)?;
+    }
+    if let Some(log) = log {
+        history.read_log(log)?;
+    }
+    let messages = history.finish(&stored, &mut replica)?;
     Ok((replica, messages))
 }
 
@@ -72,6 +68,7 @@ struct Stored {
     live: SequenceSet,
     bytes: u64,
     last_seq: u64,
+    last_time_ns: i64,
     /// Nothing was appended since the index was written.
     is_current: bool,
     /// The index is current, and no block was deleted since it was written.
@@ -98,6 +95,7 @@ impl Stored {
             indexed_blocks: index.blocks().collect(),
             bytes: index.bytes(),
             last_seq: index.last_seq(),
+            last_time_ns: index.last_time_ns(),
             live: live_sequences(index),
             blocks,
         })
@@ -165,6 +163,8 @@ struct History<'a> {
     /// The newest message, even if it was removed.
     newest: Entry,
     blocks: Vec<(u32, u64)>,
+    /// The latest time in a tombstone, which is that of its message.
+    deleted_time_ns: i64,
     torn_bytes: usize,
     logged: Vec<Entry>,
 }
@@ -188,6 +188,7 @@ impl<'a> History<'a> {
             last_seq: config.first_seq.saturating_sub(1),
             newest: Entry::default(),
             blocks: Vec::new(),
+            deleted_time_ns: 0,
             torn_bytes: 0,
             logged: Vec::new(),
         })
@@ -207,7 +208,8 @@ impl<'a> History<'a> {
             let may_be_torn = !stored.is_current && Some(number) == stored.blocks.last();
             self.torn_bytes = folder.read_block(*number, may_be_torn, |record| {
                 match record {
-                    Record::Tombstone(seq) => {
+                    Record::Tombstone { seq, time_ns } => {
+                        self.deleted_time_ns = self.deleted_time_ns.max(time_ns);
                         self.live.remove(seq);
                         self.last_seq = self.last_seq.max(seq);
                     }
@@ -333,12 +335,7 @@ impl<'a> History<'a> {
         Ok(true)
     }
 
-    /// Also returns the stream's last sequence.
-    fn finish(
-        mut self,
-        stored: &Stored,
-        replica: &mut StreamReplica,
-    ) -> Result<(Messages, u64), Error> {
+    fn finish(mut self, stored: &Stored, replica: &mut StreamReplica) -> Result<Messages, Error> {
         let path = &self.folder.path;
         if self.last_seq < stored.live.last() {
             let problem = format!(
@@ -363,7 +360,6 @@ impl<'a> History<'a> {
         self.live.runs().for_each(|run| _ = live.push(run));
         replica.logged_messages = self.logged.len() as u64;
         replica.torn_bytes = self.torn_bytes as u64;
-        replica.source_positions = self.positions.by_source;
         let torn_block = stored
             .blocks
             .last()
@@ -371,7 +367,16 @@ impl<'a> History<'a> {
             .filter(|_| self.torn_bytes > 0);
         let blocks = self.blocks.into_iter();
         let messages = Messages::new(self.folder.clone(), live, blocks, torn_block, self.logged)?;
-        Ok((messages, self.last_seq.max(stored.last_seq)))
+        let last_seq = self.last_seq.max(stored.last_seq);
+        replica.state = StreamState::of(&messages, messages.verify()?, last_seq);
+        let last_time_ns = stored
+            .last_time_ns
+            .max(self.deleted_time_ns)
+            .max(self.newest.time_ns);
+        replica.source_positions =
+            self.positions
+                .entries(self.config, &replica.state, last_time_ns);
+        Ok(messages)
     }
 }
 

@@ -171,7 +171,7 @@ impl LegacyReader {
                         .extend(parts.map(|ranges| Part::Removed(ranges.to_vec())));
                     self.tombstones.clear();
                 }
-                Ok(Some(Record::Tombstone(seq))) => {
+                Ok(Some(Record::Tombstone { seq, .. })) => {
                     self.known_seq = self.known_seq.max(seq);
                     if seq <= self.stored_seq {
                         self.tombstones.push(seq);

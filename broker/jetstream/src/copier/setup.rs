@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::timestamp::Timestamp;
+
 use super::request;
 use crate::config::source::short_hash;
 use crate::config::{StreamConfig, StreamSource};
@@ -37,6 +39,12 @@ impl Setup {
             is_repeated: repeated.contains(&source.name),
         });
         setups.collect()
+    }
+
+    /// Makes a source that has no position start no earlier than this time.
+    pub fn start_after(&mut self, start_ns: i64) {
+        self.source.opt_start_seq = 0;
+        self.source.opt_start_time = self.source.opt_start_time.max(Some(Timestamp(start_ns)));
     }
 
     /// Whether the origin is in another domain or account.

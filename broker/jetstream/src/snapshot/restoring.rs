@@ -19,7 +19,7 @@ use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, CreateLimits, State, validate_restored};
 use crate::lineage::{Lineage, TEXT_BYTES_MAX};
 use crate::schedule::Schedule;
-use crate::stream::lineages::{OWN_KEY, history_keys, origin_key};
+use crate::stream::lineages::{OWN_KEY, history_keys, origin_key, start_time_key};
 
 /// The highest sequence that a restored stream may have. It is low enough that further sequences cannot overflow.
 const SEQ_MAX: u64 = i64::MAX as u64;
@@ -170,6 +170,7 @@ impl Restoring {
     pub fn positions(&self) -> Vec<Restore> {
         let saved = self.held.iter().flat_map(|held| &held.weir_positions);
         let keys = self.config.sources.iter().map(|source| source.key());
+        let keys = keys.flat_map(|key| [start_time_key(&key), key]);
         restored_entries(saved, keys.collect())
     }
 

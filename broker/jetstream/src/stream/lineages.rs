@@ -16,6 +16,12 @@ pub(crate) fn origin_key(source: &str) -> String {
     format!(">>>>{source}")
 }
 
+/// The key of the time at which a source starts while it has no position. An import sets it, in place of a position that
+/// nats-server has not kept. The entry's `seq` is in nanoseconds since 1970.
+pub fn start_time_key(source: &str) -> String {
+    format!(">>>>>{source}")
+}
+
 /// The keys of the entries that identify the stream's history. These entries stay valid for any prefix of the stream.
 pub(crate) fn history_keys(config: &StreamConfig) -> Vec<String> {
     match config.mirror.as_ref().map(StreamSource::key) {
@@ -76,6 +82,11 @@ impl StreamMachine {
     pub fn origin_lineage(&self, source: &str) -> Option<Lineage> {
         let lineage = self.stored_lineage(&origin_key(source))?;
         (self.is_mirror_of(source) || self.position(source).is_in(&lineage)).then_some(lineage)
+    }
+
+    /// The time at which the source with this key starts instead of its configured start; see [`start_time_key`].
+    pub fn source_start_ns(&self, source: &str) -> Option<i64> {
+        i64::try_from(self.copied.get(&start_time_key(source))?.seq).ok()
     }
 
     pub(super) fn set_origin_lineage(&mut self, source: &str, origin: Option<&Lineage>) {

@@ -41,8 +41,11 @@ impl Copying {
         let domain = &replica.env.options.domain;
         let mut before = std::mem::take(&mut self.sources);
         self.order.clear();
-        for setup in Setup::all(&replica.account(), domain, &replica.config()) {
+        for mut setup in Setup::all(&replica.account(), domain, &replica.config()) {
             let key = Key::from(setup.source.key());
+            if let Some(start_ns) = replica.read(|machine| machine.source_start_ns(&key)) {
+                setup.start_after(start_ns);
+            }
             let is_same = before
                 .get(&key)
                 .is_some_and(|it| *it.copier.setup() == setup);

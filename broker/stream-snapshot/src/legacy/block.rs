@@ -27,7 +27,10 @@ pub enum Record {
         bytes: usize,
     },
     /// The message with this sequence, of this block or an earlier one, is deleted.
-    Tombstone(u64),
+    Tombstone {
+        seq: u64,
+        time_ns: i64,
+    },
 }
 
 pub struct Block {
@@ -76,7 +79,10 @@ impl Block {
             return Err("checksum mismatch");
         }
         Ok(Some(if seq & TOMBSTONE != 0 {
-            Record::Tombstone(seq & !(TOMBSTONE | ERASED))
+            Record::Tombstone {
+                seq: seq & !(TOMBSTONE | ERASED),
+                time_ns,
+            }
         } else if seq & ERASED != 0 || seq == 0 {
             let is_skipped = length == HEAD_BYTES + CHECKSUM_BYTES;
             Record::Erased {

@@ -33,6 +33,7 @@ struct Head {
     version: u8,
     bytes: u64,
     last_seq: u64,
+    last_time_ns: i64,
     subjects_left: u64,
 }
 
@@ -102,6 +103,7 @@ fn read_blocks(head: &Head, mut rest: &[u8]) -> Result<Index, &'static str> {
     Ok(Index {
         bytes: head.bytes,
         last_seq: head.last_seq,
+        last_time_ns: head.last_time_ns,
         blocks,
         end: last_block.zip(rest.first_chunk().copied()),
     })
@@ -121,11 +123,12 @@ fn read_head(input: &mut &[u8]) -> Result<Head, &'static str> {
         _ => return Err("unsupported version"),
     };
     let [_messages, bytes, _first_seq, _first_time] = numbers(input)?;
-    let [last_seq, _last_time, subjects_left] = numbers(input)?;
+    let [last_seq, last_time, subjects_left] = numbers(input)?;
     Ok(Head {
         version,
         bytes,
         last_seq,
+        last_time_ns: crate::zigzag::unzigzag(last_time),
         subjects_left,
     })
 }
@@ -193,6 +196,7 @@ impl Node {
 pub struct Index {
     bytes: u64,
     last_seq: u64,
+    last_time_ns: i64,
     blocks: Vec<Span>,
     /// The number of the last block, and the checksum of its last record.
     end: Option<(u64, [u8; CHECKSUM_BYTES])>,
@@ -211,6 +215,11 @@ impl Index {
     /// The size of the messages.
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// When the last message was stored, even if it was removed since; 0 if there was none.
+    pub fn last_time_ns(&self) -> i64 {
+        self.last_time_ns
     }
 
     /// The number and the last sequence of each block that has messages.
