@@ -59,6 +59,8 @@ impl Planner<'_> {
             let is_in_memory = config["mem_storage"] == true || found.replicas.is_empty();
             let delivered = match best.and_then(|it| it.state.clone()) {
                 Some(delivered) => Some(delivered),
+                // Clients create such consumers again, as after any restart.
+                None if best.is_none() && config["durable_name"].is_null() => None,
                 None => self.initial_state(&label, config, state, best.is_some() || is_in_memory),
             };
             if let Some(delivered) = delivered {
@@ -124,32 +126,40 @@ impl Planner<'_> {
         stream: &StreamState,
         is_expected: bool,
     ) -> Option<ConsumerState> {
-        let starts_at_first = config["deliver_policy"] == "all" || stream.last_seq == 0;
-        if config["durable_name"].is_null() {
-            // Clients create their ephemeral consumers again, as after any restart.
-        } else if !is_expected {
-            self.plan
-                .blockers
-                .push(Note::new(label, "none of the stores has a replica of it"));
-        } else if starts_at_first {
-            if stream.last_seq > 0 {
-                self.plan.warnings.push(Note::new(
-                    label,
-                    "no position was stored; it starts at the first message",
-                ));
-            }
-            return Some(ConsumerState::default());
-        } else {
-            self.plan
-                .left_out
-                .push(Note::new(label, "no position was stored; create it again"));
+        if !is_expected {
+            let note = Note::new(label, "none of the stores has a replica of it");
+            self.plan.blockers.push(note);
+            return None;
         }
-        None
+        let is_filtered = config["filter_subject"]
+            .as_str()
+            .is_some_and(|it| !it.is_empty())
+            || config["filter_subjects"].is_array();
+        let start_seq = match config["deliver_policy"].as_str() {
+            Some("by_start_sequence") => config["opt_start_seq"].as_u64().unwrap_or(1),
+            _ if stream.last_seq == 0 => return Some(ConsumerState::default()),
+            Some("all") => 1,
+            Some("last") if !is_filtered => stream.last_seq,
+            Some("new") => stream.last_seq + 1,
+            _ => {
+                let note = Note::new(label, "no position was stored; create it again");
+                self.plan.left_out.push(note);
+                return None;
+            }
+        };
+        let text = format!("no position was stored; it starts at sequence {start_seq}");
+        self.plan.warnings.push(Note::new(label, text));
+        let mut state = ConsumerState::default();
+        state.delivered.stream_seq = start_seq.saturating_sub(1);
+        state.ack_floor = state.delivered;
+        Some(state)
     }
 }
 
 /// After a kill, a consumer can have delivered messages that its stream has lost. Their sequences will be used again.
 fn limited_to(mut state: ConsumerState, last_seq: u64) -> ConsumerState {
-    state.delivered.stream_seq = state.delivered.stream_seq.min(last_seq);
+    if state.delivered.consumer_seq > 0 {
+        state.delivered.stream_seq = state.delivered.stream_seq.min(last_seq);
+    }
     state
 }
