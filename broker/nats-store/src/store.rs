@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use stream_snapshot::legacy::FILE_BYTES_MAX;
+
 use crate::catalog::{Assignment, Catalog};
 use crate::encryption::Keys;
 use crate::error::{AtPath as _, Error};
-use crate::folder::{Folder, list};
+use crate::folder::{Folder, list, read_file};
 use crate::inventory::{Inventory, StreamReplica};
 use crate::messages::Messages;
 use crate::raft::Log;
@@ -15,7 +17,7 @@ use crate::{consumer, stream};
 
 const META_GROUP: &str = "_meta_";
 
-/// For each `ACCOUNT/STREAM`, a checksum of the names and sizes of its blocks.
+/// For each `ACCOUNT/STREAM`, a checksum of the names and sizes of its blocks, and of its consumers' states.
 pub type Fingerprints = BTreeMap<String, u32>;
 
 /// The account, name and folder of each stream. nats-server renames a folder to `.NAME` before it deletes it.
@@ -33,7 +35,7 @@ fn stream_folders(dir: &Path) -> Result<Vec<(String, String, PathBuf)>, Error> {
     Ok(found)
 }
 
-/// They change when nats-server stores a message or a deletion, and not when the directory is copied.
+/// They change when nats-server stores a message, a deletion or a consumer's progress, and not when the directory is copied.
 pub fn fingerprints(dir: &Path) -> Result<Fingerprints, Error> {
     let mut fingerprints = Fingerprints::new();
     for (account, name, folder) in stream_folders(dir)? {
@@ -41,6 +43,11 @@ pub fn fingerprints(dir: &Path) -> Result<Fingerprints, Error> {
         for file in list(&blocks)?.iter().filter(|file| file.ends_with(".blk")) {
             let path = blocks.join(file);
             checksum.update(format!("{file} {} ", path.metadata().at(&path)?.len()).as_bytes());
+        }
+        for consumer in list(&folder.join("obs"))? {
+            checksum.update(consumer.as_bytes());
+            let state = folder.join("obs").join(consumer).join("o.dat");
+            checksum.update(&read_file(&state, FILE_BYTES_MAX)?.unwrap_or_default());
         }
         fingerprints.insert(format!("{account}/{name}"), checksum.finalize());
     }

@@ -88,9 +88,12 @@ impl StoreLocation {
         };
         let record: Record = serde_json::from_slice(&text)
             .with_context(|| format!("{} is corrupt", path.display()))?;
-        let mut streams = fingerprints(&self.original)?.into_iter();
-        if let Some((stream, _)) = streams.find(|(name, now)| record.streams.get(name) != Some(now))
-        {
+        let now = fingerprints(&self.original)?;
+        // Without any stream, nats-server's store has been removed.
+        let mut names = now
+            .keys()
+            .chain(record.streams.keys().filter(|_| !now.is_empty()));
+        if let Some(stream) = names.find(|name| record.streams.get(*name) != now.get(*name)) {
             bail!(
                 "nats-server has changed {stream} since the import began, so there are two stores. To import again, delete \
                  {} on every server, and with it what Weir has stored. To keep Weir's store instead, move {} away",
@@ -138,6 +141,18 @@ mod tests {
         location.write(Stage::Done, &streams).unwrap();
         let imported = Some(dir.path().join("weir/jetstream"));
         assert_eq!(location.resolve(false).unwrap(), imported);
+
+        let consumer = blocks.with_file_name("obs/worker");
+        std::fs::create_dir_all(&consumer).unwrap();
+        assert!(refusal(true).contains("has changed $G/ORDERS"));
+        std::fs::create_dir_all(location.original.join("$G/streams/OLD")).unwrap();
+        let streams = fingerprints(&location.original).unwrap();
+        location.write(Stage::Done, &streams).unwrap();
+        std::fs::remove_dir(location.original.join("$G/streams/OLD")).unwrap();
+        assert!(refusal(true).contains("has changed $G/OLD"));
+        location
+            .write(Stage::Done, &fingerprints(&location.original).unwrap())
+            .unwrap();
 
         std::fs::write(blocks.join("1.blk"), "newer").unwrap();
         assert!(refusal(true).contains("has changed $G/ORDERS"));
