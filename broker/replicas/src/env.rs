@@ -1,6 +1,7 @@
 //! The external dependencies that all parts of the engine share.
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -164,6 +165,8 @@ pub struct Env {
     pub level: ActiveLevel,
     /// The name of the system account, if any. Set before the engine starts; see [`Env::system_account`].
     pub system: OnceLock<String>,
+    /// When an import let clients in: `i64::MAX` while it runs, and 0 without one. No consumer is inactive before that.
+    pub opened_ns: AtomicI64,
 }
 
 impl Env {

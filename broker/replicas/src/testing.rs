@@ -106,6 +106,7 @@ pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>)
         contention: Default::default(),
         latencies: Default::default(),
         executions: Default::default(),
+        opened_ns: 0.into(),
         random: Random::new(1),
         level: Default::default(),
         system: Default::default(),

@@ -9,6 +9,7 @@ mod upload;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
@@ -156,6 +157,9 @@ impl Import {
 
     /// Lets the other servers read this one's state. Call it before routes are opened.
     pub fn publish(&self, engine: &Engine) -> anyhow::Result<()> {
+        if !self.is_done() {
+            engine.env().opened_ns.store(i64::MAX, Ordering::Relaxed);
+        }
         engine.publish_import(
             ImportTopic::Stage,
             Some(serde_json::to_string(&self.stage)?),

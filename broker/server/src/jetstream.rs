@@ -139,6 +139,7 @@ impl JetStream {
             contention: Default::default(),
             latencies: Default::default(),
             executions: Default::default(),
+            opened_ns: 0.into(),
             random: Random::new(rand::random()),
             level,
             // The system account must be known before any stream has a leader, because session stores and the targets

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -147,7 +148,12 @@ async fn run_import(import: Import, parts: &Parts) -> anyhow::Result<()> {
         .get()
         .context("JetStream is off")?;
     let on_status = |status: &str| parts.jetstream.set_import_status(Some(status));
-    import.run(&engine, &parts.trust.resolver, &on_status).await
+    import
+        .run(&engine, &parts.trust.resolver, &on_status)
+        .await?;
+    let env = engine.env();
+    env.opened_ns.store(env.now_ns(), Ordering::Relaxed);
+    Ok(())
 }
 
 async fn shut_down(system: &OnceLock<SystemServices>, parts: &Parts) {

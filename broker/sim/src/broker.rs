@@ -279,6 +279,7 @@ impl Broker {
             contention: Default::default(),
             latencies: Default::default(),
             executions: Default::default(),
+            opened_ns: 0.into(),
             random: Random::new(self.dice("names").draw()),
             level: Default::default(),
             system: Default::default(),

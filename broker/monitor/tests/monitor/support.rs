@@ -195,6 +195,7 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
         contention: Default::default(),
         latencies: Default::default(),
         executions: Default::default(),
+        opened_ns: 0.into(),
         random: engine::random::Random::new(1),
         level: Default::default(),
         system: Default::default(),

@@ -3,6 +3,8 @@
 //! A consumer that can expire has one timer. Activity does not move it: a timer that fires early is
 //! set again, so a busy consumer costs one check per threshold.
 
+use std::sync::atomic::Ordering;
+
 use jetstream::command::Action;
 
 use super::{Consumer, Consumers};
@@ -68,12 +70,13 @@ impl Consumers {
             return None;
         }
         let timeout_ns = consumer.delivery.inactivity_timeout_ns()?;
-        let Some(since_ns) = since else {
+        let opened_ns = replica.env.opened_ns.load(Ordering::Relaxed);
+        let Some(since_ns) = since.filter(|_| opened_ns != i64::MAX) else {
             consumer.delivery.mark_used(now_ns);
             let next_ns = now_ns.saturating_add(timeout_ns.max(WAITING_TICK_NS));
             return Some(next_ns - next_ns % WAITING_TICK_NS);
         };
-        let expiry_ns = since_ns.saturating_add(timeout_ns);
+        let expiry_ns = since_ns.max(opened_ns).saturating_add(timeout_ns);
         if expiry_ns > now_ns {
             return Some(expiry_ns);
         }
