@@ -33,6 +33,7 @@ mod workers;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+pub use admission::try_restore;
 use bytes::Bytes;
 pub use changes::check_consumers_here;
 use cluster::accounts::Accounts;

@@ -8,10 +8,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use jetstream::StreamConfig;
 use jetstream::consumer::CreateLimits;
 use jetstream::snapshot::Restoring;
 use jetstream::stream::lineages::start_time_key;
+use jetstream::{ApiError, StreamConfig};
 use serde_json::{Value, json};
 use stream_snapshot::{Entry, Item};
 
@@ -28,7 +28,7 @@ pub struct Note {
 }
 
 impl Note {
-    fn new(label: &str, text: impl ToString) -> Note {
+    pub fn new(label: &str, text: impl ToString) -> Note {
         Note {
             label: label.to_owned(),
             text: text.to_string(),
@@ -59,6 +59,21 @@ pub struct PlannedStream {
 impl PlannedStream {
     pub fn label(&self) -> String {
         format!("{}/{}", self.account, self.name)
+    }
+
+    /// Streams that copy others follow them. Those that could capture the import's own requests and advisories come last.
+    pub fn phase(&self) -> (bool, bool) {
+        let mut subjects = self.config["subjects"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str);
+        let captures_api =
+            subjects.any(|it| matches!(it.split('.').next(), Some("$JS" | "*" | ">")));
+        (
+            captures_api,
+            self.config["mirror"].is_object() || self.config["sources"].is_array(),
+        )
     }
 
     /// The source positions in the format of a backup. The identities are empty, because imported origins get new
@@ -92,11 +107,16 @@ impl PlannedStream {
             .collect()
     }
 
-    /// Whether a restore would take the configuration and the consumers.
-    fn validate(&self) -> Result<(), String> {
+    /// Whether a restore would take the configuration and the consumers. `admit` checks the configuration further, and
+    /// returns the consumers' limits.
+    pub fn validate(
+        &self,
+        admit: impl FnOnce(&StreamConfig) -> Result<CreateLimits, ApiError>,
+    ) -> Result<(), String> {
         let config = serde_json::from_value::<StreamConfig>(self.config.clone());
         let config = config.map_err(|error| format!("unsupported configuration: {error}"))?;
-        let mut restoring = Restoring::new(config, CreateLimits::default());
+        let limits = admit(&config).map_err(|error| error.to_string())?;
+        let mut restoring = Restoring::new(config, limits);
         let mut files = self.files().into_iter();
         let checked = files.try_for_each(|file| restoring.item(Item::Entry(file)).map(drop));
         checked.map_err(|error| error.to_string())
@@ -105,7 +125,7 @@ impl PlannedStream {
 
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// Streams that copy others come last.
+    /// In the order of their [phases](PlannedStream::phase).
     pub streams: Vec<PlannedStream>,
     pub left_out: Vec<Note>,
     /// Disagreements between replicas, and what was recovered after a kill.
@@ -157,10 +177,21 @@ impl Plan {
             planner.add_stream(account, name);
         }
         let mut plan = planner.plan;
-        plan.streams
-            .sort_by_key(|it| it.config["mirror"].is_object() || it.config["sources"].is_array());
+        let is_used = |entry: &&String| plan.left_out.iter().any(|note| covers(entry, &note.label));
+        let unused = skipped.iter().filter(|entry| !is_used(entry));
+        plan.warnings.extend(
+            unused.map(|entry| Note::new(entry, "it is to be skipped, but does not exist")),
+        );
+        plan.streams.sort_by_key(PlannedStream::phase);
         plan
     }
+}
+
+/// Whether `entry` is this label, or its account or stream.
+fn covers(entry: &str, label: &str) -> bool {
+    label
+        .strip_prefix(entry)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 fn keys<T>(streams: &BTreeMap<String, BTreeMap<String, T>>) -> impl Iterator<Item = (&str, &str)> {
@@ -170,8 +201,7 @@ fn keys<T>(streams: &BTreeMap<String, BTreeMap<String, T>>) -> impl Iterator<Ite
 
 impl<'a> Planner<'a> {
     fn is_skipped(&self, label: &str) -> bool {
-        let mut rests = self.skipped.iter().filter_map(|it| label.strip_prefix(it));
-        rests.any(|rest| rest.is_empty() || rest.starts_with('/'))
+        self.skipped.iter().any(|entry| covers(entry, label))
     }
 
     fn add_stream(&mut self, account: &str, name: &str) {
@@ -191,7 +221,9 @@ impl<'a> Planner<'a> {
                 consumers: self.consumers(&found, account, name, &replica.state),
                 source_positions: replica.source_positions,
             };
-            stream.validate().map(|()| stream)
+            stream
+                .validate(|_| Ok(CreateLimits::default()))
+                .map(|()| stream)
         });
         match stream {
             Ok(stream) => self.plan.streams.push(stream),

@@ -288,7 +288,7 @@ impl Import {
             surveys.iter().any(|it| !it.inventory.is_empty()) || Some(surveys.len()) >= expected,
             "no server has data of nats-server so far; waiting for the other servers of the cluster"
         );
-        let plan = survey::plan(surveys, engine)?;
+        let mut plan = survey::plan(surveys, engine)?;
         for account in BTreeSet::from_iter(plan.streams.iter().map(|it| &it.account)) {
             let has_jetstream = || engine.accounts().account_limits(account).is_some();
             ensure!(
@@ -296,6 +296,7 @@ impl Import {
                 "account {account} has streams, but does not exist or has no JetStream; enable it, or add it to import_skip"
             );
         }
+        survey::check_limits(&mut plan, engine)?;
         plan.left_out
             .iter()
             .for_each(|note| tracing::warn!("import: left out: {note}"));
@@ -312,17 +313,19 @@ impl Import {
 
     async fn copy(&self, engine: &Engine, plan: &Plan, own: usize) -> anyhow::Result<()> {
         let store = self.store.as_ref().context("the store was not surveyed")?;
-        let streams = plan.streams.iter().filter(|stream| stream.store == own);
-        let uploads = streams.map(|stream| {
-            let messages = store.messages(&stream.account, &stream.name);
-            upload::upload(
-                engine,
-                stream,
-                messages.filter(|_| stream.state.messages > 0),
-            )
-        });
-        let uploads = futures::stream::iter(uploads).buffer_unordered(CONCURRENT_STREAMS);
-        uploads.try_collect::<()>().await?;
+        for phase in plan.streams.chunk_by(|a, b| a.phase() == b.phase()) {
+            let streams = phase.iter().filter(|stream| stream.store == own);
+            let uploads = streams.map(|stream| {
+                let messages = store.messages(&stream.account, &stream.name);
+                upload::upload(
+                    engine,
+                    stream,
+                    messages.filter(|_| stream.state.messages > 0),
+                )
+            });
+            let uploads = futures::stream::iter(uploads).buffer_unordered(CONCURRENT_STREAMS);
+            uploads.try_collect::<()>().await?;
+        }
         self.ensure_unchanged()
     }
 }

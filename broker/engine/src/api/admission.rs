@@ -1,11 +1,13 @@
 //! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through [`check`].
 
 use budget::{Pressure, Reason, Share};
-use cluster::Registry;
 use cluster::accounts::Accounts;
-use cluster::assignment::insufficient;
+use cluster::assignment::{insufficient, probe};
+use cluster::candidates::required_tags;
 use cluster::meta_group::plan::Plan;
-use jetstream::config::Storage;
+use cluster::{Cluster, Registry};
+use jetstream::config::{Storage, validate_restore};
+use jetstream::consumer::CreateLimits;
 use jetstream::{ApiError, StreamConfig};
 use replicas::env::Env;
 use replicas::memory;
@@ -13,6 +15,7 @@ use replicas::meta::Promises;
 use replicas::meta::allowance::{Allowance, max_bytes, replicas_of};
 
 use super::account::{allowance_of, config_fits};
+use super::{changes, consumers};
 
 /// A stream that is admitted.
 #[derive(Debug, PartialEq, Eq)]
@@ -89,6 +92,51 @@ pub fn check(
         );
     }
     Ok(())
+}
+
+/// Whether the account's limits and the servers' tags would let a backup of `bytes` be restored, after the streams in
+/// `earlier`. Adds the stream to those, and returns the limits of its consumers. It reserves nothing.
+pub fn try_restore(
+    cluster: &Cluster,
+    accounts: &Accounts,
+    account: &str,
+    config: &StreamConfig,
+    bytes: u64,
+    earlier: &mut Promises,
+) -> Result<CreateLimits, ApiError> {
+    let (env, replicas) = (&cluster.env, replicas_of(config));
+    let sized = |max_bytes| StreamConfig {
+        max_bytes,
+        ..config.clone()
+    };
+    let is_new = {
+        let plan = cluster.meta.plan();
+        let is_new = plan.stream(account, &config.name).is_none();
+        if is_new {
+            validate_restore(
+                config,
+                &changes::context(env, accounts, &plan, account, config, false),
+            )?;
+        }
+        is_new
+    };
+    if is_new && !required_tags(config).is_empty() {
+        probe(&cluster.servers, &sized(-1), &[]).map_err(ApiError::cluster_no_peers)?;
+    }
+    let filled = sized(
+        config
+            .max_bytes
+            .max(i64::try_from(bytes).unwrap_or(i64::MAX)),
+    );
+    decide(
+        &allowance_of(accounts, account),
+        earlier,
+        None,
+        &filled,
+        None,
+    )?;
+    earlier.entry(replicas).or_default().add(config);
+    Ok(consumers::limits(env, accounts, account, replicas, false))
 }
 
 /// `others` are the reservations of the account's other streams. The checks are in nats-server's order.

@@ -303,7 +303,7 @@ fn prepare(
     let mut config = body.config;
     let mut in_flight = lock.changes_in_flight();
     let replicas = replica.read(|machine| config.replicas(machine.config()));
-    let mut limits = limits(env, accounts, replica, replicas, body.pedantic);
+    let mut limits = limits(env, accounts, &replica.account(), replicas, body.pedantic);
     let tier = account::allowance_of(accounts, &replica.account()).tier(replicas);
     replica.read(|machine| {
         if let Some(tier) = tier {
@@ -443,11 +443,11 @@ fn chosen_name(random: &Random) -> String {
 pub fn limits(
     env: &Env,
     accounts: &Accounts,
-    replica: &Replica,
+    account: &str,
     replicas: u64,
     pedantic: bool,
 ) -> CreateLimits {
-    let of_account = account::limits_of(accounts, &replica.account(), replicas);
+    let of_account = account::limits_of(accounts, account, replicas);
     let of_server = env.offer().ceilings;
     CreateLimits {
         server_max_ack_pending: of_server.max_ack_pending,

@@ -138,7 +138,7 @@ fn origins(registry: &Registry) -> Vec<Arc<LocalStream>> {
 /// Creates a durable successor for each ephemeral consumer of a mirror or source, so that the stream retains the
 /// messages that are not copied yet.
 pub(super) async fn keep_for_copies(env: &Env, accounts: &Accounts, replica: &Replica) {
-    let limits = crate::api::consumer_limits(env, accounts, replica, 1, false);
+    let limits = crate::api::consumer_limits(env, accounts, &replica.account(), 1, false);
     let kept: Vec<ConsumerConfig> = replica.read(|machine| {
         let facts = StreamFacts {
             config: machine.config(),

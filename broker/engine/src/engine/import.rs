@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use consensus::NodeId;
+use jetstream::consumer::CreateLimits;
+use jetstream::{ApiError, StreamConfig};
 use parking_lot::RwLock;
+use replicas::meta::Promises;
 use replicas::peer::{ImportPage, ImportTopic, rpc};
 
 use super::Engine;
@@ -40,6 +43,24 @@ impl Engine {
         let mut documents = self.import.0.write();
         documents.remove(&topic);
         documents.extend(document.map(|document| (topic, document)));
+    }
+
+    /// Checks an imported stream against its account's limits, after those in `earlier`. Returns its consumers' limits.
+    pub fn try_import(
+        &self,
+        account: &str,
+        config: &StreamConfig,
+        bytes: u64,
+        earlier: &mut Promises,
+    ) -> Result<CreateLimits, ApiError> {
+        crate::api::try_restore(
+            &self.cluster,
+            self.accounts(),
+            account,
+            config,
+            bytes,
+            earlier,
+        )
     }
 
     /// The other members of the cluster, and the connected servers that are about to join.

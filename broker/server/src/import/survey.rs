@@ -1,15 +1,18 @@
 //! What a server reports before an import, and the checks that all servers make of all reports.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::ensure;
 use engine::Engine;
 use engine::env::Env;
-use nats_store::{Inventory, Plan, PlannedStream};
+use nats_store::{Inventory, Note, Plan, PlannedStream};
 use serde::{Deserialize, Serialize};
 
 /// Space beyond the messages, for their indexes and the WAL.
 const MARGIN_PERCENT: u64 = 10;
+/// A disk with less free space than one WAL segment counts as full.
+const RESERVE_BYTES: u64 = 64 << 20;
 /// The maximum number of problems that one error message lists.
 const LISTED_MAX: usize = 20;
 
@@ -63,10 +66,30 @@ pub(super) fn check(plan: &Plan) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Fails with all streams that their accounts' limits or the servers' tags would refuse. The accounts must be loaded.
+pub(super) fn check_limits(plan: &mut Plan, engine: &Engine) -> anyhow::Result<()> {
+    let mut by_account = BTreeMap::new();
+    for stream in &plan.streams {
+        let (account, bytes) = (&stream.account, stream.state.bytes);
+        let earlier = by_account.entry(account).or_default();
+        let checked = stream.validate(|config| engine.try_import(account, config, bytes, earlier));
+        plan.blockers.extend(
+            checked
+                .err()
+                .map(|reason| Note::new(&stream.label(), reason)),
+        );
+    }
+    check(plan)
+}
+
 /// `surveys` are those of all servers, in the order of their names.
 pub(super) fn plan(surveys: Vec<Survey>, engine: &Engine) -> anyhow::Result<Plan> {
     let skipped = Vec::from_iter(surveys.iter().flat_map(|it| it.skipped.clone()));
-    let disks = Vec::from_iter(surveys.iter().map(|it| it.disk_bytes));
+    let disks = Vec::from_iter(
+        surveys
+            .iter()
+            .map(|it| it.disk_bytes.saturating_sub(RESERVE_BYTES)),
+    );
     let offers = Vec::from_iter(surveys.iter().map(|it| it.offered_bytes));
     let inventories = Vec::from_iter(surveys.into_iter().map(|it| it.inventory));
     let plan = Plan::new(&inventories, &skipped);
@@ -99,7 +122,7 @@ pub(super) fn plan(surveys: Vec<Survey>, engine: &Engine) -> anyhow::Result<Plan
     let limits = [
         (
             shortage(&plan, on_disk, &disks),
-            "free disk space",
+            "free disk space beyond a reserve of 64 MiB",
             "enlarge the volume, or use `weir import`",
         ),
         (

@@ -299,7 +299,7 @@ impl<'a> Session<'a> {
         let limits = consumer_limits(
             &api.cluster.env,
             &api.accounts,
-            &local.replica,
+            &local.replica.account(),
             replicas,
             false,
         );
