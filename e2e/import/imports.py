@@ -17,9 +17,10 @@ import traceback
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from weirkit import Client, clean_up_on_sigterm, output, until
+
 import workload
 from import_rig import WEIR_SERVER, Site, weir
-from weirkit import Client, clean_up_on_sigterm, output, until
 from workload import Dump, Workload, differences, dump, publish, wait_for_copies
 
 STEPS = 700
@@ -202,6 +203,62 @@ def stale_server(directory: Path, program: str) -> None:
         assert_equal(dump(site.client()), before, "after a server was rebuilt")
 
 
+def without_positions(directory: Path, program: str, end: str) -> None:
+    """A work queue has finished all that it copied, and consumers have delivered nothing."""
+    with Site(directory, program) as site:
+        site.start(program)
+        client = site.client()
+        client.call("$JS.API.STREAM.CREATE.O", {"name": "O", "subjects": ["o"]})
+        client.call("$JS.API.STREAM.CREATE.JOBS", {"name": "JOBS", "retention": "workqueue", "sources": [{"name": "O"}]})
+        create_consumer(client, "JOBS", "worker")
+        for _ in range(5):
+            client.call("o", b"finished")
+            client.request(until("the job is copied", lambda: workload.fetch(client, "JOBS", "worker", 1))[0], b"+ACK")
+        until("the queue is empty", lambda: client.call("$JS.API.STREAM.INFO.JOBS")["state"]["messages"] == 0)
+        create_consumer(client, "O", "last", deliver_policy="last")
+        create_consumer(client, "O", "named", deliver_policy="last", durable_name=None, inactive_threshold=workload.HOUR_NS)
+        create_consumer(client, "O", "future", deliver_policy="by_start_sequence", opt_start_seq=7)
+        expected = {name: client.call(f"$JS.API.CONSUMER.INFO.O.{name}")["delivered"]["stream_seq"] for name in ("last", "named", "future")}
+        site.stop() if end == "stopped" else site.kill_when_flushed()
+
+        site.start(WEIR_SERVER, "--import")
+        client = site.client()
+        for payload in (b"new", b"newest"):
+            client.call("o", payload)
+
+        def jobs() -> list[bytes]:
+            return [message[3] for message in workload.messages(client, "JOBS").values()]
+
+        until("the new jobs are copied", lambda: b"newest" in jobs())
+        assert jobs() == [b"new", b"newest"], jobs()
+        for name, delivered in expected.items():
+            assert len(workload.fetch(client, "O", name, 10)) == 7 - delivered, name
+
+
+def create_consumer(client: Client, stream: str, name: str, **settings: object) -> None:
+    config = {"name": name, "durable_name": name, "ack_policy": "explicit", **settings}
+    client.call(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+
+
+def slow_stream(directory: Path, program: str) -> None:
+    """A stream that takes long to yield its first message, beside a consumer that expires sooner."""
+    with Site(directory, program) as site:
+        site.start(program)
+        client = site.client()
+        client.call("$JS.API.STREAM.CREATE.SLOW", {"name": "SLOW", "subjects": ["slow"]})
+        client.call("slow", b"late")
+        client.call("$JS.API.STREAM.CREATE.KEPT", {"name": "KEPT", "subjects": ["kept"], "retention": "interest"})
+        create_consumer(client, "KEPT", "c", inactive_threshold=2 * 10**9)
+        client.call("kept", b"waits for its consumer")
+        before = dump(client)
+        site.stop()
+        block = site.store(site.servers[0]) / "jetstream/A/streams/SLOW/msgs/1.blk"
+        site.servers[0].command = ["strace", "-f", "-o", os.devnull, "-P", block, "--inject=openat:delay_enter=3s", "-D", WEIR_SERVER, "-c", site.servers[0].config, "--import"]
+        site.cluster.start()
+        assert_equal(dump(site.client()), before, "the import")
+        assert "tried again" not in site.logs()
+
+
 def interrupted(directory: Path, program: str, servers: int) -> None:
     with Site(directory, program, servers) as site:
         site.start(program)
@@ -268,6 +325,9 @@ def refusals(directory: Path, program: str) -> None:
             assert "account A has streams" in site.refusal("--import")
         with changed(config, lambda text: text.replace(b"jetstream {", b"jetstream { max_file_store: 100000,")):
             assert "raise max_file_store" in site.refusal("--import")
+        for limit, problem in ((b"max_streams: 1", "A/S: maximum number of streams"), (b"max_ack_pending: 5", 'A/S: failed to add consumer "c"')):
+            with changed(config, lambda text, limit=limit: text.replace(b"A: { jetstream: enabled,", b"A: { jetstream: {%s}," % limit)):  # type: ignore[misc]
+                assert problem in (report := site.refusal("--import")) and "is complete" not in report, report
 
         # The way back, and a second trial.
         site.start(WEIR_SERVER, "--import")
@@ -291,10 +351,13 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
         for (servers, end, cipher), seed in zip(variants, seeds, strict=False):
             name = f"{version} random R{servers} {end} {cipher or 'plain'} seed {seed}"
             yield name, functools.partial(random_workload, program=program, servers=servers, end=end, cipher=cipher, seed=seed)
+        for end in ("stopped", "killed"):
+            yield f"{version} without positions {end}", functools.partial(without_positions, program=program, end=end)
         yield f"{version} killed under load", functools.partial(killed_under_load, program=program)
         yield f"{version} stale server", functools.partial(stale_server, program=program)
     for servers in (1, 3):
         yield f"interrupted R{servers}", functools.partial(interrupted, program=programs[0], servers=servers)
+    yield "slow stream", functools.partial(slow_stream, program=programs[0])
     yield "refusals", functools.partial(refusals, program=programs[0])
 
 

@@ -12,8 +12,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from import_rig import WEIR, WEIR_SERVER, Site
 from weirkit import until
+
+from import_rig import WEIR, WEIR_SERVER, Site
 
 # The range of each store's payload sizes.
 SIZES = ((20, 300), (200, 8000))

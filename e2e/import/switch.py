@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 from weirkit import Client, output, until
+
 from workload import Dump, Workload, differences, dump, messages, publish, wait_for_copies
 
 ARGUMENTS = ["--config", "/etc/nats-config/nats.conf"]
