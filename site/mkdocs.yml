@@ -79,6 +79,7 @@ nav:
   - Migrate:
       - migrate/migration.md
       - migrate/import.md
+      - migrate/kafka-emqx.md
   - Reference:
       - reference/compatibility.md
       - reference/limits.md
