@@ -38,15 +38,28 @@ impl Replica {
     }
 
     pub(super) async fn decide(&self, request: Option<RequestId>, action: Action) -> Decision {
+        match self.submit(request, action).await {
+            Ok(outcome) => outcome.await,
+            Err(decision) => decision,
+        }
+    }
+
+    /// Returns once the action is proposed, so the caller can propose the next before it awaits this one's outcome. The
+    /// error is the decision on an action that was not proposed.
+    pub async fn submit(
+        &self,
+        request: Option<RequestId>,
+        action: Action,
+    ) -> Result<impl Future<Output = Decision> + use<>, Decision> {
         if !action.is_readable() {
-            return Ok(Err(ApiError::BAD_REQUEST));
+            return Err(Ok(Err(ApiError::BAD_REQUEST)));
         }
         if let Some(config) = action.consumer_config() {
             if config.scheduling().is_some() && !self.env.level.allows(Level::V3).await {
-                return Ok(Err(refusal(scheduling::LEVEL_TOO_LOW)));
+                return Err(Ok(Err(refusal(scheduling::LEVEL_TOO_LOW))));
             }
             if config.delivery_rates().is_some() && !self.env.level.allows(Level::V4).await {
-                return Ok(Err(refusal(rate::LEVEL_TOO_LOW)));
+                return Err(Ok(Err(refusal(rate::LEVEL_TOO_LOW))));
             }
         }
         while self.is_held_back(&action) && self.is_leader() && !self.has_ended() {
@@ -57,23 +70,25 @@ impl Replica {
         match self.propose(action, Some(Waiter::Request(request, sender))) {
             Ok(()) => {}
             Err(ProposeError::NotLeader { .. } | ProposeError::Closed) => {
-                return Err(Undecided::Refused);
+                return Err(Err(Undecided::Refused));
             }
-            Err(ProposeError::Full) => return Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED)),
-            Err(ProposeError::TooLarge { .. }) => return Ok(Err(ApiError::BAD_REQUEST)),
-            Err(ProposeError::Busy) => return Ok(Err(ApiError::CLUSTER_NOT_AVAIL)),
+            Err(ProposeError::Full) => return Err(Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED))),
+            Err(ProposeError::TooLarge { .. }) => return Err(Ok(Err(ApiError::BAD_REQUEST))),
+            Err(ProposeError::Busy) => return Err(Ok(Err(ApiError::CLUSTER_NOT_AVAIL))),
         }
-        let is_over = async {
+        let is_over = async move {
             let leads = |role: &Role| matches!(role, Role::Leader { .. });
             roles.wait_for(|role| !leads(role)).await.ok();
             // The next leader may still commit the command.
             tokio::time::sleep(OUTCOME_TIMEOUT).await;
         };
-        tokio::select! {
-            biased;
-            outcome = outcome => outcome.unwrap_or(Err(Undecided::Unknown)),
-            () = is_over => Err(Undecided::Unknown),
-        }
+        Ok(async move {
+            tokio::select! {
+                biased;
+                outcome = outcome => outcome.unwrap_or(Err(Undecided::Unknown)),
+                () = is_over => Err(Undecided::Unknown),
+            }
+        })
     }
 
     /// Hands a command to the log. The waiter learns the outcome when it is applied here.

@@ -5,6 +5,7 @@
 //! leaves nothing behind. It is first marked as abandoned in the log, so that no other leader can complete it, and then
 //! the stream is deleted.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ use budget::{Holding, Purpose, Reason, Share};
 use bytes::Bytes;
 use cluster::Servers;
 use cluster::assignment::insufficient;
+use consensus::BoxFuture;
+use futures::FutureExt as _;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::stream::{CreateResponse, RestoreResponse};
@@ -41,6 +44,8 @@ const WAITING_CHUNKS: usize = 16;
 const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
 /// An entry up to this size is accepted even if memory is short.
 const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
+/// The size of the messages that may be proposed and not yet applied. It lets reading overlap with fsync and replication.
+const IN_FLIGHT_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Time between two reports to the meta leader that a restore was abandoned.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 /// How long a complete staged stream waits for its client to put it in the live stream's place.
@@ -291,6 +296,8 @@ struct Session<'a> {
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
     message_bytes: usize,
+    /// The size and the outcome of each batch of messages that is proposed, oldest first.
+    in_flight: VecDeque<(usize, BoxFuture<'static, Result<(), Failure>>)>,
 }
 
 impl<'a> Session<'a> {
@@ -310,6 +317,7 @@ impl<'a> Session<'a> {
             restoring: Restoring::new(local.replica.config(), limits),
             messages: Vec::new(),
             message_bytes: 0,
+            in_flight: VecDeque::new(),
         }
     }
 
@@ -388,34 +396,60 @@ impl<'a> Session<'a> {
     }
 
     async fn flush(&mut self) -> Result<(), Failure> {
-        self.message_bytes = 0;
+        let bytes = std::mem::take(&mut self.message_bytes) + size_of_val(&self.messages[..]);
         let messages = std::mem::take(&mut self.messages);
         if messages.is_empty() {
             return Ok(());
         }
         let env = &self.local.replica.env;
         let schedules = self.restoring.schedules(&messages, env.now_ns());
-        self.store(Restore::Messages(messages)).await?;
+        self.settle(IN_FLIGHT_BYTES_MAX.saturating_sub(bytes))
+            .await?;
+        let outcome = propose(&self.local.replica, Restore::Messages(messages)).await?;
+        self.in_flight.push_back((bytes, outcome));
         match schedules {
             Some(schedules) if env.level.allows(Level::V4).await => self.store(schedules).await,
             _ => Ok(()),
         }
     }
 
-    async fn store(&self, part: Restore) -> Result<(), Failure> {
-        let replica = &self.local.replica;
-        if let Err(reason) = replica.check_copying() {
-            let error = replica.refusal(reason, 1);
-            return Err(Failure::Refused(match reason {
-                Reason::AccountStorage | Reason::ServerStorage => {
-                    insufficient(replica.config().storage)
-                }
-                _ => error,
-            }));
+    /// Applies a part after all earlier ones have succeeded.
+    async fn store(&mut self, part: Restore) -> Result<(), Failure> {
+        self.settle(0).await?;
+        propose(&self.local.replica, part).await?.await
+    }
+
+    /// Waits until no more than this many bytes are in flight.
+    async fn settle(&mut self, bytes_max: usize) -> Result<(), Failure> {
+        while self.in_flight.iter().map(|(bytes, _)| bytes).sum::<usize>() > bytes_max
+            && let Some((_, outcome)) = self.in_flight.pop_front()
+        {
+            outcome.await?;
         }
-        match self.local.replica.request(Action::Restore(part)).await {
-            Some(outcome) => outcome.map(drop).map_err(Failure::Refused),
-            None => Err(Failure::Interrupted),
-        }
+        Ok(())
+    }
+}
+
+/// Proposes a part, and returns its pending outcome.
+async fn propose(
+    replica: &Replica,
+    part: Restore,
+) -> Result<BoxFuture<'static, Result<(), Failure>>, Failure> {
+    if let Err(reason) = replica.check_copying() {
+        let error = replica.refusal(reason, 1);
+        return Err(Failure::Refused(match reason {
+            Reason::AccountStorage | Reason::ServerStorage => {
+                insufficient(replica.config().storage)
+            }
+            _ => error,
+        }));
+    }
+    let checked = |decision: Result<Result<_, ApiError>, _>| match decision {
+        Ok(outcome) => outcome.map(drop).map_err(Failure::Refused),
+        Err(_) => Err(Failure::Interrupted),
+    };
+    match replica.submit(None, Action::Restore(part)).await {
+        Ok(outcome) => Ok(Box::pin(outcome.map(checked))),
+        Err(decision) => Err(checked(decision).err().unwrap_or(Failure::Interrupted)),
     }
 }
