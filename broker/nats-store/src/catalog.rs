@@ -13,6 +13,8 @@ use stream_snapshot::{decompress, decompress_block};
 use crate::raft::{Item, Position, UNKNOWN_COMMAND};
 
 const JSON_BYTES_MAX: usize = 1 << 30;
+/// Assignments have random names, so they never compress this much. A corrupt size is refused before it is allocated.
+const COMPRESSION_MAX: usize = 10_000;
 
 const ASSIGN_STREAM: u8 = 0;
 const ASSIGN_CONSUMER: u8 = 1;
@@ -103,7 +105,8 @@ impl Catalog {
         match item {
             Item::Snapshot([]) => self.streams.clear(),
             Item::Snapshot(packed) => {
-                let text = decompress_block(packed, JSON_BYTES_MAX).map_err(corrupt)?;
+                let bytes_max = JSON_BYTES_MAX.min(packed.len().saturating_mul(COMPRESSION_MAX));
+                let text = decompress_block(packed, bytes_max).map_err(corrupt)?;
                 self.streams.clear();
                 let streams: Option<Vec<Encoded>> = json(&text)?;
                 streams
