@@ -20,7 +20,7 @@ from pathlib import Path
 from weirkit import Client, clean_up_on_sigterm, output, until
 
 import workload
-from import_rig import WEIR_SERVER, Site, weir
+from import_rig import ACCOUNTS, WEIR_SERVER, Site, weir
 from workload import Dump, Workload, differences, dump, publish, wait_for_copies
 
 STEPS = 700
@@ -235,6 +235,46 @@ def without_positions(directory: Path, program: str, end: str) -> None:
             assert len(workload.fetch(client, "O", name, 10)) == 7 - delivered, name
 
 
+def unfinished_job(directory: Path, program: str) -> None:
+    """The only copy that is left in a work queue is much older than its position."""
+    with Site(directory, program) as site:
+        site.start(program)
+        client = site.client()
+        client.call("$JS.API.STREAM.CREATE.O", {"name": "O", "subjects": ["o"]})
+        client.call("$JS.API.STREAM.CREATE.JOBS", {"name": "JOBS", "retention": "workqueue", "sources": [{"name": "O"}]})
+        create_consumer(client, "JOBS", "worker", ack_wait=workload.HOUR_NS)
+        for number in range(250):
+            client.call("o", os.urandom(100_000))
+            reply = until("the job is copied", lambda: workload.fetch(client, "JOBS", "worker", 1), pause=0.002)[0]
+            if number > 0:
+                client.request(reply, b"+ACK")
+        until("one job is left", lambda: client.call("$JS.API.STREAM.INFO.JOBS")["state"]["messages"] == 1)
+        site.stop()
+        site.start(WEIR_SERVER, "--import")
+        client = site.client()
+        client.call("o", b"new")
+        until("the new job is copied", lambda: b"new" in [message[3] for message in workload.messages(client, "JOBS").values()])
+        assert list(workload.messages(client, "JOBS")) == [1, 251]
+
+
+def quota(directory: Path, program: str) -> None:
+    """Reservations and stored bytes each have the whole quota."""
+    with Site(directory, program, settings=ACCOUNTS.replace("jetstream: enabled", "jetstream: {max_file: 1000000}", 1)) as site:
+        site.start(program)
+        client = site.client()
+        for name in "YZ":
+            client.call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name]})
+            client.call(name, os.urandom(300_000))
+        client.call("$JS.API.STREAM.CREATE.B", {"name": "B", "subjects": ["B"], "max_bytes": 400_000})
+        client.call("$JS.API.STREAM.UPDATE.B", {"name": "B", "subjects": ["B"], "max_bytes": 1_000_000})
+        before = dump(client)
+        site.stop()
+        with changed(site.servers[0].config, lambda text: text.replace(b"1000000", b"500000")):
+            assert "A/Z: insufficient storage" in (report := site.refusal("--import")) and "is complete" not in report, report
+        site.start(WEIR_SERVER, "--import")
+        assert_equal(dump(site.client()), before, "the import")
+
+
 def create_consumer(client: Client, stream: str, name: str, **settings: object) -> None:
     config = {"name": name, "durable_name": name, "ack_policy": "explicit", **settings}
     client.call(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
@@ -353,10 +393,12 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
             yield name, functools.partial(random_workload, program=program, servers=servers, end=end, cipher=cipher, seed=seed)
         for end in ("stopped", "killed"):
             yield f"{version} without positions {end}", functools.partial(without_positions, program=program, end=end)
+        yield f"{version} unfinished job", functools.partial(unfinished_job, program=program)
         yield f"{version} killed under load", functools.partial(killed_under_load, program=program)
         yield f"{version} stale server", functools.partial(stale_server, program=program)
     for servers in (1, 3):
         yield f"interrupted R{servers}", functools.partial(interrupted, program=programs[0], servers=servers)
+    yield "quota", functools.partial(quota, program=programs[0])
     yield "slow stream", functools.partial(slow_stream, program=programs[0])
     yield "refusals", functools.partial(refusals, program=programs[0])
 

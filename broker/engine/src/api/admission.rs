@@ -95,14 +95,15 @@ pub fn check(
 }
 
 /// Whether the account's limits and the servers' tags would let a backup of `bytes` be restored, after the streams in
-/// `earlier`. Adds the stream to those, and returns the limits of its consumers. It reserves nothing.
+/// `earlier`, which has their reservations and their sizes. Adds the stream to those,
+/// and returns the limits of its consumers. It reserves nothing.
 pub fn try_restore(
     cluster: &Cluster,
     accounts: &Accounts,
     account: &str,
     config: &StreamConfig,
     bytes: u64,
-    earlier: &mut Promises,
+    earlier: &mut [Promises; 2],
 ) -> Result<CreateLimits, ApiError> {
     let (env, replicas) = (&cluster.env, replicas_of(config));
     let sized = |max_bytes| StreamConfig {
@@ -123,19 +124,18 @@ pub fn try_restore(
     if is_new && !required_tags(config).is_empty() {
         probe(&cluster.servers, &sized(-1), &[]).map_err(ApiError::cluster_no_peers)?;
     }
-    let filled = sized(
-        config
-            .max_bytes
-            .max(i64::try_from(bytes).unwrap_or(i64::MAX)),
-    );
-    decide(
-        &allowance_of(accounts, account),
-        earlier,
-        None,
-        &filled,
-        None,
-    )?;
-    earlier.entry(replicas).or_default().add(config);
+    // As on a running server, the reservations and the stored bytes must each fit the quota.
+    let stored = sized(i64::try_from(bytes).unwrap_or(i64::MAX));
+    for (config, earlier) in [config, &stored].into_iter().zip(earlier) {
+        decide(
+            &allowance_of(accounts, account),
+            earlier,
+            None,
+            config,
+            None,
+        )?;
+        earlier.entry(replicas).or_default().add(config);
+    }
     Ok(consumers::limits(env, accounts, account, replicas, false))
 }
 

@@ -51,7 +51,7 @@ impl Engine {
         account: &str,
         config: &StreamConfig,
         bytes: u64,
-        earlier: &mut Promises,
+        earlier: &mut [Promises; 2],
     ) -> Result<CreateLimits, ApiError> {
         crate::api::try_restore(
             &self.cluster,

@@ -59,7 +59,7 @@ pub(super) fn check(plan: &Plan) -> anyhow::Result<()> {
     );
     ensure!(
         listed.is_empty(),
-        "{} streams or consumers cannot be imported; correct that, or add them to import_skip. {}",
+        "streams or consumers that cannot be imported: {}; correct that, or add them to import_skip. {}",
         plan.blockers.len(),
         listed.join(". ")
     );

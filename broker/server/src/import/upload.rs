@@ -81,7 +81,8 @@ async fn attempt(
             return Ok(());
         }
     }
-    let size = json!({"messages": stream.state.messages, "bytes": stream.state.bytes});
+    // The plan has checked the sizes. A declared size would count as a reservation on top of those of other streams.
+    let size = json!({"messages": stream.state.messages});
     let request = json!({"config": stream.config, "state": size}).to_string();
     api.send(
         &format!("$JS.API.STREAM.RESTORE.{}", stream.name),
