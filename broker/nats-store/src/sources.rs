@@ -67,23 +67,18 @@ impl Positions {
         state: &StreamState,
         last_time_ns: i64,
     ) -> BTreeMap<String, u64> {
-        let has_removed = state.first_seq > config.first_seq.max(1);
-        let Some(start_ns) = u64::try_from(last_time_ns)
-            .ok()
-            .filter(|ns| has_removed && *ns > 0)
-        else {
+        let Some(start_ns) = u64::try_from(last_time_ns).ok().filter(|ns| *ns > 0) else {
             return self.by_source;
         };
+        let has_removed = state.first_seq > config.first_seq.max(1);
         // With only one input, messages that left no record are later copies from it.
-        if config.sources.len() == 1
-            && config.subjects.is_empty()
-            && self.next_seq <= state.last_seq
-        {
-            self.by_source.clear();
-        }
+        let has_one_input = config.sources.len() == 1 && config.subjects.is_empty();
+        let is_outdated = has_one_input && self.next_seq <= state.last_seq;
         for key in config.sources.iter().map(StreamSource::key) {
-            if !self.by_source.contains_key(&key) {
+            if is_outdated || has_removed && !self.by_source.contains_key(&key) {
                 self.by_source.insert(start_time_key(&key), start_ns);
+                // This overrides the position that a restore takes from the header of an old copy.
+                self.by_source.insert(key, 0);
             }
         }
         self.by_source
