@@ -149,7 +149,8 @@ async fn a_quiet_cluster_archives() {
             .join("jetstream/streams");
         within(SWEEPS, POLL, "full segments leave the disk", async || {
             let sizes = (bytes_below(&streams), bytes_below(archive.path()));
-            (sizes.0 < 12 * MIB && sizes.1 > 72 * MIB)
+            // The replicas share one copy in the archive.
+            (sizes.0 < 12 * MIB && (24 * MIB..48 * MIB).contains(&sizes.1))
                 .then_some(())
                 .ok_or(sizes)
         })
