@@ -152,7 +152,8 @@ async fn more_leafnodes_add_no_series() {
         let (_, _, page) = hub.get("/metrics").await;
         // The RTT appears with its first measurement.
         let series = page.lines().filter(|line| !line.contains("round_trip"));
-        counts.push(series.count());
+        // Tasks are counted for the whole process, in which other tests start kinds of their own.
+        counts.push(series.filter(|line| !line.contains("_task")).count());
     }
     assert_eq!(counts, [counts[0]; 3]);
 }
