@@ -96,7 +96,10 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
     let (mut expected_before, inherited) = cluster.meta.read(|meta| {
         let former = meta.namesakes(node);
         let inherited = former.map(|old| meta.streams().load(old).replicas.streams + 1);
-        (expected(meta, node), inherited.sum::<usize>())
+        // Until its name is recorded, it is not known which store it replaces.
+        let is_unrecorded = !meta.servers().contains_key(&node);
+        let inherited = inherited.sum::<usize>() + usize::from(is_unrecorded);
+        (expected(meta, node), inherited)
     });
     let reports = gather_reports(cluster, node).await;
     let now_ns = cluster.env.now_ns();
