@@ -32,7 +32,14 @@ const HTTP_ROUTERS: [(&str, &str); 4] = [
     ("weir-bridge", "operator/bridge/src/http/monitor.rs"),
     ("weir console", "operator/console/src/routes.rs"),
 ];
-const SYSTEM_PREFIXES: [&str; 4] = ["$SYS.REQ.", "$SYS.ACCOUNT.", "$SYS.SERVER.", "$SYS.DEBUG."];
+const SYSTEM_PREFIXES: [&str; 5] = [
+    "$JS.EVENT.AUDIT",
+    "$SYS.REQ.",
+    "$SYS.ACCOUNT.",
+    "$SYS.SERVER.",
+    "$SYS.DEBUG.",
+];
+const EVENT_PREFIXES: [&str; 2] = ["io.nats.", "dev.weir."];
 const SECRET_KEY_SUFFIXES: [&str; 5] = [".nk", ".jwt", ".creds", ".crt", ".key"];
 /// Words in the operator that look like reasons, and are values of Kubernetes or NATS, or kinds.
 const NOT_REASONS: &str = "Always AlwaysAllow Certificate CertificateStatus Certificates Chunked Cluster Complete ContainerCreating \
@@ -70,6 +77,7 @@ pub fn list(source: &Path) -> Names {
             "broker/server/src",
             "broker/resolver/src",
             "broker/system/src",
+            "broker/wire/src/reserved.rs",
         ],
         &|_, subject| {
             let is_public = SYSTEM_PREFIXES.iter().any(|it| subject.starts_with(it));
@@ -99,14 +107,16 @@ pub fn list(source: &Path) -> Names {
     add(
         "event",
         &[
+            "broker/engine/src/api/audit",
             "broker/jetstream/src",
             "broker/server/src",
             "broker/resolver/src",
             "broker/system/src",
         ],
         &|_, schema| {
+            let is_event = EVENT_PREFIXES.iter().any(|it| schema.starts_with(it));
             only(
-                schema.starts_with("io.nats.") && !schema.contains('{') && !schema.ends_with('.'),
+                is_event && !schema.contains('{') && !schema.ends_with('.'),
                 schema,
             )
         },
