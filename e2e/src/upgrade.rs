@@ -11,7 +11,10 @@ pub mod ledger;
 pub mod message_ids;
 pub mod mqtt;
 pub mod mqtt_capture;
+pub mod paged;
+pub mod rates;
 mod release;
+pub mod shared_archive;
 pub mod super_cluster;
 pub mod surface;
 

@@ -220,6 +220,11 @@ pub async fn resume(client: &Client) {
         let ack = publish_event(client, number).await;
         assert!(ack["duplicate"] == true && ack["seq"] == number, "{ack}");
     }
+    resume_restored(client).await;
+}
+
+/// The same after a restore or an import, which do not keep the ids of deleted messages.
+pub async fn resume_restored(client: &Client) {
     resume_events(client).await;
 
     assert_eq!(publish(client, "jobs", &[], "more").await["seq"], 4);

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use crate::{Capture, Cluster, Process, Setup, free_up_port, until, up_command};
 
 /// Each fixture, with the feature level of the first release that can write it.
-pub const ALL: [(&str, u64); 18] = [
+pub const ALL: [(&str, u64); 24] = [
     ("standalone", 1),
     ("clustered", 1),
     ("encrypted", 1),
@@ -27,6 +27,12 @@ pub const ALL: [(&str, u64); 18] = [
     ("lanes", 3),
     ("epochs", 3),
     ("mqtt-capture", 3),
+    ("paged", 4),
+    ("shared-archive", 4),
+    ("rates", 4),
+    ("imported", 4),
+    ("importing", 4),
+    ("replaced", 4),
 ];
 
 /// The [inventory](super::inventory) that the old release reported.
@@ -42,6 +48,10 @@ pub const REPOSITORY: &str = "repository";
 pub const PASSPHRASE: &str = "passphrase";
 /// In `repository`: the inventory at the first backup, on which the second builds.
 pub const FIRST_INVENTORY: &str = "first-inventory.json";
+/// In `archived` and `shared-archive`: the directory with the objects.
+pub const ARCHIVE: &str = "archive";
+
+pub const IMPORT_OPTION: &str = "import: true";
 
 /// One broker, an account and its user `clerk`.
 pub const SHOP: &str = "\
@@ -64,20 +74,31 @@ spec: {accountRef: {name: shop}}
 /// The brokers of a fixture that is unpacked in `dir`.
 pub fn setups(fixture: &str, dir: &Path) -> Vec<Setup> {
     let options = match fixture {
-        "clustered" | "dead-letters" | "mqtt" | "lanes" | "epochs" | "mqtt-capture" => {
+        "clustered" | "dead-letters" | "mqtt" | "lanes" | "epochs" | "mqtt-capture" | "rates" => {
             return Cluster::setups(3, dir);
         }
         "super-cluster" => return super::super_cluster::setups(dir),
         "encrypted" => "key: 'the key of a test fixture'".to_owned(),
-        "archived" => format!(
-            "archive {{ url: 'file://{}/archive', after: 1s }}",
-            dir.display()
-        ),
+        "archived" => archive_option(dir),
+        "shared-archive" => {
+            let mut setups = Cluster::setups(3, dir);
+            for setup in &mut setups {
+                setup.set_jetstream_options(&archive_option(dir));
+            }
+            return setups;
+        }
         _ => String::new(),
     };
     let mut setup = Setup::alone("n0", dir);
     setup.set_jetstream_options(&options);
     vec![setup]
+}
+
+fn archive_option(dir: &Path) -> String {
+    format!(
+        "archive {{ url: 'file://{}', after: 1s }}",
+        dir.join(ARCHIVE).display()
+    )
 }
 
 /// A running `weir up`; stopped when dropped.

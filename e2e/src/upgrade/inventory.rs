@@ -1,5 +1,7 @@
 //! Everything that the JetStream API shows of an account, as one JSON document.
 
+use std::path::Path;
+
 use async_nats::Client;
 use serde_json::{Value, json};
 
@@ -8,6 +10,8 @@ use crate::until;
 
 /// Longer payloads are recorded by length and checksum.
 const PAYLOAD_CHARS_MAX: usize = 512;
+/// More deleted sequences than this are recorded only by their number.
+const DELETED_LISTED_MAX: u64 = 10_000;
 const CONSUMER_FIELDS: [&str; 9] = [
     "config",
     "created",
@@ -38,14 +42,19 @@ pub async fn take(client: &Client) -> Value {
     streams
 }
 
+pub async fn save(client: &Client, file: &Path) {
+    let inventory = take(client).await;
+    std::fs::write(file, format!("{inventory:#}")).expect("written");
+}
+
 /// A stream's configuration, state, consumers and messages.
 pub async fn of_stream(client: &Client, name: &str) -> Value {
-    let info = api(
-        client,
-        &format!("STREAM.INFO.{name}"),
-        json!({"deleted_details": true}),
-    )
-    .await;
+    let call = format!("STREAM.INFO.{name}");
+    let mut info = api(client, &call, Value::Null).await;
+    let lists_deleted = info["state"]["num_deleted"].as_u64().unwrap_or(0) <= DELETED_LISTED_MAX;
+    if lists_deleted {
+        info = api(client, &call, json!({"deleted_details": true})).await;
+    }
     let state = &info["state"];
     let listed = until("all consumers are listed", async || {
         let list = try_api(client, &format!("CONSUMER.LIST.{name}"), &json!({})).await?;
@@ -68,23 +77,27 @@ pub async fn of_stream(client: &Client, name: &str) -> Value {
     let number = |field: &str| state[field].as_u64().expect("a number");
     let deleted = state["deleted"].as_array().cloned().unwrap_or_default();
     let mut messages = Vec::new();
-    for seq in number("first_seq").max(1)..=number("last_seq") {
-        if !deleted.contains(&seq.into()) {
-            messages.push(message(client, name, seq).await);
+    if lists_deleted {
+        for seq in number("first_seq").max(1)..=number("last_seq") {
+            if !deleted.contains(&seq.into()) {
+                messages.push(message(client, name, json!({"seq": seq})).await);
+            }
+        }
+    } else {
+        let mut seq = number("first_seq");
+        for _ in 0..number("messages") {
+            let next = message(client, name, json!({"seq": seq, "next_by_subj": ">"})).await;
+            seq = next["seq"].as_u64().expect("a number") + 1;
+            messages.push(next);
         }
     }
     assert_eq!(messages.len() as u64, number("messages"), "{name}");
     json!({"config": info["config"], "created": info["created"], "state": state, "consumers": consumers, "messages": messages})
 }
 
-async fn message(client: &Client, stream: &str, seq: u64) -> Value {
-    let mut message = api(
-        client,
-        &format!("STREAM.MSG.GET.{stream}"),
-        json!({"seq": seq}),
-    )
-    .await["message"]
-        .take();
+async fn message(client: &Client, stream: &str, request: Value) -> Value {
+    let mut message =
+        api(client, &format!("STREAM.MSG.GET.{stream}"), request).await["message"].take();
     if let Some(data) = message["data"]
         .as_str()
         .filter(|data| data.len() > PAYLOAD_CHARS_MAX)

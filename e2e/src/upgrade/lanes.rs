@@ -20,7 +20,13 @@ const FREE: &str = "parcels.rail.free";
 const KEYS: [&str; 4] = [BLOCKED, BUSY, DELAYED, FREE];
 
 /// Expects this message next, and sends a response to its ack subject.
-async fn consume(client: &Client, consumer: &str, key: &str, payload: &str, response: &str) {
+pub(super) async fn consume(
+    client: &Client,
+    consumer: &str,
+    key: &str,
+    payload: &str,
+    response: &str,
+) {
     let message = pull(client, consumer).await;
     assert_eq!(
         (message.subject.as_str(), &message.payload[..]),

@@ -1,5 +1,6 @@
 //! Work that needs the programs of a release; see `e2e/upgrade/README.md`.
 
+mod imports;
 mod record;
 mod regions;
 mod released;

@@ -8,7 +8,8 @@ use async_nats::Client;
 use e2e::upgrade::fixture::{self, PASSPHRASE, REPOSITORY, Up, run_weir};
 use e2e::upgrade::{
     Release, api, bridges, content, dead_letters, epochs, files, inventory, lanes, ledger,
-    level_is_raised, message_ids, mqtt, mqtt_capture, super_cluster, surface,
+    level_is_raised, message_ids, mqtt, mqtt_capture, paged, rates, shared_archive, super_cluster,
+    surface,
 };
 use e2e::{Cluster, Ledger, until};
 use futures::StreamExt as _;
@@ -31,7 +32,9 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
     let is_wanted = |name: &str| parts.is_empty() || parts.iter().any(|part| part == name);
     if is_wanted("surface") {
         let mut names = surface::list(source, &server, &weir, &operator);
-        names.extend(surface::bridge_flags(&bridges::program()));
+        if release.has("bridges") {
+            names.extend(surface::bridge_flags(&bridges::program()));
+        }
         let lines: String = names.into_iter().map(|name| name + "\n").collect();
         fs::write(out.join("surface.txt"), lines).expect("written");
     }
@@ -42,9 +45,14 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
         match name {
             "up" => up(&weir, source, dir).await,
             "repository" => repository(&weir, dir).await,
+            "replaced" => replaced(&weir, dir).await,
+            "imported" => crate::imports::finished(&server, dir).await,
+            "importing" => crate::imports::interrupted(&server, dir).await,
             "ledger" => ledger::write(&weir, dir).await,
             "message-ids" | "dead-letters" | "mqtt" | "super-cluster" | "bridges" | "lanes"
-            | "epochs" | "mqtt-capture" => feature(name, &server, dir).await,
+            | "epochs" | "mqtt-capture" | "paged" | "shared-archive" | "rates" => {
+                feature(name, &server, dir).await
+            }
             _ => store(release, name, &server, dir).await,
         }
         // They hold this machine's paths, and every start of `weir up` writes them again.
@@ -55,11 +63,6 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
         }
         pack(dir, &out.join(format!("{name}.tar.gz")));
     }
-}
-
-async fn save_inventory(client: &Client, file: &Path) {
-    let inventory = inventory::take(client).await;
-    fs::write(file, format!("{inventory:#}")).expect("written");
 }
 
 async fn stop(mut cluster: Cluster) {
@@ -77,6 +80,9 @@ async fn feature(name: &str, server: &Path, dir: &Path) {
         "mqtt-capture" => mqtt_capture::listen(&mut setups),
         _ => Vec::new(),
     };
+    if name == "shared-archive" {
+        fs::create_dir(dir.join(fixture::ARCHIVE)).expect("the directory can be made");
+    }
     let mut cluster = crate::released::start_at_once(server, setups).await;
     level_is_raised(&cluster).await;
     let client = cluster.broker(0).client().await;
@@ -86,18 +92,24 @@ async fn feature(name: &str, server: &Path, dir: &Path) {
         "mqtt" => mqtt::write(mqtt_ports[0], &client).await,
         "mqtt-capture" => mqtt_capture::write(mqtt_ports[0], &client, replicas).await,
         "lanes" => lanes::write(&client, replicas).await,
+        "paged" => paged::write(&client, dir).await,
+        "shared-archive" => shared_archive::write(&cluster).await,
+        "rates" => rates::write(&client, replicas).await,
         "epochs" => epochs::write(&client).await,
         "super-cluster" => super_cluster::write(&client).await,
         "bridges" => bridges::write(cluster.broker(0), dir).await,
         _ => unreachable!("{name} is not the fixture of a feature"),
     }
-    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
     if replicas > 1 {
         vary_replicas(&mut cluster).await;
     }
     stop(cluster).await;
-    if name == "message-ids" {
-        assert_eq!(files(dir, ".page").len(), 2, "page files");
+    match name {
+        "message-ids" => assert_eq!(files(dir, ".page").len(), 2, "page files"),
+        "paged" => assert!(paged::is_paged(dir)),
+        "shared-archive" => assert_eq!(files(&dir.join(fixture::ARCHIVE), "").len(), 2, "objects"),
+        _ => {}
     }
 }
 
@@ -109,7 +121,7 @@ async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
     let (replicas, store_dir, archive) = (
         setups.len(),
         setups[0].store_dir.clone(),
-        dir.join("archive"),
+        dir.join(fixture::ARCHIVE),
     );
     fs::create_dir(&archive).expect("the directory can be made");
     let mut cluster = crate::released::start(release, server, setups).await;
@@ -142,7 +154,7 @@ async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
         "compressed" => fill_segment(&client, "s2").await,
         _ => {}
     }
-    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
     let streams = stream_names(&client).await.len();
     if let Some(options) = archiving {
         cluster.stop(0).await;
@@ -290,7 +302,7 @@ async fn up(weir: &Path, source: &Path, dir: &Path) {
     let up = Up::start(weir, dir).await;
     let client = up.client(&fixture::credentials(dir, "clerk")).await;
     content::write(&client, 3).await;
-    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
 }
 
 /// A full and an incremental backup with the keys, and the credentials that an application holds. The brokers' data is gone.
@@ -305,15 +317,35 @@ async fn repository(weir: &Path, dir: &Path) {
         up.url()
     );
     content::write(&client, 1).await;
-    save_inventory(&client, &dir.join(fixture::FIRST_INVENTORY)).await;
+    inventory::save(&client, &dir.join(fixture::FIRST_INVENTORY)).await;
     run_weir(weir, dir, &create).await;
     content::publish(&client, "jobs", &[], "between the backups").await;
     api(&client, "STREAM.MSG.DELETE.ODD", json!({"seq": 2})).await;
-    save_inventory(&client, &dir.join(fixture::INVENTORY)).await;
+    inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
     run_weir(weir, dir, &create).await;
     drop(up);
     fs::remove_dir_all(dir.join("data")).expect("removed");
     fs::write(dir.join("clerk.creds"), clerk).expect("written");
+}
+
+/// A directory of `weir up` in which a restore has replaced every stream.
+async fn replaced(weir: &Path, dir: &Path) {
+    fs::write(dir.join(fixture::MANIFEST), fixture::SHOP).expect("written");
+    fs::write(dir.join(PASSPHRASE), "the passphrase of a test fixture").expect("written");
+    let up = Up::start(weir, dir).await;
+    let client = up.client(&fixture::credentials(dir, "clerk")).await;
+    content::write(&client, 1).await;
+    let site = format!("{REPOSITORY} --server {} --keys data/keys", up.url());
+    run_weir(
+        weir,
+        dir,
+        &format!("backup create {site} --passphrase-file {PASSPHRASE}"),
+    )
+    .await;
+    content::publish(&client, "jobs", &[], "undone by the restore").await;
+    run_weir(weir, dir, &format!("restore {site} --replace")).await;
+    inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
+    fs::remove_dir_all(dir.join(REPOSITORY)).expect("removed");
 }
 
 /// Log segments are preallocated and mostly zeros, so they are packed as sparse files.

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use e2e::upgrade::{
-    Release, api, content, dead_letters, epochs, files, inventory, lanes, level_is_raised,
-    message_ids, move_leader, mqtt,
+    Release, api, content, dead_letters, epochs, files, fixture, inventory, lanes, level_is_raised,
+    message_ids, move_leader, mqtt, rates, shared_archive,
 };
 use e2e::{Broker, Cluster, read_stream, until};
 use serde_json::{Value, json};
@@ -42,23 +42,16 @@ pub async fn run(release: Release, released: &Path) {
     // Built now rather than while a broker is down.
     e2e::weir_server();
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let mut setups = Cluster::setups(BROKERS, dir.path());
+    let mut setups = if release.has("shared-archive") {
+        std::fs::create_dir(dir.path().join(fixture::ARCHIVE)).expect("the directory can be made");
+        fixture::setups("shared-archive", dir.path())
+    } else {
+        Cluster::setups(BROKERS, dir.path())
+    };
     let mqtt_ports = release.has("mqtt").then(|| mqtt::listen(&mut setups));
     let cluster = crate::released::start(release, released, setups).await;
     let client = cluster.client().await;
-    content::write(&client, BROKERS).await;
-    if release.has("dead-letters") {
-        dead_letters::write(&client, BROKERS).await;
-    }
-    if release.has("message-ids") {
-        message_ids::write(&client, BROKERS).await;
-    }
-    if release.has("lanes") {
-        lanes::write(&client, BROKERS).await;
-    }
-    if release.has("epochs") {
-        epochs::write(&client).await;
-    }
+    write_features(release, &cluster).await;
     if let Some(ports) = &mqtt_ports {
         mqtt::write(ports[0], &client).await;
     }
@@ -101,6 +94,38 @@ pub async fn run(release: Release, released: &Path) {
         move_leader(&client, STREAMS[0], &format!("n{number}")).await;
         ledger.check(&read_stream(&context, STREAMS[0]).await);
     }
+    resume_features(release, &roll.cluster).await;
+    if let Some(ports) = &mqtt_ports {
+        mqtt::resume(ports[0]).await;
+    }
+    println!("every replica has every acknowledged message exactly once");
+}
+
+async fn write_features(release: Release, cluster: &Cluster) {
+    let client = cluster.client().await;
+    content::write(&client, BROKERS).await;
+    if release.has("dead-letters") {
+        dead_letters::write(&client, BROKERS).await;
+    }
+    if release.has("message-ids") {
+        message_ids::write(&client, BROKERS).await;
+    }
+    if release.has("lanes") {
+        lanes::write(&client, BROKERS).await;
+    }
+    if release.has("epochs") {
+        epochs::write(&client).await;
+    }
+    if release.has("rates") {
+        rates::write(&client, BROKERS).await;
+    }
+    if release.has("shared-archive") {
+        shared_archive::write(cluster).await;
+    }
+}
+
+async fn resume_features(release: Release, cluster: &Cluster) {
+    let client = cluster.client().await;
     content::resume(&client).await;
     if release.has("dead-letters") {
         dead_letters::resume(&client, BROKERS).await;
@@ -114,10 +139,12 @@ pub async fn run(release: Release, released: &Path) {
     if release.has("epochs") {
         epochs::resume(&client).await;
     }
-    if let Some(ports) = &mqtt_ports {
-        mqtt::resume(ports[0]).await;
+    if release.has("rates") {
+        rates::resume(&client).await;
     }
-    println!("every replica has every acknowledged message exactly once");
+    if release.has("shared-archive") {
+        shared_archive::resume(cluster).await;
+    }
 }
 
 impl Roll<'_> {
