@@ -2,6 +2,7 @@
 
 mod backups;
 mod features;
+mod imports;
 mod newer_formats;
 mod stores;
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{of_each_release, read_inventory};
 
 /// A backup holds no creation times.
-fn as_restored(mut inventory: Value) -> Value {
+pub(super) fn as_restored(mut inventory: Value) -> Value {
     for stream in inventory.as_object_mut().unwrap().values_mut() {
         stream.as_object_mut().unwrap().remove("created");
         for consumer in stream["consumers"].as_object_mut().unwrap().values_mut() {
@@ -43,6 +43,16 @@ async fn stream_backup() {
         }
         assert_streams(&client, &as_restored(json!({"EVENTS": expected}))).await;
         content::resume_events(&client).await;
+    }
+}
+
+#[tokio::test]
+async fn replaced_streams() {
+    for (_, dir) in of_each_release("replaced") {
+        let up = Up::start(e2e::weir(), dir.path()).await;
+        let client = up.client(&fixture::credentials(dir.path(), "clerk")).await;
+        assert_streams(&client, &read_inventory(&dir, INVENTORY)).await;
+        content::resume_restored(&client).await;
     }
 }
 

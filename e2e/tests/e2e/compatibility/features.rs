@@ -1,7 +1,7 @@
 //! Each feature carries on from the state that a release stored for it.
 
 use e2e::upgrade::fixture::{self, INVENTORY};
-use e2e::upgrade::inventory::assert_streams;
+use e2e::upgrade::inventory::{self, assert_streams};
 use e2e::upgrade::super_cluster::AWAY_SERVER;
 use e2e::upgrade::{self, bridges, ledger, level_is_raised, move_leader};
 use e2e::{Broker, Cluster, Setup};
@@ -95,6 +95,63 @@ async fn epochs() {
                 move_leader(&client, stream, leader).await;
             }
             upgrade::epochs::resume(&client).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn paged_indexes() {
+    for (_, dir) in of_each_release("paged") {
+        assert!(upgrade::paged::is_paged(dir.path()));
+        let mut cluster = open(fixture::setups("paged", dir.path()), &dir).await;
+        let client = cluster.client().await;
+        upgrade::paged::resume(&client).await;
+        // A broker that cannot read the tables or the catalog rebuilds them, which only its log shows.
+        let log = cluster.broker(0).log();
+        assert!(
+            !log.contains("corrupt") && !log.contains("rebuilt"),
+            "{log}"
+        );
+        let expected = inventory::take(&client).await;
+        cluster.stop(0).await;
+        cluster.restart(0).await;
+        assert_streams(&cluster.client().await, &expected).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn shared_archive() {
+    use upgrade::shared_archive::{STREAM, resume};
+    for (_, dir) in of_each_release("shared-archive") {
+        let mut cluster = open(fixture::setups("shared-archive", dir.path()), &dir).await;
+        let client = cluster.broker(0).client().await;
+        for leader in ["n1", KILLED, "n0"] {
+            move_leader(&client, STREAM, leader).await;
+            assert_streams(&client, &read_inventory(&dir, INVENTORY)).await;
+        }
+        // A rebuilt replica finds the release's objects too.
+        cluster.stop(1).await;
+        std::fs::remove_dir_all(&cluster.setup_mut(1).store_dir).unwrap();
+        cluster.restart(1).await;
+        cluster
+            .wait_for_safez(1, "n1", &[("current", true.into())])
+            .await;
+        move_leader(&client, STREAM, "n1").await;
+        resume(&cluster).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn rates_and_leases() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("rates") {
+            let cluster = open(fixture::setups("rates", dir.path()), &dir).await;
+            let client = cluster.client().await;
+            move_leader(&client, upgrade::rates::STREAM, leader).await;
+            upgrade::rates::resume(&client).await;
         }
     }
 }

@@ -56,15 +56,18 @@ async fn compressed() {
 
 #[tokio::test]
 async fn archived() {
-    for (_, dir) in of_each_release("archived") {
+    for (release, dir) in of_each_release("archived") {
         let own = files(&dir.path().join("archive"), "");
         assert!(!own.is_empty());
         let mut cluster = upgrade("archived", &dir).await;
         let expected = inventory::of_stream(&cluster.client().await, "BULK").await;
-        until("the archive is taken over", async || {
-            own.iter().find(|it| it.exists()).map_or(Ok(()), Err)
-        })
-        .await;
+        // From level 4, the objects already belong to the stream.
+        if release.level < 4 {
+            until("the archive is taken over", async || {
+                own.iter().find(|it| it.exists()).map_or(Ok(()), Err)
+            })
+            .await;
+        }
         cluster.stop(0).await;
         cluster.restart(0).await;
         assert_eq!(
