@@ -519,7 +519,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   deliveryRate:
-                    description: Maximum deliveries in a period, such as `100/1m`, for all workers together. Redeliveries count.
+                    description: Sustained rate of deliveries, such as `100/1m`, for all workers together. Redeliveries count. After a pause, one period can hold this count plus the burst.
                     maxLength: 16
                     type: string
                     x-kubernetes-validations:

@@ -27,7 +27,8 @@ const UNITS: [(&str, i64); 4] = [
 pub const LEVEL_TOO_LOW: &str =
     "a delivery rate requires feature level 4; upgrade all servers first";
 
-/// At most `count` deliveries in a period. After a pause, `burst` of them may be sent at once.
+/// A sustained rate of `count` deliveries in a period. After a pause, `burst` messages may be sent at once, so one
+/// period can hold the count plus the burst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     pub count: u64,

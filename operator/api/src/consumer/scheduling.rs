@@ -70,7 +70,7 @@ pub struct Scheduling {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub max_delayed: Option<u32>,
-    /// Maximum deliveries in a period, such as `100/1m`, for all workers together. Redeliveries count.
+    /// Sustained rate of deliveries, such as `100/1m`, for all workers together. Redeliveries count. After a pause, one period can hold this count plus the burst.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     #[x_kube(validation = Rule::new(rules::IS_RATE).message(rules::RATE_FORMAT))]
