@@ -4,6 +4,7 @@
 //! The previous checkpoint is kept too. If the log still reaches back to it, a lost file costs only a longer replay.
 
 mod encoding;
+mod fresh_reads;
 pub mod plan;
 
 use std::path::{Path, PathBuf};
@@ -61,6 +62,7 @@ pub struct MetaGroup {
     role: watch::Sender<Role>,
     /// Notified when a command raises the feature level.
     pub level_raised: Notify,
+    fresh_reads: fresh_reads::Watchers,
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     group: RwLock<Option<Group>>,
@@ -99,6 +101,7 @@ impl MetaGroup {
             changes,
             role: watch::Sender::new(Role::Follower { leader: None }),
             level_raised: Notify::new(),
+            fresh_reads: fresh_reads::Watchers::default(),
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             group: RwLock::default(),
@@ -356,6 +359,7 @@ impl MetaGroup {
             self.level_raised.notify_one();
         }
         let event = held.state.apply(command);
+        self.fresh_reads.update(&held.state);
         // Sent under the lock, so that a reader of the new state finds its event in the channel.
         self.changes.send(Change::Applied(event)).ok();
         if let Some(watcher) = self.take_watcher(&encoded) {
@@ -476,6 +480,7 @@ impl SnapshotWriter for Writer {
         self.group.store(&seal, &held)?;
         *self.group.held.write() = held;
         self.group.has_failed.store(false, Ordering::Release);
+        self.group.read(|meta| self.group.fresh_reads.update(meta));
         self.group.changes.send(Change::Replaced).ok();
         Ok(())
     }

@@ -99,6 +99,12 @@ impl Leadership {
         crate::blocking::lock(&self.consumers).is_handed_over()
     }
 
+    /// Sets whether a mirror may answer the direct gets of its origin.
+    pub fn allow_origin_reads(&self, is_allowed: bool) {
+        self.copying.lock().allows_origin_reads = is_allowed;
+        self.inbox.wake.notify_one();
+    }
+
     /// Waits until consumers have dead letters to copy, and returns their names. Cancel safe.
     pub async fn dead_letters(&self) -> BTreeSet<String> {
         loop {
@@ -316,7 +322,7 @@ async fn lead(
             subscriptions.follow_config(replica, leadership);
             leadership.copying.lock().follow_config(replica);
         }
-        if leadership.copying.lock().take_caught_up() || is_changed {
+        if leadership.copying.lock().take_readable_changed() || is_changed {
             let readable = leadership.copying.lock().readable(replica);
             subscriptions.answer_direct_gets(&readable);
         }

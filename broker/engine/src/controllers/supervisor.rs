@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
-use replicas::leader::{Leader, LocalStream};
+use replicas::leader::{Leader, Leadership, LocalStream};
 use replicas::meta::MetaState;
 use replicas::replica::Replica;
 
@@ -90,8 +90,29 @@ async fn lead(
         () = leader.run() => false,
         () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => false,
         () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
+        () = follow_origin(&api.cluster.meta, &local.replica, &leadership) => false,
         is_due = transfer::until_suspended(&api.federation, local) => is_due,
     }
+}
+
+/// Lets a mirror answer its origin's direct gets, except while that origin is in this cluster and promises linearizable
+/// reads. Never returns.
+async fn follow_origin(meta: &MetaGroup, replica: &Replica, leadership: &Leadership) {
+    let (account, name) = replica.key();
+    match replica.config().mirror {
+        // An external origin may have the name of its mirror.
+        Some(origin) if origin.name == name => leadership.allow_origin_reads(true),
+        Some(origin) => {
+            let mut needs_fresh_reads = meta.watch_fresh_reads((account, origin.name));
+            needs_fresh_reads.mark_changed();
+            while needs_fresh_reads.changed().await.is_ok() {
+                let is_allowed = !*needs_fresh_reads.borrow_and_update();
+                leadership.allow_origin_reads(is_allowed);
+            }
+        }
+        None => {}
+    }
+    std::future::pending().await
 }
 
 async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {

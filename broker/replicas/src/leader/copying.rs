@@ -26,8 +26,10 @@ pub struct Copying {
     order: Vec<Key>,
     schedule: Schedule,
     retired: Retired,
+    pub(super) allows_origin_reads: bool,
     /// Whether the mirror has caught up with its origin at some point during this leadership.
     has_caught_up: bool,
+    serves_origin_reads: bool,
 }
 
 impl Copying {
@@ -102,20 +104,18 @@ impl Copying {
         }
     }
 
-    /// Returns true once in each leadership: on the first call after the mirror has caught up.
-    pub fn take_caught_up(&mut self) -> bool {
-        if self.has_caught_up {
-            return false;
-        }
+    /// Whether the mirror has to start or stop answering its origin's direct gets since the last call.
+    pub fn take_readable_changed(&mut self) -> bool {
         // A mirror has no other origin.
         let first = self.sources.values().next().map(|source| &source.copier);
-        self.has_caught_up =
+        self.has_caught_up |=
             first.is_some_and(|copier| copier.setup().is_mirror && copier.has_caught_up());
-        self.has_caught_up
+        let serves = self.has_caught_up && self.allows_origin_reads;
+        std::mem::replace(&mut self.serves_origin_reads, serves) != serves
     }
 
     /// The direct get subjects that this stream serves, without the prefix up to `DIRECT.GET.`. These are its own, and
-    /// its origin's once the mirror has caught up, as far as the configuration allows. A filtered mirror serves only
+    /// its origin's once the mirror has caught up, as far as both configurations allow. A filtered mirror serves only
     /// the subjects that it has completely.
     pub fn readable(&self, replica: &Replica) -> Vec<String> {
         let config = replica.config();
@@ -124,9 +124,9 @@ impl Copying {
         if config.allow_direct {
             all_of(config.name);
         }
-        let mirror = config
-            .mirror
-            .filter(|mirror| config.mirror_direct && self.has_caught_up && mirror.is_faithful());
+        let mirror = config.mirror.filter(|mirror| {
+            config.mirror_direct && self.serves_origin_reads && mirror.is_faithful()
+        });
         match mirror {
             Some(mirror) if mirror.filter_subject.is_empty() => all_of(mirror.name),
             Some(mirror) => readable.push(format!("{}.{}", mirror.name, mirror.filter_subject)),

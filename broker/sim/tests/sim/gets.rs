@@ -1,5 +1,6 @@
 //! Which replica answers a direct get, and how fresh the answer is.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use consensus::{NodeId, Timing};
@@ -146,6 +147,55 @@ fn a_replica_that_is_cut_off_refuses_unless_stale_reads_are_allowed() {
             });
         }
     }
+}
+
+/// The streams that answer direct gets for `S`, through all brokers.
+async fn answering_streams(cluster: &Cluster, client: &mut Client) -> String {
+    // Simulated time, in which the mirror catches up and subscriptions spread.
+    sleep(Duration::from_secs(5)).await;
+    let mut names = BTreeSet::new();
+    for broker in cluster.nodes() {
+        let mut inbox = client.inbox(broker);
+        let mut get = Outgoing::new("$JS.API.DIRECT.GET.S.s", "");
+        get.reply = Some(inbox.subject.clone().into());
+        client.publish(broker, &get);
+        let reply = inbox
+            .next(Instant::now() + PATIENCE)
+            .await
+            .expect("a reply");
+        let headers = String::from_utf8_lossy(&reply.headers);
+        let name = headers
+            .lines()
+            .find_map(|line| line.strip_prefix("Nats-Stream: "));
+        names.insert(name.expect("a message").to_owned());
+    }
+    names.into_iter().collect()
+}
+
+#[test]
+fn a_mirror_answers_for_an_origin_in_its_cluster_only_if_that_allows_stale_reads() {
+    play(async |cluster| {
+        let mut client = client(cluster, "one");
+        let origin = json!({ "name": "S", "subjects": ["s"], "allow_direct": true });
+        perform(&mut client, "STREAM.CREATE.S", &origin).await;
+        sleep(sim::network::PROPAGATION).await;
+        store(&mut client, Outgoing::new("s", "value")).await;
+        let mirror = json!({ "name": "M", "mirror": { "name": "S" }, "num_replicas": 3 });
+        perform(&mut client, "STREAM.CREATE.M", &mirror).await;
+        // The simulated bus gives a request to the first member of a queue group on the client's broker.
+        if cluster.leader_of("M") == cluster.leader_of("S") {
+            perform(&mut client, "STREAM.LEADER.STEPDOWN.M", &json!({})).await;
+        }
+        assert_eq!(answering_streams(cluster, &mut client).await, "S");
+        let mut config = perform(&mut client, "STREAM.INFO.S", &json!({})).await["config"].take();
+        for (stale_reads, expected) in [("true", "MS"), ("false", "S")] {
+            config["metadata"] = json!({ "weir.dev/stale-reads": stale_reads });
+            perform(&mut client, "STREAM.UPDATE.S", &config).await;
+            assert_eq!(answering_streams(cluster, &mut client).await, expected);
+        }
+        perform(&mut client, "STREAM.DELETE.S", &Value::Null).await;
+        assert_eq!(answering_streams(cluster, &mut client).await, "M");
+    });
 }
 
 #[test]
