@@ -13,7 +13,7 @@ use budget::Pressure;
 /// A delivery advances the virtual time of its class by this, divided by the class's weight.
 const STRIDE: u128 = 1 << 32;
 /// Estimated memory of a tenant with one node of its queue, without its name.
-const TENANT_BYTES: u64 = 768;
+const TENANT_BYTES: u64 = 896;
 
 /// Once this many of a tenant's messages in one class wait for a retry, its new messages in that class are held back.
 /// This keeps one tenant from using up the consumer's limit on retries.
@@ -63,6 +63,29 @@ struct Rank {
     last_kind: Kind,
 }
 
+/// The virtual time of start-time fair queuing, which divides deliveries among the classes by their weights.
+#[derive(Default)]
+struct ClassClock {
+    now: u128,
+    /// The virtual finish time of each class's last delivery.
+    finishes: Vec<u128>,
+}
+
+impl ClassClock {
+    /// The class with the earliest start is served next.
+    fn start(&self, class: u8) -> u128 {
+        let finish = self.finishes.get(usize::from(class));
+        finish.map_or(self.now, |finish| self.now.max(*finish))
+    }
+
+    fn charge(&mut self, class: u8, weight: u32) {
+        let index = usize::from(class);
+        self.now = self.start(class);
+        self.finishes.resize(self.finishes.len().max(index + 1), 0);
+        self.finishes[index] = self.now + STRIDE / u128::from(weight);
+    }
+}
+
 struct Tenant {
     name: TenantName,
     in_flight: u64,
@@ -76,6 +99,7 @@ struct Tenant {
     turn: u64,
     arrival: u64,
     last_kind: Kind,
+    clock: ClassClock,
     queue: BTreeMap<Place, Entry>,
 }
 
@@ -119,8 +143,6 @@ impl Tenant {
 
 struct Class {
     weight: u32,
-    /// The virtual finish time of the class's last delivery.
-    finish: u128,
     /// For each [`Kind`], the tenants that have a message of that kind and are allowed a delivery.
     ready: [BTreeMap<Rank, TenantName>; KINDS.len()],
     /// The time since which this class has had a message ready while other classes were served.
@@ -152,8 +174,9 @@ pub(in crate::consumer) struct Queues {
     tenants_held_by_rate: u64,
     tenants: HashMap<TenantName, Tenant, RandomState>,
     name_bytes: u64,
-    /// Virtual time for start-time fair queuing among the classes.
-    clock: u128,
+    clock: ClassClock,
+    /// The class whose turn the last choice used. A limited tenant may spend that turn on another class.
+    turn_class: u8,
     /// Advances by 2 with each delivery. A new tenant gets this even value, and a served tenant gets the next odd value.
     turn: u64,
     arrivals: u64,
@@ -164,7 +187,6 @@ impl Queues {
         let weights = settings.priorities.iter().map(|priority| priority.weight);
         let classes = weights.chain([1]).map(|weight| Class {
             weight,
-            finish: 0,
             ready: Default::default(),
             passed_over_ns: None,
         });
@@ -178,7 +200,8 @@ impl Queues {
             tenants_held_by_rate: 0,
             tenants: HashMap::default(),
             name_bytes: 0,
-            clock: 0,
+            clock: ClassClock::default(),
+            turn_class: 0,
             turn: 0,
             arrivals: 0,
         }
@@ -267,7 +290,10 @@ impl Queues {
     }
 
     /// The entry to serve next, among the kinds up to `admitted`.
-    pub(super) fn choose(&self, admitted: Kind) -> Option<Choice> {
+    ///
+    /// A tenant with a rate or a cap is ready only now and then, and the class that is due at those moments depends on
+    /// the other tenants' traffic. Such a tenant therefore divides its turns among the classes by a clock of its own.
+    pub(super) fn choose(&mut self, admitted: Kind, has_tenant_rate: bool) -> Option<Choice> {
         let mut candidates = (0..).zip(&self.classes).filter_map(|(index, class)| {
             let kinds = KINDS.into_iter().filter(|kind| *kind <= admitted);
             let firsts = kinds.filter_map(|kind| {
@@ -277,41 +303,58 @@ impl Queues {
             });
             let (_, (_, kind), name) =
                 firsts.min_by_key(|(rank, rotation, _)| (*rank, *rotation))?;
-            Some((class.finish.max(self.clock), index, kind, name))
+            Some((self.clock.start(index), index, kind, name))
         });
         let (_, class, kind, name) = match self.is_strict {
             true => candidates.next(),
             false => candidates.min_by_key(|(start, ..)| *start),
         }?;
         let tenant = self.tenants.get(name)?;
-        let front = Place {
-            class,
-            kind,
-            order: 0,
+        self.turn_class = class;
+        let is_limited = has_tenant_rate || self.tenant_cap < u64::MAX;
+        let front = match is_limited && !self.is_strict {
+            true => self.own_choice(tenant, admitted)?,
+            false => Place {
+                class,
+                kind,
+                order: 0,
+            },
         };
         let (place, entry) = tenant.queue.range(front..).next()?;
         Some(Choice {
             place: *place,
             entry: entry.clone(),
-            skips_first: tenant.last_kind != Kind::First && kind <= tenant.last_kind,
+            skips_first: tenant.last_kind != Kind::First && place.kind <= tenant.last_kind,
         })
     }
 
-    /// Notes the delivery of the message at `place`, which need not be queued. Returns the tenant's shared name.
+    /// The tenant's next place by its own clock.
+    fn own_choice(&self, tenant: &Tenant, admitted: Kind) -> Option<Place> {
+        let is_ready = |front: &Place| {
+            let ready = &self.classes[usize::from(front.class)].ready[front.kind as usize];
+            front.kind <= admitted && ready.contains_key(&tenant.rank())
+        };
+        tenant.fronts().filter(is_ready).min_by_key(|front| {
+            let rotation = (front.kind <= tenant.last_kind, front.kind);
+            (tenant.clock.start(front.class), front.class, rotation)
+        })
+    }
+
+    /// Notes the delivery of the last choice, or of a message that was never queued. Returns the tenant's shared name.
     pub(super) fn serve(&mut self, tenant: &[u8], place: Place, now_ns: i64) -> TenantName {
         self.turn += 2;
         let turn = self.turn + 1;
+        let [weight, turn_weight] =
+            [place.class, self.turn_class].map(|class| self.classes[usize::from(class)].weight);
+        self.clock.charge(self.turn_class, turn_weight);
         let name = self.update(tenant, |tenant| {
+            tenant.clock.charge(place.class, weight);
             tenant.remove(place);
             tenant.in_flight += u64::from(place.kind != Kind::Redelivery);
             (tenant.turn, tenant.last_kind) = (turn, place.kind);
             tenant.name.clone()
         });
         for (index, class) in (0..).zip(&mut self.classes) {
-            if index == place.class {
-                self.clock = self.clock.max(class.finish);
-                class.finish = self.clock + STRIDE / u128::from(class.weight);
-            }
             let is_passed_over = index != place.class && class.is_ready();
             let since_ns = class.passed_over_ns.unwrap_or(now_ns);
             class.passed_over_ns = is_passed_over.then_some(since_ns);
@@ -336,6 +379,7 @@ impl Queues {
                     turn: self.turn,
                     arrival: self.arrivals,
                     last_kind: Kind::First,
+                    clock: ClassClock::default(),
                     queue: BTreeMap::new(),
                 })
             }
