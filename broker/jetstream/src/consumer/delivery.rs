@@ -107,7 +107,7 @@ pub struct Delivery {
     memory: Pressure,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
-    replicates_leases: bool,
+    has_level_4: bool,
     mode: Mode,
     pace: Pace,
     /// `None` unless the consumer has a delivery rate.
@@ -148,7 +148,7 @@ impl Delivery {
             memory: Pressure::None,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
-            replicates_leases: false,
+            has_level_4: false,
             mode,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             throttle: None,
@@ -659,7 +659,7 @@ impl Delivery {
         if let Some(lanes) = self.scheduler.lanes_mut() {
             lanes.observe(&fact, &self.state);
         }
-        if self.replicates_leases || !matches!(fact, Fact::Leased { .. }) {
+        if self.has_level_4 || !matches!(fact, Fact::Leased { .. }) {
             self.progress.push(fact);
         }
     }

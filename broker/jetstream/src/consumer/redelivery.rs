@@ -20,6 +20,8 @@ pub(super) struct Redelivery {
     deadlines: BinaryHeap<Reverse<(i64, u64)>>,
     /// Tickets and stream sequences in the order of redelivery.
     queue: VecDeque<(u64, u64)>,
+    /// Entries from the front of `queue` whose messages have given up their slots, and found none free.
+    awaiting_slot: VecDeque<(u64, u64)>,
     /// The current ticket of each queued stream sequence. A queue entry with any other ticket is stale.
     tickets: BTreeMap<u64, u64>,
     last_ticket: u64,
@@ -55,6 +57,17 @@ pub(super) fn deadline_ns(config: &ConsumerConfig, pending: &Pending) -> i64 {
     pending
         .time_ns
         .saturating_add(config.ack_wait_of_ns(pending.deliveries))
+}
+
+/// Drops the stale entries at the front of a queue, and returns the stream sequence of the first valid one.
+fn valid_front(queue: &mut VecDeque<(u64, u64)>, tickets: &BTreeMap<u64, u64>) -> Option<u64> {
+    while let Some(&(ticket, stream_seq)) = queue.front() {
+        if tickets.get(&stream_seq) == Some(&ticket) {
+            return Some(stream_seq);
+        }
+        queue.pop_front();
+    }
+    None
 }
 
 impl Redelivery {
@@ -103,10 +116,10 @@ impl Redelivery {
         if self.deadlines.len() > 2 * state.pending().len() + SLACK {
             self.reschedule(config, state);
         }
-        if self.queue.len() > 2 * self.tickets.len() + SLACK {
-            let tickets = &self.tickets;
-            self.queue
-                .retain(|(ticket, seq)| tickets.get(seq) == Some(ticket));
+        for queue in [&mut self.queue, &mut self.awaiting_slot] {
+            if queue.len() > 2 * self.tickets.len() + SLACK {
+                queue.retain(|(ticket, seq)| self.tickets.get(seq) == Some(ticket));
+            }
         }
     }
 
@@ -127,27 +140,31 @@ impl Redelivery {
         }
     }
 
-    /// The message to be sent again next.
-    pub(super) fn front(&mut self) -> Option<u64> {
-        while let Some(&(ticket, stream_seq)) = self.queue.front() {
-            if self.tickets.get(&stream_seq) == Some(&ticket) {
+    /// The message to be sent again next. Without a free slot, only a message that still has its own is returned.
+    pub(super) fn front(&mut self, has_slot: bool, state: &State) -> Option<u64> {
+        if has_slot && let Some(stream_seq) = valid_front(&mut self.awaiting_slot, &self.tickets) {
+            return Some(stream_seq);
+        }
+        loop {
+            let stream_seq = valid_front(&mut self.queue, &self.tickets)?;
+            if has_slot || state.hold(stream_seq).is_none() {
                 return Some(stream_seq);
             }
-            self.queue.pop_front();
+            self.awaiting_slot.extend(self.queue.pop_front());
         }
-        None
     }
 
     /// Returns the next queued message that this method has not returned before. It is for a caller that orders
     /// redeliveries itself. The message counts as queued until it is [taken](Redelivery::take).
     pub(super) fn next_announced(&mut self) -> Option<u64> {
-        let stream_seq = self.front()?;
+        let stream_seq = valid_front(&mut self.queue, &self.tickets)?;
         self.queue.pop_front();
         Some(stream_seq)
     }
 
     /// Makes [`Redelivery::next_announced`] return every queued message again.
     pub(super) fn announce_all(&mut self) {
+        self.awaiting_slot.clear();
         self.queue = (self.tickets.iter().map(|(seq, ticket)| (*ticket, *seq))).collect();
         self.queue.make_contiguous().sort_unstable();
     }

@@ -263,7 +263,7 @@ impl Scheduler {
         cx: &mut Context<'_>,
     ) -> Result<Pick, Wait> {
         match &mut self.policy {
-            Policy::StreamOrder => match cx.redelivery.front() {
+            Policy::StreamOrder => match cx.redelivery.front(admission.has_slot, cx.state) {
                 Some(stream_seq) if admission.prefers_new && admission.takes_new => Ok(self
                     .cursor
                     .peek(cx)

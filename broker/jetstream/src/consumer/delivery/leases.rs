@@ -7,9 +7,10 @@ use crate::consumer::state::Leases;
 use super::Delivery;
 
 impl Delivery {
-    /// Sets whether the feature level allows leases in the log. Until it does, only this leader has them.
-    pub fn replicate_leases(&mut self, is_allowed: bool) {
-        self.replicates_leases = is_allowed;
+    /// Sets whether the feature level allows leases, and the holds of a consumer with only a rate, in the log. Until it
+    /// does, only this leader has the leases.
+    pub fn allow_level_4(&mut self, is_allowed: bool) {
+        self.has_level_4 = is_allowed;
     }
 
     /// Whether the message has been delivered again since this delivery.

@@ -1,9 +1,10 @@
 //! Ack waits, and the messages that wait for a retry.
 //!
-//! With scheduling settings, such a message gives up its slot of `max_ack_pending`, so that failing keys and tenants
-//! do not stop the others.
+//! With scheduling settings or a delivery rate, such a message gives up its slot of `max_ack_pending`, so that failing
+//! messages do not stop the others.
 
 use crate::consumer::action::Action;
+use crate::consumer::config::AckPolicy;
 use crate::consumer::progress::{Fact, Hold};
 use crate::consumer::redelivery::{deadline_ns, slot_wait_ns};
 
@@ -60,16 +61,28 @@ impl Delivery {
     /// Frees the `max_ack_pending` slot of a message that waits for a retry, and takes the message out of the
     /// redelivery queue. Does nothing once `max-delayed` is reached.
     pub(super) fn free_slot(&mut self, stream_seq: u64) {
-        let Some(lanes) = self.scheduler.lanes() else {
-            return;
+        let delayed = self.state.hold_count(Hold::Delayed);
+        let has_room = match self.scheduler.lanes() {
+            Some(lanes) => lanes
+                .settings()
+                .max_delayed
+                .is_none_or(|max| (delayed as u64) < max),
+            None => self.frees_slots_for_rate() && delayed < MAX_DELAYED,
         };
-        let delayed = self.state.hold_count(Hold::Delayed) as u64;
-        let has_room = lanes.settings().max_delayed.is_none_or(|max| delayed < max);
         if has_room && self.state.hold(stream_seq).is_none() {
             self.redelivery.take(stream_seq);
             let hold = Some(Hold::Delayed);
             self.record(Fact::Held { stream_seq, hold });
         }
+    }
+
+    /// Whether a consumer without scheduling settings frees slots. A `max_ack_pending` of 1 is how clients ask for
+    /// strict order, and a cumulative ack of a later message would settle the one that waits.
+    fn frees_slots_for_rate(&self) -> bool {
+        self.throttle.is_some()
+            && self.has_level_4
+            && self.config.max_ack_pending > 1
+            && self.config.ack_policy == AckPolicy::Explicit
     }
 
     /// Whether so many messages are waiting for a retry that no new message may be delivered.

@@ -6,6 +6,10 @@ use crate::consumer::throttle::Throttle;
 use super::Delivery;
 
 impl Delivery {
+    pub fn has_rate(&self) -> bool {
+        self.throttle.is_some()
+    }
+
     /// `None` without a delivery rate.
     pub fn delivery_rate_info(&self, now_ns: i64) -> Option<DeliveryRateInfo> {
         Some(

@@ -223,8 +223,8 @@ impl Consumer {
         if delivery.has_dead_letter_stream() {
             delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
         }
-        if delivery.state().lanes().is_some() {
-            delivery.replicate_leases(replica.env.level.get() >= Level::V4);
+        if delivery.state().lanes().is_some() || delivery.has_rate() {
+            delivery.allow_level_4(replica.env.level.get() >= Level::V4);
         }
         if delivery.awaits_feature_level() {
             self.allow_scheduling(replica, machine, machine.now_ns());

@@ -1,7 +1,7 @@
 use std::iter::repeat_n;
 
 use super::rig::{ACK_WAIT, Rig, SECOND, config, seqs};
-use crate::consumer::Action;
+use crate::consumer::{AckPolicy, Action, ConsumerConfig};
 
 const MILLISECOND: i64 = SECOND / 1000;
 
@@ -140,5 +140,51 @@ fn a_failing_message_leaves_half_of_the_rate_to_the_others() {
             rig.now_ns += 2 * SECOND;
         }
         assert_eq!(finished, 5, "{settings}");
+    }
+}
+
+/// A consumer with only a rate and ten messages, whose first window waits for a retry in one second.
+fn with_failed_window(max_ack_pending: i64, ack_policy: AckPolicy) -> Rig {
+    let mut rig = Rig::new(ConsumerConfig {
+        max_ack_pending,
+        ack_policy,
+        ..config("max-deliveries=100/s; max-deliveries-burst=100")
+    });
+    rig.now_ns += SECOND;
+    rig.publish(repeat_n("a", 10));
+    for message in rig.fetch(10) {
+        rig.answer(&message, r#"-NAK {"delay":1000000000}"#);
+    }
+    rig
+}
+
+#[test]
+fn retries_give_up_their_slots_and_wait_for_free_ones() {
+    let mut rig = with_failed_window(2, AckPolicy::Explicit);
+    let healthy = rig.fetch(10);
+    assert_eq!(seqs(&healthy), [3, 4]);
+    rig.commit();
+    rig.restore(rig.backup());
+    rig.now_ns += 2 * SECOND;
+    assert!(rig.fetch(10).is_empty());
+    let now_ns = rig.now_ns;
+    rig.with(|delivery, _| delivery.undelivered(now_ns, b"inbox", 4));
+    assert_eq!(seqs(&rig.fetch(10)), [4], "it has kept its slot");
+    rig.finish(&healthy);
+    for expected in [[5, 1], [6, 2]] {
+        let received = rig.fetch(10);
+        assert_eq!(seqs(&received), expected);
+        rig.finish(&received);
+    }
+    assert_eq!(rig.replicated().state.ack_floor().stream_seq, 6);
+}
+
+#[test]
+fn retries_keep_their_slots_for_strict_order_and_cumulative_acks() {
+    for (window, ack_policy) in [(1, AckPolicy::Explicit), (2, AckPolicy::All)] {
+        let mut rig = with_failed_window(window, ack_policy);
+        assert!(rig.fetch(10).is_empty());
+        rig.now_ns += SECOND;
+        assert_eq!(seqs(&rig.fetch(1)), [1]);
     }
 }

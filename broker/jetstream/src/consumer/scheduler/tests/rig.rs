@@ -169,7 +169,7 @@ impl Rig {
         let now_ns = self.now_ns;
         self.with(|delivery, source| {
             delivery.allow_dead_letters(true);
-            delivery.replicate_leases(true);
+            delivery.allow_level_4(true);
             delivery.take_over(now_ns);
             delivery.allow_scheduling(now_ns, source);
         });
