@@ -43,3 +43,4 @@ pub use scheduling::Scheduling;
 pub use source::{MessageSource, StoreSource};
 pub use start::validate_reset;
 pub use state::{DeadLetter, DeadLetters, Pending, SequencePair, State};
+pub use throttle::RateSnapshot;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use super::config::ConsumerConfig;
 use super::config::dead_letter::refusal;
 use crate::error::ApiError;
@@ -29,14 +31,14 @@ pub const LEVEL_TOO_LOW: &str =
 
 /// A sustained rate of `count` deliveries in a period. After a pause, `burst` messages may be sent at once, so one
 /// period can hold the count plus the burst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     pub count: u64,
     pub period_ns: i64,
     pub burst: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryRates {
     pub total: Option<Rate>,
     pub per_tenant: Option<Rate>,

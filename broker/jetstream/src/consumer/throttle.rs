@@ -1,7 +1,9 @@
 //! The token buckets behind a consumer's [`DeliveryRates`].
 //!
-//! They exist only on the leader. A new leader does not know what its predecessor has sent, so it starts with empty
-//! buckets.
+//! They exist only on the leader, which hands them to its successor in a planned change. Any other new leader does not
+//! know what its predecessor has sent, so it starts with empty buckets.
+
+mod snapshot;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,6 +13,8 @@ use hashbrown::HashMap;
 
 use super::info::DeliveryRateInfo;
 use super::rate::{DeliveryRates, Rate};
+
+pub use snapshot::RateSnapshot;
 
 /// Timers fire late, which would lower a high rate. A bucket may therefore catch up on this much delay: 2 ms.
 const LATENESS_NS: i64 = 2_000_000;

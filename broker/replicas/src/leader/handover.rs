@@ -1,7 +1,7 @@
 //! Transfers a stream's leadership without disturbing the clients of its consumers.
 //!
-//! The leader suspends its deliveries, commits their progress and reports the waiting pulls to its successor. Publishes
-//! continue meanwhile.
+//! The leader suspends its deliveries, commits their progress and reports the waiting pulls and the token buckets to its
+//! successor. Publishes continue meanwhile.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::peer::{WaitingPulls, rpc};
 /// Longest wait for the consumers' progress to commit. The successor repeats the deliveries that were not committed.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of pull requests in one RPC to another server.
-const REQUEST_PULLS_MAX: usize = 10_000;
+/// The maximum number of pull requests and tenants in one RPC to another server, unless they are of one consumer.
+const REQUEST_ENTRIES_MAX: usize = 10_000;
 
 impl LocalStream {
     /// Transfers the leadership, and logs the reason. `consumer` is the one whose step-down was requested, if any.
@@ -133,11 +133,11 @@ impl Drop for Suspension<'_> {
 pub fn report_requests(reports: Vec<WaitingPulls>) -> Vec<rpc::ReportPulls> {
     let (mut requests, mut count) = (Vec::<rpc::ReportPulls>::new(), 0);
     for waiting in reports {
-        count += waiting.pull_count();
+        count += waiting.entry_count();
         match requests.last_mut() {
-            Some(last) if count <= REQUEST_PULLS_MAX => last.told.push(waiting),
+            Some(last) if count <= REQUEST_ENTRIES_MAX => last.told.push(waiting),
             _ => {
-                count = waiting.pull_count();
+                count = waiting.entry_count();
                 requests.push(rpc::ReportPulls {
                     told: vec![waiting],
                 });

@@ -92,6 +92,7 @@ mod tests {
                 version,
                 is_final,
                 pulls: Default::default(),
+                rates: None,
             }),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use jetstream::consumer::PullSnapshot;
+use jetstream::consumer::{PullSnapshot, RateSnapshot};
 use serde::{Deserialize, Serialize};
 
 use crate::bus::Incoming;
@@ -81,11 +81,19 @@ pub struct WaitingPulls {
 
 impl WaitingPulls {
     pub fn is_empty(&self) -> bool {
-        self.readers.is_empty() && self.report.as_ref().is_none_or(|it| it.pulls.is_empty())
+        self.readers.is_empty()
+            && self
+                .report
+                .as_ref()
+                .is_none_or(|it| it.pulls.is_empty() && it.rates.is_none())
     }
 
-    pub(crate) fn pull_count(&self) -> usize {
-        self.readers.len() + self.report.as_ref().map_or(0, |it| it.pulls.pull_count())
+    /// The number of pull requests and tenants.
+    pub(crate) fn entry_count(&self) -> usize {
+        let entries = |it: &PullReport| {
+            it.pulls.pull_count() + it.rates.as_ref().map_or(0, RateSnapshot::tenant_count)
+        };
+        self.readers.len() + self.report.as_ref().map_or(0, entries)
     }
 }
 
@@ -97,6 +105,9 @@ pub struct PullReport {
     /// The leader has suspended its deliveries for a transfer. The reports of this version replace all earlier ones.
     pub(crate) is_final: bool,
     pub pulls: PullSnapshot,
+    /// In a final report: the buckets of the consumer's delivery rates. Releases before 0.4.0 ignore them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rates: Option<RateSnapshot>,
 }
 
 /// A pull request that waits.

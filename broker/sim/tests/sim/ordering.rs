@@ -607,3 +607,28 @@ fn a_delivery_rate_holds_across_failovers_and_restarts() {
         }
     });
 }
+
+#[test]
+fn step_downs_neither_take_nor_renew_quotas() {
+    play(async |cluster| {
+        sim::scenario::until_newest_level(cluster).await;
+        let quota = json!({ "metadata": {
+            "weir.dev/fair-by": "2",
+            "weir.dev/max-deliveries-per-tenant": "4/24h",
+            "weir.dev/max-deliveries-per-tenant-burst": "4",
+        } });
+        let mut worker = Worker::create(cluster, "limits", quota).await;
+        let calls = [
+            "STREAM.LEADER.STEPDOWN.S".to_owned(),
+            consumer_call("LEADER.STEPDOWN"),
+        ];
+        for (expected, call) in [2, 2, 2, 2, 0].into_iter().zip(calls.iter().cycle()) {
+            perform(&mut worker.client, call, &json!({})).await;
+            until_recovered(cluster).await;
+            worker.publish("ab").await;
+            let fetched = worker.fetch().await;
+            assert_eq!(fetched.len(), expected);
+            worker.ack(&fetched).await;
+        }
+    });
+}

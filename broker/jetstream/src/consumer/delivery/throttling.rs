@@ -1,7 +1,7 @@
 //! Applies the consumer's delivery rates. A message that waits for a token is not delivered, so it is not in flight.
 
 use crate::consumer::info::DeliveryRateInfo;
-use crate::consumer::throttle::Throttle;
+use crate::consumer::throttle::{RateSnapshot, Throttle};
 
 use super::Delivery;
 
@@ -17,6 +17,22 @@ impl Delivery {
                 .as_ref()?
                 .info(now_ns, self.tenants_held_by_rate()),
         )
+    }
+
+    /// The token buckets, for the next leader. Nothing may be delivered afterwards.
+    pub fn snapshot_rates(&self) -> Option<RateSnapshot> {
+        let consumer_seq = self.state.delivered().consumer_seq;
+        Some(self.throttle.as_ref()?.snapshot(consumer_seq))
+    }
+
+    /// Continues with the previous leader's buckets, unless the log has later deliveries. Call it before the first run.
+    pub fn resume_rates(&mut self, now_ns: i64, snapshot: RateSnapshot) {
+        let consumer_seq = self.state.delivered().consumer_seq;
+        if let Some(throttle) = Throttle::restored(now_ns, snapshot, consumer_seq) {
+            self.throttle = Some(Box::new(throttle));
+            self.mark_throttled_tenants(true);
+            self.follow_rates(now_ns);
+        }
     }
 
     /// Applies the delivery rates of the current configuration.

@@ -78,8 +78,13 @@ impl Consumers {
             let (Some(id), Some(report)) = (self.wake(&waiting.consumer), waiting.report) else {
                 continue;
             };
+            // A leader of a term in between may have used tokens for deliveries that it never committed.
+            let is_successor = matches!(*replica.role_changes().borrow(), Role::Leader { term } if term <= report.version.0 + 1);
             let mut actions = Vec::new();
             self.with_source(replica, id, |delivery, _| {
+                if let Some(rates) = report.rates.filter(|_| is_successor) {
+                    delivery.resume_rates(now_ns, rates);
+                }
                 let otherwise = interruption(delivery, &stream);
                 delivery.resume_pulls(
                     now_ns,
@@ -157,6 +162,9 @@ impl Consumers {
                     pulls: delivery
                         .map(|it| it.snapshot_pulls(limit))
                         .unwrap_or_default(),
+                    rates: delivery
+                        .filter(|_| self.is_suspended())
+                        .and_then(Delivery::snapshot_rates),
                 }),
                 consumer,
             };

@@ -38,6 +38,7 @@ fn no_period_has_more_than_the_count_through_late_timers_updates_and_failovers()
             }
             match step % 101 {
                 50 => rig.update(config(settings)),
+                75 => rig.hand_over(),
                 100 => rig.fail_over(),
                 _ => {}
             }
@@ -187,4 +188,24 @@ fn retries_keep_their_slots_for_strict_order_and_cumulative_acks() {
         rig.now_ns += SECOND;
         assert_eq!(seqs(&rig.fetch(1)), [1]);
     }
+}
+
+#[test]
+fn a_planned_leader_change_keeps_each_quota_and_an_outdated_snapshot_gives_none() {
+    let mut rig =
+        rested("fair-by=1; max-deliveries-per-tenant=3/h; max-deliveries-per-tenant-burst=3");
+    rig.publish(["a", "a", "a", "b"]);
+    assert_eq!(rig.fetch(10).len(), 4);
+    let outdated = rig.delivery().snapshot_rates().unwrap();
+    rig.hand_over();
+    rig.hand_over();
+    rig.publish(["a", "b", "c"].repeat(5));
+    let received = rig.fetch(20);
+    let count_of = |tenant| received.iter().filter(|it| it.subject == tenant).count();
+    assert_eq!(["a", "b", "c"].map(count_of), [0, 2, 3]);
+    rig.commit();
+    rig.fail_over();
+    let now_ns = rig.now_ns;
+    rig.with(|delivery, _| delivery.resume_rates(now_ns, outdated));
+    assert!(rig.fetch(20).is_empty());
 }

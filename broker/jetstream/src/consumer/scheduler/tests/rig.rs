@@ -175,6 +175,17 @@ impl Rig {
         });
     }
 
+    /// A planned leader change.
+    pub(super) fn hand_over(&mut self) {
+        self.commit();
+        let sent = serde_json::to_vec(&self.delivery().snapshot_rates()).unwrap();
+        self.fail_over();
+        if let Some(rates) = serde_json::from_slice(&sent).unwrap() {
+            let now_ns = self.now_ns;
+            self.with(|delivery, _| delivery.resume_rates(now_ns, rates));
+        }
+    }
+
     fn replace_stream(&mut self, changes: Vec<Change>) {
         self.leader = None;
         self.machine = empty_stream(self.machine.config().retention).awaiting_restore();
