@@ -39,6 +39,7 @@ pub use info::{
 };
 pub use progress::{Fact, Hold, LaneKey, Progress};
 pub use request::PullRequest;
+pub use scheduler::LaneMemory;
 pub use scheduling::Scheduling;
 pub use source::{MessageSource, StoreSource};
 pub use start::validate_reset;

@@ -44,6 +44,8 @@ pub struct Memory {
     /// Caches decoded frames of encrypted and compressed streams, and regions of plain streams on a slow disk.
     pub read_cache: Arc<ReadCache>,
     cache_charge: Holding,
+    /// Counts the part of each account's state that consumers use for lanes.
+    pub(crate) lanes: Arc<Pool>,
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
@@ -70,6 +72,7 @@ impl Memory {
             cache_charge: pool.share(cache_account).holding(Purpose::Caches),
             pool,
             read_cache: Arc::new(read_cache),
+            lanes: Pool::unlimited(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),

@@ -33,9 +33,8 @@ pub enum Action {
     },
     /// Send an empty message to `reply` once the progress that is pending now has been committed.
     ConfirmAck { reply: Bytes },
-    /// Count a pull request that was refused because the queue is full. The limit is `max_waiting`, or lower if
-    /// `lacks_memory`.
-    PullRefused { lacks_memory: bool },
+    /// Count a pull request that `max_waiting` refused, or a pull request or delivery for which memory was lacking.
+    Refused { lacks_memory: bool },
     /// Publish an advisory or metric.
     Advisory(Advisory),
 }

@@ -13,6 +13,7 @@ mod exhaustion;
 mod inactivity;
 mod leases;
 mod liveness;
+mod memory;
 mod pace;
 mod priority;
 mod pulls;
@@ -25,7 +26,6 @@ mod upkeep;
 
 use std::sync::Arc;
 
-use budget::Pressure;
 use bytes::Bytes;
 use messages::{Error, StoredMessage};
 
@@ -35,7 +35,7 @@ use super::config::{AckPolicy, ConsumerConfig};
 use super::info::LiveInfo;
 use super::progress::{Fact, MAX_FACTS, Progress};
 use super::redelivery::Redelivery;
-use super::scheduler::{Budget, Pick, Scheduler, Sent, Wait};
+use super::scheduler::{Budget, LaneMemory, Pick, Scheduler, Sent, Wait};
 use super::source::MessageSource;
 use super::state::State;
 use super::status;
@@ -104,7 +104,8 @@ pub struct Delivery {
     progress: Progress,
     scheduler: Scheduler,
     budget: Budget,
-    memory: Pressure,
+    overdraft: Option<memory::Overdraft>,
+    lane_memory: LaneMemory,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     has_level_4: bool,
@@ -145,7 +146,8 @@ impl Delivery {
             progress: Progress::default(),
             scheduler: Scheduler::new(&state),
             budget: Budget::new(),
-            memory: Pressure::None,
+            overdraft: None,
+            lane_memory: LaneMemory::UNLIMITED,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             has_level_4: false,
@@ -240,12 +242,6 @@ impl Delivery {
             + pulls
     }
 
-    /// As its account runs out of memory, a consumer opens fewer lanes, and then keeps fewer messages unacknowledged than
-    /// its configuration allows.
-    pub fn set_memory_pressure(&mut self, pressure: Pressure) {
-        self.memory = pressure;
-    }
-
     /// The last sequence that the consumer's filters have skipped. The log records only long skips.
     pub fn skipped_seq(&self) -> u64 {
         self.scheduler.skipped_seq()
@@ -333,7 +329,7 @@ impl Delivery {
                     payload,
                     reply,
                     available,
-                    is_short_of_memory: self.memory >= Pressure::Short,
+                    is_short_of_memory: self.overdraft.is_some(),
                 };
                 pulls.arrive(now_ns, arrival, &self.config, source, out);
             }
@@ -379,6 +375,7 @@ impl Delivery {
                 Err(Wait::Acks | Wait::Time) => return Ok(rest),
                 Err(wait @ (Wait::Input | Wait::Memory)) => {
                     if wait == Wait::Memory {
+                        self.report_overdraft(out);
                         self.pace.back_off(now_ns);
                     }
                     self.end_impatient_pulls(now_ns, out);

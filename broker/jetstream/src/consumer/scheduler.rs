@@ -21,7 +21,8 @@ use super::source::MessageSource;
 use super::state::State;
 
 use cursor::Cursor;
-pub(super) use lanes::LaneScheduler;
+pub use lanes::LaneMemory;
+pub(super) use lanes::{LaneScheduler, Shortage};
 
 /// The work budget of one turn, which is one call of `Delivery::run`. Moving the cursor past a message costs 1.
 const TURN_BUDGET: usize = 16 * 1024;
@@ -37,7 +38,7 @@ pub(super) struct Context<'a> {
     pub redelivery: &'a mut Redelivery,
     pub source: &'a dyn MessageSource,
     pub budget: &'a mut Budget,
-    pub memory: budget::Pressure,
+    pub memory: LaneMemory,
     /// Why the search for the next message was interrupted, which ends the turn.
     pub search_error: Option<messages::Error>,
 }
@@ -115,7 +116,7 @@ pub(super) enum Wait {
     Time,
     /// This turn has used up its work budget.
     Turn,
-    /// Another lane is needed, but the memory limit for lanes is reached.
+    /// There is no space for another lane, or no memory for another unacknowledged message.
     Memory,
 }
 

@@ -8,6 +8,7 @@ pub const REQUESTS_PENDING: &str = "408 Requests Pending";
 pub const NO_MESSAGES: &str = "404 No Messages";
 pub const PUSH_BASED: &str = "409 Consumer is push based";
 pub const EXCEEDED_MAX_WAITING: &str = "409 Exceeded MaxWaiting";
+pub const INSUFFICIENT_MEMORY: &str = "409 Insufficient Memory For Waiting Requests";
 pub const BATCH_COMPLETED: &str = "409 Batch Completed";
 pub const SIZE_EXCEEDS_MAX_BYTES: &str = "409 Message Size Exceeds MaxBytes";
 pub const REQUIRED_API_LEVEL: &str = "412 Required Api Level";

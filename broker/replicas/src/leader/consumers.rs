@@ -4,6 +4,7 @@ mod actions;
 mod dead_letters;
 mod handover;
 mod inactivity;
+mod lane_memory;
 mod loads;
 mod pauses;
 mod requests;
@@ -140,6 +141,8 @@ struct Consumer {
     last_cost: usize,
     /// The delivery's share of the server's memory budget for state.
     memory: Holding,
+    /// The consumer's part of its account's lanes, once it has run with scheduling settings.
+    lane_memory: Option<Holding>,
     deadline_ns: Option<i64>,
     /// The consumer's entry in `inactivity_checks`.
     inactivity_check_ns: Option<i64>,

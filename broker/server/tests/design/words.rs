@@ -63,7 +63,7 @@ const EXCEPTIONS: List<'_> = &[
     ("fuzz", "answer=2 damage=9 nobody=2 room=1 say=1"),
     ("hub", "allowance=1 answer=5 ask=1 wanted=3"),
     ("identity", "allowance=1 answer=2 ask=2 nobody=3 wanted=1"),
-    ("jetstream", "answer=10 ask=7 damage=4 hear=3 judge=7 nobody=1 rehearse=1 room=3 say=1 tell=2 wanted=3"),
+    ("jetstream", "answer=10 ask=7 damage=4 hear=3 judge=7 nobody=1 rehearse=1 room=2 say=1 tell=2 wanted=3"),
     ("kubernetes", "answer=2 ask=1 hear=1 judge=1 nobody=7 room=1 say=2 somebody=5 tell=3 wanted=3"),
     ("messages", "damage=11 room=4 wanted=1"),
     ("migrate", "say=1 somebody=1 wanted=1"),

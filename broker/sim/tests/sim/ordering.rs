@@ -510,9 +510,8 @@ fn ordering_is_refused_until_the_feature_level_allows_it() {
     });
 }
 
-/// While memory is tight, the consumer looks no further ahead than 1,000 lanes.
 #[test]
-fn tight_memory_delays_keys_and_loses_none() {
+fn an_account_at_its_memory_limit_gets_every_key_at_once() {
     const KEYS: u64 = 1200;
     play(async |cluster| {
         let mut worker = Worker::create(
@@ -530,11 +529,6 @@ fn tight_memory_delays_keys_and_loses_none() {
                 .holding(budget::Purpose::State)
         });
         let hogs: Vec<_> = hogs.collect();
-        for hog in &hogs {
-            hog.share().set_state_quota(Some(10 << 30));
-            hog.add(8 << 30);
-            assert_eq!(hog.share().pressure(), budget::Pressure::Tight);
-        }
         for seq in 1..=2 * KEYS {
             let subject = format!("s.t.{}.x", (seq - 1) / 2);
             worker.model.stored(STREAM, seq, &subject);
@@ -549,15 +543,13 @@ fn tight_memory_delays_keys_and_loses_none() {
                 .await;
             }
         }
+        for hog in &hogs {
+            hog.share().set_state_quota(Some(8 << 30));
+            hog.add(8 << 30);
+            assert_eq!(hog.share().pressure(), budget::Pressure::Exhausted);
+        }
         let mut fetched = [worker.fetch().await, worker.fetch().await].concat();
-        let scheduling = worker.info().await["scheduling"].take();
-        let error = scheduling["error"].as_str().unwrap_or_default();
-        assert!(
-            (1..KEYS as usize).contains(&fetched.len()) && error.contains("memory"),
-            "{} keys: {scheduling}",
-            fetched.len()
-        );
-        assert_eq!(scheduling["lanes"], 1000);
+        assert_eq!(fetched.len(), KEYS as usize);
 
         while let Some(last) = fetched.pop() {
             for seq in fetched {

@@ -1,20 +1,13 @@
 //! Turns the scheduler's pick into a message, and applies the limits on unacknowledged messages.
 
-use budget::Pressure;
 use messages::{Error, StoredMessage};
 
 use crate::consumer::action::Action;
 use crate::consumer::progress::Hold;
-use crate::consumer::scheduler::{Admission, Context, Pick, Scheduler, Wait};
+use crate::consumer::scheduler::{Admission, Context, LaneMemory, Pick, Scheduler, Wait};
 use crate::consumer::source::MessageSource;
 
 use super::{Delivery, MAX_BLOCKED_KEYS, MAX_DEAD_LETTERS_WAITING};
-
-/// The limit on unacknowledged messages while memory is short. It equals the default `max_ack_pending`.
-pub(super) const ACK_PENDING_WHEN_SHORT: usize = 1000;
-/// The limit on unacknowledged messages once the account's memory is overdrawn. The fixed memory estimate of a consumer
-/// already covers this many.
-const ACK_PENDING_WHEN_OVERDRAWN: usize = 16;
 
 /// A message to send.
 pub(super) struct Candidate {
@@ -37,7 +30,10 @@ impl Delivery {
             redelivery: &mut self.redelivery,
             source,
             budget: &mut self.budget,
-            memory: self.memory,
+            memory: match self.overdraft {
+                Some(_) => LaneMemory::NONE,
+                None => self.lane_memory,
+            },
             search_error: None,
         };
         (&mut self.scheduler, context)
@@ -52,9 +48,11 @@ impl Delivery {
     ) -> Result<Result<Candidate, Wait>, Error> {
         loop {
             let admission = self.admission();
+            let lacks_memory = admission.has_slot && self.lacks_memory_for_pending();
             let (scheduler, mut cx) = self.scheduling(source);
             let pick = match scheduler.pick(admission, &mut cx) {
                 Ok(pick) => pick,
+                Err(Wait::Acks) if lacks_memory => return Ok(Err(Wait::Memory)),
                 Err(wait) => return cx.search_error.map_or(Ok(Err(wait)), Err),
             };
             let stream_seq = pick.stream_seq();
@@ -85,15 +83,6 @@ impl Delivery {
             if !self.budget.spend_on_fact() {
                 return Ok(Err(Wait::Turn));
             }
-        }
-    }
-
-    pub(super) fn lacks_memory_for_pending(&self) -> bool {
-        let count = self.state.pending().len() + self.state.lease_count();
-        match self.memory {
-            Pressure::None | Pressure::Tight => false,
-            Pressure::Short | Pressure::Exhausted => count >= ACK_PENDING_WHEN_SHORT,
-            Pressure::Overdrawn => count >= ACK_PENDING_WHEN_OVERDRAWN,
         }
     }
 

@@ -77,7 +77,7 @@ impl Delivery {
             return false;
         }
         let keeps_reason = self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING
-            && self.memory < budget::Pressure::Short;
+            && self.overdraft.is_none();
         let reason = reason.map(|reason| if keeps_reason { reason } else { &[] });
         // Dead letter numbers are based on the time. Otherwise a stream that was recovered from a lagging replica would
         // reuse numbers, and the target would drop the new dead letters as duplicates.

@@ -30,7 +30,7 @@ const MAX_WAITING: usize = 100_000;
 const SNAPSHOTS_PER_PULL: u8 = 8;
 const SNAPSHOT_QUEUE_MAX: usize = 4;
 
-/// While the account is short of memory, a queue that uses this many bytes accepts no more requests.
+/// While the account's memory is overdrawn, a queue that uses this many bytes accepts no more requests.
 const SHORT_OF_MEMORY_BYTES: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -201,7 +201,7 @@ impl Pulls {
             self.pinning.refresh(now_ns, config);
         }
         let most = match is_short_of_memory && self.memory_bytes() >= SHORT_OF_MEMORY_BYTES {
-            true => self.len(),
+            true => self.len().min(capacity(config)),
             false => capacity(config),
         };
         if self.len() >= most && now_ns >= self.next_sweep_ns {
@@ -229,11 +229,15 @@ impl Pulls {
             return self.add(now_ns, request, terms, reply);
         }
         let lacks_memory = most < capacity(config);
-        out.push(Action::PullRefused { lacks_memory });
+        out.push(Action::Refused { lacks_memory });
         if request.idle_heartbeat_ns == 0 {
             // A client that requested heartbeats gets no status, and notices their absence instead. A status would make
             // it retry at once.
-            send(reply, status::line(status::EXCEEDED_MAX_WAITING), out);
+            let text = match lacks_memory {
+                true => status::INSUFFICIENT_MEMORY,
+                false => status::EXCEEDED_MAX_WAITING,
+            };
+            send(reply, status::line(text), out);
         }
     }
 

@@ -86,8 +86,6 @@ impl Delivery {
 
     /// The limit that holds new messages back, if any does.
     fn obstacle(&self, scheduler: &LaneScheduler) -> Option<String> {
-        let lacks_memory = self.memory >= budget::Pressure::Tight && scheduler.is_out_of_lanes()
-            || self.lacks_memory_for_pending();
         let text = if scheduler.is_incomplete() {
             "a corrupt message has no known key; restore it from a replica or delete it"
         } else if self.state.hold_count(Hold::Blocked) >= MAX_BLOCKED_KEYS {
@@ -98,9 +96,9 @@ impl Delivery {
             "too many removed messages await an answer of their worker; new messages wait"
         } else if scheduler.queues().tenants_held_by_retries() > 0 {
             "too many messages of a tenant or priority wait for a retry; its new messages wait"
-        } else if lacks_memory {
+        } else if self.is_held_by_memory() {
             "the account's memory budget is mostly used; later messages wait"
-        } else if scheduler.is_out_of_lanes() {
+        } else if scheduler.shortage().is_some() {
             "too many keys or tenants have a backlog; later messages wait"
         } else {
             return None;

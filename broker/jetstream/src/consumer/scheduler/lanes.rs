@@ -5,6 +5,7 @@
 //! A new leader can therefore never repeat a message after its successor. All state in this module can be rebuilt from
 //! the replicated state and the subject index.
 
+mod limits;
 mod search;
 mod workers;
 
@@ -12,10 +13,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
 
 use ahash::RandomState;
-use budget::Pressure;
 use hashbrown::HashMap;
 use messages::{Error, Filters};
 
+use self::limits::Need;
 use self::workers::may_have_worker;
 use super::cursor::Cursor;
 use super::queues::{Choice, Entry, Kind, Place, Queues, TenantName};
@@ -26,12 +27,8 @@ use crate::consumer::scheduling::{LaneSearch, Scheduling};
 use crate::consumer::source::MessageSource;
 use crate::consumer::state::{Lanes, Leases, State};
 
-/// The most that lanes may add to a consumer's encoded state, which has to fit into one command and one backup entry.
-const MAX_ENCODED_LANE_BYTES: u64 = 24 << 20;
-/// The number of lanes that are allowed even while the account's memory is tight.
-const LANES_WHEN_TIGHT: usize = 1000;
-/// The number of lanes that are allowed once memory is short. It bounds the use of an account with many consumers.
-const LANES_WHEN_SHORT: usize = 16;
+pub use limits::LaneMemory;
+pub(in crate::consumer) use limits::Shortage;
 
 /// The number of lanes whose messages a rebuild counts immediately. The remaining lanes are counted in later turns.
 const LANES_COUNTED_AT_ONCE: usize = 1024;
@@ -111,7 +108,7 @@ pub(in crate::consumer) struct LaneScheduler {
     horizon: Option<u64>,
     /// Why this turn's look-ahead stopped.
     looked_ahead: Option<Wait>,
-    is_out_of_lanes: bool,
+    shortage: Option<Shortage>,
     /// A subject was unknown because of corruption.
     is_incomplete: bool,
 }
@@ -170,7 +167,7 @@ impl LaneScheduler {
             rebuilt_at: settings.order_by.is_some().then_some(barrier),
             horizon: None,
             looked_ahead: None,
-            is_out_of_lanes: false,
+            shortage: None,
             is_incomplete: first_without_subject(cx).is_some(),
             settings,
         };
@@ -238,9 +235,9 @@ impl LaneScheduler {
         self.is_incomplete
     }
 
-    /// Whether the cursor has stopped because no more lanes are allowed.
-    pub(in crate::consumer) fn is_out_of_lanes(&self) -> bool {
-        self.is_out_of_lanes
+    /// The limit that keeps later messages from getting a lane, if any does.
+    pub(in crate::consumer) fn shortage(&self) -> Option<Shortage> {
+        self.shortage
     }
 
     pub(in crate::consumer) fn queues(&self) -> &Queues {
@@ -402,7 +399,6 @@ impl LaneScheduler {
             self.rebuild(self.settings.clone(), cursor, cx);
         }
         self.looked_ahead = None;
-        self.queues.set_memory_pressure(cx.memory);
         while let Some(key) = self.changed.pop_front() {
             self.verify(&key, cx);
             self.queue_head(&key, cx.source);
@@ -410,7 +406,7 @@ impl LaneScheduler {
                 return Ok(false);
             }
         }
-        self.changed.shrink_to(LANES_WHEN_TIGHT);
+        self.changed.shrink_to(LANES_COUNTED_AT_ONCE);
         Ok(true)
     }
 
@@ -447,6 +443,7 @@ impl LaneScheduler {
         keeps_search: bool,
         cx: &Context<'_>,
     ) -> Option<u64> {
+        let keeps_search = keeps_search && self.can_afford_a_search(cx);
         let waiting = self.lanes.get_mut(key)?.waiting.as_mut();
         let waiting = waiting.filter(|waiting| from_seq <= waiting.last)?;
         let new = || Box::new((self.settings.search(cx.config, key), 0));
@@ -455,7 +452,7 @@ impl LaneScheduler {
         let seqs = from_seq..waiting.last + 1;
         let found = search::matches(&self.settings, key, search, seqs, cx.source).next();
         self.search_bytes -= *bytes;
-        if keeps_search && cx.memory == Pressure::None {
+        if keeps_search {
             *bytes = search.filters.as_ref().map_or(0, Filters::memory_bytes);
             self.search_bytes += *bytes;
             waiting.search = Some(kept);
@@ -565,7 +562,9 @@ impl LaneScheduler {
     /// Moves the cursor towards the end of the stream, and returns why it stopped. Returns `None` while messages that
     /// existed at the start of the look-ahead remain unscanned. Newer messages do not delay deliveries.
     fn look_ahead(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Option<Wait> {
-        if self.looked_ahead.is_none() {
+        // Each delivery may have made space for another lane.
+        if self.looked_ahead.is_none_or(|stop| stop == Wait::Memory) {
+            self.looked_ahead = None;
             let horizon = *self.horizon.get_or_insert(cx.source.last_seq());
             let stop = self.scan(cursor, cx).err().unwrap_or(Wait::Input);
             if stop != Wait::Turn || cursor.next_seq() > horizon {
@@ -579,6 +578,7 @@ impl LaneScheduler {
     /// ahead, the scan stops at the first message whose key is free and returns it, because that message needs no lane.
     fn scan(&mut self, cursor: &mut Cursor, cx: &mut Context<'_>) -> Result<u64, Wait> {
         let (source, looks_ahead) = (cx.source, self.settings.looks_ahead());
+        self.shortage = None;
         let outcome = loop {
             let stream_seq = match cursor.peek(cx) {
                 Ok(stream_seq) => stream_seq,
@@ -592,9 +592,11 @@ impl LaneScheduler {
                     cx.budget.spend(1)
                 }
                 None if !looks_ahead => break Ok(stream_seq),
-                _ if !has_room_for_lane(&key, cx) => break Err(Wait::Memory),
                 _ => {
-                    self.open(&key, stream_seq, cx);
+                    self.shortage = self.defer(&key, stream_seq, subject, cx).err();
+                    if self.shortage.is_some() {
+                        break Err(Wait::Memory);
+                    }
                     cx.budget.spend_on_fact()
                 }
             };
@@ -605,8 +607,32 @@ impl LaneScheduler {
             }
         };
         cursor.report(cx);
-        self.is_out_of_lanes = outcome == Err(Wait::Memory);
         outcome
+    }
+
+    /// Makes the message at the cursor wait, when no other message of its lane does.
+    fn defer(
+        &mut self,
+        key: &[u8],
+        stream_seq: u64,
+        subject: &[u8],
+        cx: &mut Context<'_>,
+    ) -> Result<(), Shortage> {
+        let need = match self.queued_heads(subject) {
+            0 => self.first_need(),
+            _ => Need::LookAhead,
+        };
+        self.check_fits(need, key, cx)?;
+        self.open(key, stream_seq, cx);
+        Ok(())
+    }
+
+    /// The number of lanes that are queued for the tenant and class of a subject.
+    fn queued_heads(&self, subject: &[u8]) -> u32 {
+        self.queues.heads(
+            self.settings.tenant_of(subject),
+            self.settings.class_of(subject),
+        )
     }
 
     fn open(&mut self, key: &[u8], stream_seq: u64, cx: &mut Context<'_>) {
@@ -700,18 +726,6 @@ fn first_place(settings: &Scheduling, stream_seq: u64, subject: &[u8]) -> Place 
         kind: Kind::First,
         order: stream_seq,
     }
-}
-
-fn has_room_for_lane(key: &[u8], cx: &Context<'_>) -> bool {
-    let lanes_max = match cx.memory {
-        Pressure::None => usize::MAX,
-        Pressure::Tight => LANES_WHEN_TIGHT,
-        _ => LANES_WHEN_SHORT,
-    };
-    cx.state.lanes().is_none_or(|lanes| {
-        lanes.encoded_bytes() + key.len() as u64 <= MAX_ENCODED_LANE_BYTES
-            && lanes.len() < lanes_max
-    })
 }
 
 /// The first message, among those that the consumer has not finished, whose subject was lost to corruption.

@@ -8,7 +8,6 @@ use hashbrown::HashMap;
 
 use crate::consumer::progress::LaneKey;
 use crate::consumer::scheduling::Scheduling;
-use budget::Pressure;
 
 /// A delivery advances the virtual time of its class by this, divided by the class's weight.
 const STRIDE: u128 = 1 << 32;
@@ -18,8 +17,6 @@ const TENANT_BYTES: u64 = 896;
 /// Once this many of a tenant's messages in one class wait for a retry, its new messages in that class are held back.
 /// This keeps one tenant from using up the consumer's limit on retries.
 const MAX_RETRIES_PER_TENANT: u64 = 50_000;
-/// The limit on a tenant's waiting retries while the account's memory is tight.
-const RETRIES_PER_TENANT_WHEN_TIGHT: u64 = 500;
 
 pub(super) type TenantName = Arc<[u8]>;
 
@@ -93,6 +90,8 @@ struct Tenant {
     due: u64,
     /// For each class, how many messages wait for a retry without a slot. Classes without such messages have no entry.
     retries: BTreeMap<u8, u64>,
+    /// For each class, how many first deliveries are queued.
+    heads: Vec<u32>,
     /// The tenant has used up its delivery rate.
     is_throttled: bool,
     /// The turn in which the tenant was last served. A new tenant ranks just ahead of the most recently served one.
@@ -222,6 +221,8 @@ impl Queues {
         self.update(tenant, |tenant| {
             let is_new = tenant.queue.insert(place, entry).is_none();
             tenant.due += u64::from(is_new && place.kind == Kind::Redelivery);
+            tenant.heads[usize::from(place.class)] +=
+                u32::from(is_new && place.kind == Kind::First);
         });
     }
 
@@ -270,23 +271,20 @@ impl Queues {
         BTreeMap::from_iter(throttled.map(|tenant| (tenant.arrival, &tenant.name))).into_values()
     }
 
-    pub(super) fn set_memory_pressure(&mut self, pressure: Pressure) {
-        let cap = match pressure {
-            Pressure::None => MAX_RETRIES_PER_TENANT,
-            _ => RETRIES_PER_TENANT_WHEN_TIGHT,
-        };
-        if self.retry_cap.is_none_or(|current| current == cap) {
-            return;
-        }
-        self.retry_cap = Some(cap);
-        let failing = self.tenants.values().filter(|it| !it.retries.is_empty());
-        self.tenants_held_by_retries = failing
-            .clone()
-            .filter(|it| it.is_held_by_retries(cap))
-            .count() as u64;
-        for name in Vec::from_iter(failing.map(|tenant| tenant.name.clone())) {
-            self.update(&name, |_| ());
-        }
+    /// The number of lanes whose heads are queued for a tenant in a class.
+    pub(super) fn heads(&self, tenant: &[u8], class: u8) -> u32 {
+        let count = self
+            .tenants
+            .get(tenant)
+            .and_then(|it| it.heads.get(usize::from(class)));
+        count.copied().unwrap_or(0)
+    }
+
+    /// Whether any tenant has a new message queued, and is allowed a delivery.
+    pub(super) fn has_ready_head(&self) -> bool {
+        self.classes
+            .iter()
+            .any(|class| !class.ready[Kind::First as usize].is_empty())
     }
 
     /// The entry to serve next, among the kinds up to `admitted`.
@@ -375,6 +373,7 @@ impl Queues {
                     in_flight: 0,
                     due: 0,
                     retries: BTreeMap::new(),
+                    heads: vec![0; self.classes.len()],
                     is_throttled: false,
                     turn: self.turn,
                     arrival: self.arrivals,
@@ -415,5 +414,6 @@ impl Tenant {
     fn remove(&mut self, place: Place) {
         let was_queued = self.queue.remove(&place).is_some();
         self.due -= u64::from(was_queued && place.kind == Kind::Redelivery);
+        self.heads[usize::from(place.class)] -= u32::from(was_queued && place.kind == Kind::First);
     }
 }

@@ -69,11 +69,13 @@ impl Lanes {
         self.hold_counts[hold as usize]
     }
 
+    /// The memory of the lanes, without holds and leases.
+    pub fn head_bytes(&self) -> u64 {
+        self.len() as u64 * LANE_BYTES + self.key_bytes
+    }
+
     pub fn memory_bytes(&self) -> u64 {
-        self.len() as u64 * LANE_BYTES
-            + self.key_bytes
-            + self.holds.len() as u64 * HOLD_BYTES
-            + self.leases.memory_bytes()
+        self.head_bytes() + self.holds.len() as u64 * HOLD_BYTES + self.leases.memory_bytes()
     }
 
     /// The bytes that the lanes add to an encoded state.

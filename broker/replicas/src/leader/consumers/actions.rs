@@ -74,7 +74,7 @@ pub fn perform(
                 });
             }
             Action::ConfirmAck { reply } => confirmations.push(Outgoing::new(reply, "")),
-            Action::PullRefused { lacks_memory } => {
+            Action::Refused { lacks_memory } => {
                 let reason = match lacks_memory {
                     true => replica.memory_pressure().1,
                     false => budget::Reason::MaxWaiting,

@@ -278,6 +278,7 @@ impl Run {
         let consumer = &mut self.entry.1;
         self.actions
             .reserve(consumer.last_cost.min(MAX_RUN_MESSAGES));
+        consumer.limit_lanes(&round.replica);
         let outcome = consumer.with_source(
             &round.replica,
             &round.account,
@@ -287,6 +288,7 @@ impl Run {
                 messages::without_waiting(|| delivery.run(round.now_ns, source, &mut self.actions))
             },
         );
+        consumer.count_lanes();
         let sizes = self.actions.iter().map(|action| match action {
             Action::Deliver { message, .. } => message.headers.len() + message.payload.len(),
             _ => 0,

@@ -181,6 +181,7 @@ impl Consumers {
                     load: None,
                     last_cost: 0,
                     memory: replica.memory_share().holding(Purpose::State),
+                    lane_memory: None,
                     deadline_ns: None,
                     inactivity_check_ns: None,
                     is_expiring: false,

@@ -340,25 +340,51 @@ fn many_acks_in_any_order_leave_no_deadlines() {
 }
 
 #[test]
-fn few_messages_stay_unacknowledged_while_memory_is_short() {
+fn only_an_overdrawn_account_stops_unacknowledged_messages_from_growing() {
     let config = ConsumerConfig {
-        max_ack_pending: -1,
+        max_ack_pending: 5000,
         ..explicit()
     };
-    let mut bench = Bench::new(config, 3000);
-    bench.delivery.set_memory_pressure(budget::Pressure::Short);
-    bench.pull("3000", "r");
-    assert_eq!(bench.delivery.state().pending().len(), 1000);
+    let mut bench = Bench::new(config, 6000);
+    bench.pull("100", "r");
+    bench
+        .delivery
+        .set_memory_pressure(budget::Pressure::Overdrawn);
+    assert_eq!(bench.pull("5900", "r")[16..], ["no memory"]);
+    assert!(bench.run().is_empty(), "it is counted once");
     assert_eq!(
-        bench.ack("1.1.1", "", "").len(),
-        1,
+        bench.ack("1.1.1", "", "")[1..],
+        ["no memory"],
         "an ack makes space for one more"
     );
-    let bytes = bench.delivery.memory_bytes();
-    bench.delivery.set_memory_pressure(budget::Pressure::None);
+    assert!(bench.delivery.next_deadline() < Some(bench.now_ns + 1_000_000_000));
+    bench
+        .delivery
+        .set_memory_pressure(budget::Pressure::Exhausted);
     bench.run();
-    assert_eq!(bench.delivery.state().pending().len(), 2999);
-    assert!(bench.delivery.memory_bytes() > 2 * bytes);
+    assert_eq!(bench.delivery.state().pending().len(), 5000);
+}
+
+#[test]
+fn only_an_overdrawn_account_has_pulls_refused_and_is_told_why() {
+    let config = ConsumerConfig {
+        max_waiting: 512,
+        ..explicit()
+    };
+    let mut bench = Bench::new(config, 0);
+    bench
+        .delivery
+        .set_memory_pressure(budget::Pressure::Exhausted);
+    assert!((0..511).all(|_| bench.pull("1", "r").is_empty()));
+    bench
+        .delivery
+        .set_memory_pressure(budget::Pressure::Overdrawn);
+    let refusal = bench.pull("1", "r");
+    assert_eq!(refusal[0], "no memory");
+    assert!(
+        refusal[1].contains("409 Insufficient Memory"),
+        "{refusal:?}"
+    );
 }
 
 #[test]

@@ -353,8 +353,8 @@ fn line(action: &Action) -> String {
             format!("{}: {}{reply}", text(to), headers.join("; "))
         }
         Action::ConfirmAck { reply } => format!("confirm {}", text(reply)),
-        Action::PullRefused { lacks_memory: true } => "no memory".into(),
-        Action::PullRefused { .. } => "refused".into(),
+        Action::Refused { lacks_memory: true } => "no memory".into(),
+        Action::Refused { .. } => "refused".into(),
         Action::Advisory(Advisory::MaxDeliveries {
             stream_seq,
             deliveries,

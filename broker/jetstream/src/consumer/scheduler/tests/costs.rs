@@ -1,6 +1,7 @@
 use std::iter::repeat_n;
 
 use super::rig::{Rig, config, seqs};
+use crate::consumer::LaneMemory;
 
 #[test]
 fn memory_and_state_do_not_grow_with_the_backlog_of_a_key() {
@@ -29,13 +30,13 @@ fn keys_that_are_free_get_no_lanes() {
 }
 
 #[test]
-fn with_tight_memory_it_opens_no_more_lanes_and_loses_nothing() {
+fn without_memory_for_lanes_it_says_so_and_still_fills_every_batch() {
     let mut rig = Rig::new(config("order-by=subject; fair-by=1"));
-    rig.with(|delivery, _| delivery.set_memory_pressure(budget::Pressure::Tight));
-    rig.publish((0..3000).map(|number| format!("t.{number}")));
+    rig.with(|delivery, _| delivery.set_lane_memory(LaneMemory::NONE));
+    rig.publish((0..3000).map(|number| format!("t{number}.x")));
     let mut all = rig.fetch(1);
     let info = rig.info();
-    assert_eq!(info.lanes, 999);
+    assert_eq!(info.lanes, 15);
     assert!(info.error.unwrap().contains("memory budget"));
     rig.finish(&all);
     for _ in 0..6 {
@@ -43,6 +44,7 @@ fn with_tight_memory_it_opens_no_more_lanes_and_loses_nothing() {
         rig.finish(&received);
         all.extend(received);
     }
+    all.sort_by_key(|it| it.seq);
     assert_eq!(seqs(&all), Vec::from_iter(1..=3000));
     assert_eq!(rig.info().error, None);
 }

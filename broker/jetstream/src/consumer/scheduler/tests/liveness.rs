@@ -75,20 +75,19 @@ fn fail_all(rig: &mut Rig) -> usize {
 
 #[test]
 fn a_tenant_with_too_many_retries_waits_alone_and_is_reported() {
-    for (pressure, limit) in [(Pressure::None, 50_000), (Pressure::Tight, 500)] {
-        let mut rig = Rig::new(ConsumerConfig {
-            max_ack_pending: 500,
-            ..config("fair-by=1")
-        });
-        rig.with(|delivery, _| delivery.set_memory_pressure(pressure));
-        for _ in 0..=limit / 500 {
-            rig.publish(std::iter::repeat_n("down", 500));
-        }
-        assert_eq!(fail_all(&mut rig), limit);
-        assert!(rig.info().error.unwrap().contains("of a tenant"));
-        rig.publish(["up"]);
-        assert_eq!(seqs(&rig.fetch(10)), [limit as u64 + 501]);
+    let limit = 50_000;
+    let mut rig = Rig::new(ConsumerConfig {
+        max_ack_pending: 500,
+        ..config("fair-by=1")
+    });
+    rig.with(|delivery, _| delivery.set_memory_pressure(Pressure::Exhausted));
+    for _ in 0..=limit / 500 {
+        rig.publish(std::iter::repeat_n("down", 500));
     }
+    assert_eq!(fail_all(&mut rig), limit);
+    assert!(rig.info().error.unwrap().contains("of a tenant"));
+    rig.publish(["up"]);
+    assert_eq!(seqs(&rig.fetch(10)), [limit as u64 + 501]);
 }
 
 #[test]
