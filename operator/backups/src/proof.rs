@@ -169,7 +169,12 @@ async fn compare(
 /// Whether the restored consumer has the saved delivery count, and every stored message that was unacknowledged still
 /// is.
 fn has_position(found: &Value, saved: &Value, index: &Index) -> bool {
-    let [found, saved] = [found, saved].map(|state| state.get("weir_scheduled").unwrap_or(state));
+    let [found, saved] = [found, saved].map(|state| {
+        state
+            .get("weir_scheduled")
+            .or(state.get("weir_backlogged"))
+            .unwrap_or(state)
+    });
     let pending = saved["pending"]
         .as_object()
         .into_iter()

@@ -139,7 +139,7 @@ pub(crate) async fn send(
 fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
     let mut consumer: Value = serde_json::from_str(consumer.get())?;
     // A consumer with per-key order, fairness or priorities has its exact state beside the standard one.
-    for pointer in ["/state", "/state/weir_scheduled"] {
+    for pointer in ["/state", "/state/weir_scheduled", "/state/weir_backlogged"] {
         if let Some(state) = consumer.pointer_mut(pointer) {
             rewind(state, last_seq);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::BoxFuture;
 use jetstream::command::{Action, MAX_BATCH_BYTES, Restore};
+use jetstream::consumer::scheduling::BACKLOGS_LEVEL_TOO_LOW;
 use replicas::leader::LocalStream;
 use replicas::level::Level;
 use replicas::meta::Departure;
@@ -85,6 +86,10 @@ async fn complete(
         return Ok(());
     }
     session.send_messages().await?;
+    if session.progress.level < Level::V5 && local.replica.read(|it| it.consumers().has_backlogs())
+    {
+        return Err(Failure::Fatal(BACKLOGS_LEVEL_TOO_LOW.into()));
+    }
     let moves_schedules = session.progress.level >= Level::V4;
     let closing = || {
         local.replica.read(|machine| {

@@ -141,6 +141,11 @@ pub enum Fact {
         stream_seq: u64,
         lease: Option<Lease>,
     },
+    /// Begins, moves or ends the [backlog](super::state::Backlogs) of a tenant and class. Needs feature level 5.
+    Backlog {
+        group: LaneKey,
+        position: Option<u64>,
+    },
 }
 
 impl Fact {
@@ -148,6 +153,7 @@ impl Fact {
     fn weight(&self) -> usize {
         match self {
             Fact::Deferred { lane, .. }
+            | Fact::Backlog { group: lane, .. }
             | Fact::Leased {
                 lease: Some(Lease { lane, .. }),
                 ..
@@ -266,6 +272,16 @@ fn join(last: &mut Fact, next: &Fact) -> bool {
             *stream_seq = seq.max(*stream_seq);
             true
         }
+        (
+            Fact::Backlog { group, position },
+            Fact::Backlog {
+                group: same,
+                position: next @ Some(_),
+            },
+        ) if group == same => {
+            *position = *next;
+            true
+        }
         _ => false,
     }
 }
@@ -290,6 +306,7 @@ const HEAD_SKIPPED: u8 = 17;
 const HELD: u8 = 18;
 const BARRIER: u8 = 19;
 const LEASED: u8 = 20;
+const BACKLOG: u8 = 21;
 
 fn encode_fact(out: &mut Writer, fact: &Fact) {
     let (kind, seq) = match *fact {
@@ -316,6 +333,7 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::Held { stream_seq, .. } => (HELD, stream_seq),
         Fact::Barrier { number } => (BARRIER, number),
         Fact::Leased { stream_seq, .. } => (LEASED, stream_seq),
+        Fact::Backlog { position, .. } => (BACKLOG, position.unwrap_or(0)),
     };
     out.u8(kind);
     out.u64(seq);
@@ -352,6 +370,7 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
             write_termination(out, termination.as_deref());
         }
         Fact::Deferred { ref lane, .. } => out.bytes(lane),
+        Fact::Backlog { ref group, .. } => out.bytes(group),
         Fact::HeadDelivered {
             consumer_seq,
             time_ns,
@@ -437,6 +456,10 @@ fn decode_fact(input: &mut Reader) -> Result<Fact, Damaged> {
         LEASED => Fact::Leased {
             stream_seq,
             lease: input.option("lease", Lease::read)?,
+        },
+        BACKLOG => Fact::Backlog {
+            group: lane_key(input)?,
+            position: (stream_seq > 0).then_some(stream_seq),
         },
         _ => return Err(input.damaged("fact kind")),
     })

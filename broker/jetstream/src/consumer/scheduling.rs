@@ -15,6 +15,8 @@ use super::config::ConsumerConfig;
 pub(super) use parse::KEYS;
 pub use parse::LEVEL_TOO_LOW;
 
+pub const BACKLOGS_LEVEL_TOO_LOW: &str = "a consumer with a large backlog of ordered keys requires feature level 5; upgrade all servers first";
+
 /// How a consumer chooses its next message, if not in stream order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scheduling {
@@ -72,8 +74,15 @@ impl Scheduling {
                     chosen.join(&b'.').into()
                 }
             },
-            None if self.priorities.is_empty() => self.tenant_of(subject).into(),
-            None => [&[self.class_of(subject)][..], self.tenant_of(subject)]
+            None => self.group_of(subject),
+        }
+    }
+
+    /// The key of a subject's tenant and priority class.
+    pub fn group_of<'a>(&self, subject: &'a [u8]) -> Cow<'a, [u8]> {
+        match self.priorities.is_empty() {
+            true => self.tenant_of(subject).into(),
+            false => [&[self.class_of(subject)][..], self.tenant_of(subject)]
                 .concat()
                 .into(),
         }

@@ -1,5 +1,6 @@
 //! The replicated half of a consumer: what was delivered and what is still unacknowledged.
 
+mod backlogs;
 mod dead_letters;
 mod encoding;
 mod invariants;
@@ -14,6 +15,7 @@ use crate::invariant::Violation;
 
 use invariants::Positions;
 
+pub use backlogs::Backlogs;
 pub use dead_letters::{DeadLetter, DeadLetters};
 pub use lanes::Lanes;
 pub use leases::Leases;
@@ -211,6 +213,11 @@ impl State {
         Some(&self.lanes()?.leases).filter(|leases| !leases.all().is_empty())
     }
 
+    /// `None` if there is no backlog.
+    pub fn backlogs(&self) -> Option<&Backlogs> {
+        Some(&self.lanes()?.backlogs).filter(|backlogs| !backlogs.is_empty())
+    }
+
     pub fn hold(&self, stream_seq: u64) -> Option<Hold> {
         self.lanes()?.holds().get(&stream_seq).copied()
     }
@@ -250,6 +257,14 @@ impl State {
         {
             lanes.advance(stream_seq, None);
             progress.push(Fact::Deferred { stream_seq, lane });
+        }
+        if let Some(lanes) = &mut self.lanes {
+            for (position, group) in std::mem::take(&mut lanes.backlogs).iter() {
+                progress.push(Fact::Backlog {
+                    group: group.clone(),
+                    position: Some(position),
+                });
+            }
         }
         progress
     }
@@ -404,6 +419,7 @@ impl State {
             | Fact::HeadSkipped { .. }
             | Fact::Held { .. }
             | Fact::Barrier { .. }
+            | Fact::Backlog { .. }
             | Fact::Leased { .. } => self.apply_to_lanes(fact),
         }
     }
@@ -457,6 +473,16 @@ impl State {
                 }
                 let lanes = self.lanes.get_or_insert_default();
                 lanes.set_hold(stream_seq, hold);
+            }
+            Fact::Backlog {
+                ref group,
+                position,
+            } => {
+                self.passed = self.passed.max(position.unwrap_or(0));
+                self.lanes
+                    .get_or_insert_default()
+                    .backlogs
+                    .set(group, position);
             }
             Fact::Barrier { .. } => {
                 self.lanes.get_or_insert_default();

@@ -42,7 +42,10 @@ pub(super) struct Delivered {
     /// server that ignores this field redelivers messages but loses none.
     #[serde(skip_serializing_if = "Option::is_none")]
     weir_scheduled: Option<Box<Delivered>>,
-    /// Within `weir_scheduled`: the binary form of the lanes, in base64.
+    /// Replaces `weir_scheduled` if the consumer has backlogs, whose messages a release before 0.4.0 would skip.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    weir_backlogged: Option<Box<Delivered>>,
+    /// Within the exact state: the binary form of the lanes and of any backlogs, in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     lanes: Option<String>,
 }
@@ -66,9 +69,12 @@ struct Pending {
 impl ConsumerFile {
     /// The backup file of a consumer, with its state limited to the messages up to `last_seq`.
     pub(super) fn of(config: &ConsumerConfig, state: &State, last_seq: u64) -> ConsumerFile {
-        let exact = state.lanes().map(|lanes| {
+        let mut exact = state.lanes().map(|lanes| {
             let mut out = Writer::default();
             lanes.encode(&mut out);
+            if let Some(backlogs) = state.backlogs() {
+                backlogs.encode(&mut out);
+            }
             Box::new(Delivered {
                 lanes: Some(STANDARD.encode(out.finish())),
                 ..Delivered::of(state, last_seq)
@@ -79,6 +85,7 @@ impl ConsumerFile {
         ConsumerFile {
             config: config.clone(),
             state: Delivered {
+                weir_backlogged: exact.take_if(|_| state.backlogs().is_some()),
                 weir_scheduled: exact,
                 ..Delivered::of(state, complete_seq)
             },
@@ -150,13 +157,17 @@ impl Delivered {
 
     /// The consumer's state; `None` if it is invalid.
     pub(super) fn state(self) -> Option<State> {
-        if let Some(exact) = self.weir_scheduled {
+        if let Some(exact) = self.weir_scheduled.or(self.weir_backlogged) {
             return exact.state();
         }
         let lanes = match &self.lanes {
             Some(text) => {
                 let mut input = Reader::new(STANDARD.decode(text).ok()?.into());
-                Some(state::Lanes::decode(&mut input).ok()?)
+                let mut lanes = state::Lanes::decode(&mut input).ok()?;
+                if input.remaining() > 0 {
+                    lanes.backlogs = state::Backlogs::decode(&mut input).ok()?;
+                }
+                Some(lanes)
             }
             None => None,
         };

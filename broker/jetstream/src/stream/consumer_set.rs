@@ -57,8 +57,17 @@ impl Consumer {
         let waits_in_lane = || {
             let (lanes, settings) = (self.state.lanes()?, self.scheduling.as_ref()?);
             let oldest = lanes.oldest_head().filter(|head| *head <= seq)?;
-            let head = subject.map_or(Some(oldest), |it| lanes.head(&settings.lane_of(it)))?;
-            Some(head <= seq)
+            let first_waiting = |subject: &[u8]| {
+                let backlog = self
+                    .state
+                    .backlogs()
+                    .and_then(|it| it.position(&settings.group_of(subject)));
+                backlog
+                    .into_iter()
+                    .chain(lanes.head(&settings.lane_of(subject)))
+                    .min()
+            };
+            Some(subject.map_or(Some(oldest), first_waiting)? <= seq)
         };
         self.state.needs(seq) || waits_in_lane() == Some(true)
     }
@@ -107,6 +116,11 @@ impl ConsumerSet {
     /// An estimate of the memory that unusually large configurations take.
     pub fn config_bytes(&self) -> u64 {
         self.config_bytes
+    }
+
+    /// Whether a consumer has backlogs, which need feature level 5.
+    pub fn has_backlogs(&self) -> bool {
+        self.iter().any(|(_, one)| one.state.backlogs().is_some())
     }
 
     /// The number of consumers that the API shows.

@@ -32,6 +32,8 @@ const VERSION_TAGGED: u8 = 10;
 /// The version for a state in which a consumer has leases, which need feature level 4. The separate version makes older
 /// releases report the state as newer, not as corrupt.
 const VERSION_LEASES: u8 = 11;
+/// The version for a state in which a consumer has backlogs, which need feature level 5.
+const VERSION_BACKLOGS: u8 = 12;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
 /// Needs feature level 4.
@@ -75,6 +77,7 @@ impl StreamMachine {
         let has_leases = (self.consumers.iter()).any(|(_, one)| one.state.leases().is_some());
         let is_tagged = has_lanes || !tagged.is_empty();
         out.u8(match (has_dead_letters, page_keys.is_empty()) {
+            _ if self.consumers.has_backlogs() => VERSION_BACKLOGS,
             _ if has_leases => VERSION_LEASES,
             _ if is_tagged => VERSION_TAGGED,
             (false, true) => VERSION,
@@ -163,11 +166,11 @@ impl StreamMachine {
         let mut input = Reader::new(input);
         let version = input.u8("stream state version")?;
         let is_paged = match version {
-            VERSION_TAGGED | VERSION_LEASES => input.bool("paging")?,
+            VERSION_TAGGED..=VERSION_BACKLOGS => input.bool("paging")?,
             _ => matches!(version, VERSION_PAGED | VERSION_DEAD_LETTERS_PAGED),
         };
         let pages = pages.filter(|_| is_paged);
-        let is_known = (VERSION_WITHOUT_SOURCES..=VERSION_LEASES).contains(&version);
+        let is_known = (VERSION_WITHOUT_SOURCES..=VERSION_BACKLOGS).contains(&version);
         if !is_known || (is_paged && pages.is_none()) {
             return Err(input.newer("stream state"));
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use consensus::{Group, ProposeError, Role};
-use jetstream::command::Action;
+use jetstream::command::{Action, Restore};
 use jetstream::consumer::{rate, scheduling};
 use jetstream::dead_letter::refusal;
 use jetstream::stream::Answer;
@@ -61,6 +61,11 @@ impl Replica {
             if config.delivery_rates().is_some() && !self.env.level.allows(Level::V4).await {
                 return Err(Ok(Err(refusal(rate::LEVEL_TOO_LOW))));
             }
+        }
+        if matches!(&action, Action::Restore(Restore::Consumer { state, .. }) if state.backlogs().is_some())
+            && !self.env.level.allows(Level::V5).await
+        {
+            return Err(Ok(Err(refusal(scheduling::BACKLOGS_LEVEL_TOO_LOW))));
         }
         while self.is_held_back(&action) && self.is_leader() && !self.has_ended() {
             tokio::time::sleep(GATE_RECHECK).await;

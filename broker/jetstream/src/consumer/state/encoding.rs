@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::codec::{Damaged, Reader, Writer};
 
 use super::super::progress::{deliveries, sequence};
-use super::{DeadLetters, Lanes, Leases, MAX_EXHAUSTED, Pending, SequencePair, State};
+use super::{Backlogs, DeadLetters, Lanes, Leases, MAX_EXHAUSTED, Pending, SequencePair, State};
 
 /// Most pending messages in an encoded state.
 const MAX_PENDING: usize = 16 * 1024 * 1024;
@@ -44,8 +44,14 @@ impl State {
             lanes.encode(&mut out);
         }
         // Leases need feature level 4.
-        if let Some(leases) = self.leases() {
-            leases.encode(&mut out);
+        match (self.leases(), self.backlogs()) {
+            (Some(leases), _) => leases.encode(&mut out),
+            (None, Some(_)) => Leases::default().encode(&mut out),
+            (None, None) => {}
+        }
+        // Backlogs need feature level 5.
+        if let Some(backlogs) = self.backlogs() {
+            backlogs.encode(&mut out);
         }
         out.finish()
     }
@@ -80,6 +86,9 @@ impl State {
             let mut lanes = Lanes::decode(&mut input)?;
             if input.remaining() > 0 {
                 lanes.leases = Leases::decode(&mut input)?;
+            }
+            if input.remaining() > 0 {
+                lanes.backlogs = Backlogs::decode(&mut input)?;
             }
             let can_be_held = |seq: &u64| state.pending.contains_key(seq) && !state.is_dead(*seq);
             if !lanes.holds().keys().all(can_be_held) {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ahash::RandomState;
 use hashbrown::HashMap;
 
-use super::Leases;
+use super::{Backlogs, Leases};
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::progress::{Hold, LaneKey, lane_key, sequence};
 
@@ -32,15 +32,18 @@ pub struct Lanes {
     hold_counts: [usize; Hold::ALL.len()],
     /// Encoded separately, because backups omit leases.
     pub(super) leases: Leases,
+    /// Encoded separately, because they need a higher feature level. Each one counts as a lane.
+    pub(crate) backlogs: Backlogs,
 }
 
 impl Lanes {
+    /// The number of lanes and backlogs.
     pub fn len(&self) -> usize {
-        self.by_head.len()
+        self.by_head.len() + self.backlogs.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.by_head.is_empty()
+        self.by_head.is_empty() && self.backlogs.is_empty()
     }
 
     /// The sequence of a lane's first waiting message, which may have left the stream.
@@ -57,8 +60,12 @@ impl Lanes {
         self.iter().next()
     }
 
+    /// The lowest sequence that may wait in a lane or a backlog.
     pub fn oldest_head(&self) -> Option<u64> {
-        self.oldest().map(|(head, _)| head)
+        let head = self.oldest().map(|(head, _)| head);
+        head.into_iter()
+            .chain(self.backlogs.oldest_position())
+            .min()
     }
 
     pub fn holds(&self) -> &BTreeMap<u64, Hold> {
@@ -71,7 +78,7 @@ impl Lanes {
 
     /// The memory of the lanes, without holds and leases.
     pub fn head_bytes(&self) -> u64 {
-        self.len() as u64 * LANE_BYTES + self.key_bytes
+        self.len() as u64 * LANE_BYTES + self.key_bytes + self.backlogs.key_bytes
     }
 
     pub fn memory_bytes(&self) -> u64 {
@@ -80,7 +87,7 @@ impl Lanes {
 
     /// The bytes that the lanes add to an encoded state.
     pub fn encoded_bytes(&self) -> u64 {
-        self.len() as u64 * ENCODED_LANE_BYTES + self.key_bytes
+        self.len() as u64 * ENCODED_LANE_BYTES + self.key_bytes + self.backlogs.key_bytes
     }
 
     /// Adds a lane. False if it exists, or if another one has this head.
@@ -142,6 +149,10 @@ impl Lanes {
                 kept.open(lane, head);
             }
         }
+        for (position, group) in self.backlogs.iter() {
+            kept.backlogs
+                .set(group, (position <= last_seq).then_some(position));
+        }
         for (seq, hold) in self.holds {
             kept.set_hold(seq, is_pending(seq).then_some(hold));
         }
@@ -149,7 +160,7 @@ impl Lanes {
     }
 
     pub(crate) fn encode(&self, out: &mut Writer) {
-        out.u64(self.len() as u64);
+        out.u64(self.by_head.len() as u64);
         for (head, lane) in self.iter() {
             out.u64(head);
             out.bytes(lane);
