@@ -109,6 +109,7 @@ pub struct Delivery {
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     has_level_4: bool,
+    allows_backlogs: bool,
     mode: Mode,
     pace: Pace,
     /// `None` unless the consumer has a delivery rate.
@@ -151,6 +152,7 @@ impl Delivery {
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             has_level_4: false,
+            allows_backlogs: false,
             mode,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             throttle: None,
@@ -218,6 +220,11 @@ impl Delivery {
             let (scheduler, mut cx) = self.scheduling(source);
             scheduler.activate(&mut cx, now_ns);
         }
+    }
+
+    /// Sets whether the feature level allows backlogs. Until it does, every waiting key needs a lane.
+    pub fn allow_backlogs(&mut self, is_allowed: bool) {
+        self.allows_backlogs = is_allowed;
     }
 
     /// An estimate of the memory that grows with the undelivered and unacknowledged messages.

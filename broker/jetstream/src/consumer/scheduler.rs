@@ -39,6 +39,8 @@ pub(super) struct Context<'a> {
     pub source: &'a dyn MessageSource,
     pub budget: &'a mut Budget,
     pub memory: LaneMemory,
+    /// The feature level allows backlogs in the log.
+    pub allows_backlogs: bool,
     /// Why the search for the next message was interrupted, which ends the turn.
     pub search_error: Option<messages::Error>,
 }

@@ -88,6 +88,14 @@ impl Scheduling {
         }
     }
 
+    /// Whether the messages of one key can differ in their tenant or priority class.
+    pub fn has_keys_across_groups(&self) -> bool {
+        let Some(OrderBy::Tokens(indexes)) = &self.order_by else {
+            return false;
+        };
+        !self.priorities.is_empty() || self.fair_by.is_some_and(|index| !indexes.contains(&index))
+    }
+
     /// The tenant that a subject belongs to. Empty without `fair_by`, or if the subject lacks that token.
     pub fn tenant_of<'a>(&self, subject: &'a [u8]) -> &'a [u8] {
         let token = self.fair_by.and_then(|index| tokens(subject).nth(index));

@@ -18,6 +18,9 @@ pub trait MessageSource {
     /// Like `next_matching`, but for `filters`, which must be a subset of the consumer's filters.
     fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
 
+    /// The last sequence at or before `up_to_seq` that matches `filters`, which must be a subset of the consumer's.
+    fn last_in(&self, filters: &Filters, up_to_seq: u64) -> Option<u64>;
+
     /// Like `count_matching`, but for `filters`, which must be a subset of the consumer's filters.
     fn count_in(&self, filters: &Filters, from_seq: u64) -> u64;
 
@@ -110,6 +113,10 @@ impl MessageSource for StoreSource<'_> {
 
     fn next_in(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
         self.store.next_matching(filters, from_seq)
+    }
+
+    fn last_in(&self, filters: &Filters, up_to_seq: u64) -> Option<u64> {
+        self.store.last_matching(filters, up_to_seq)
     }
 
     fn count_in(&self, filters: &Filters, from_seq: u64) -> u64 {

@@ -5,6 +5,7 @@
 //! A new leader can therefore never repeat a message after its successor. All state in this module can be rebuilt from
 //! the replicated state and the subject index.
 
+mod backlogs;
 mod limits;
 mod search;
 mod workers;
@@ -16,7 +17,7 @@ use ahash::RandomState;
 use hashbrown::HashMap;
 use messages::{Error, Filters};
 
-use self::limits::Need;
+use self::backlogs::Groups;
 use self::workers::may_have_worker;
 use super::cursor::Cursor;
 use super::queues::{Choice, Entry, Kind, Place, Queues, TenantName};
@@ -48,7 +49,7 @@ struct Lane {
 
 struct Waiting {
     head: u64,
-    /// An upper bound on the sequences of the lane's waiting messages.
+    /// An upper bound on the sequences of the lane's waiting messages, except those in backlogs.
     last: u64,
     status: Status,
     /// The lane's cached search and its size in bytes, reused between deliveries.
@@ -87,7 +88,8 @@ pub(in crate::consumer) struct LaneScheduler {
     lanes: HashMap<LaneKey, Lane, RandomState>,
     key_bytes: u64,
     search_bytes: u64,
-    /// Messages that wait in lanes.
+    groups: Groups,
+    /// Messages that wait in lanes or backlogs.
     waiting: u64,
     /// Lanes to verify and queue at the start of the next turn.
     changed: VecDeque<LaneKey>,
@@ -156,6 +158,7 @@ impl LaneScheduler {
             key_bytes: 0,
             search_bytes: 0,
             filters: cx.config.filters().map(str::to_owned).collect(),
+            groups: Groups::new(&settings),
             waiting: 0,
             changed: VecDeque::new(),
             tracked: BTreeMap::new(),
@@ -172,9 +175,10 @@ impl LaneScheduler {
             settings,
         };
         let end = cursor.next_seq();
+        this.waiting = this.groups.load(end, cx);
         for (head, key) in cx.state.lanes().into_iter().flat_map(Lanes::iter) {
             let status = if this.changed.len() < LANES_COUNTED_AT_ONCE {
-                this.waiting += search::count(&this.settings, key, head..end, cx);
+                this.waiting += this.count_lane(key, head..end, cx);
                 Status::Unverified
             } else {
                 Status::Uncounted
@@ -237,7 +241,7 @@ impl LaneScheduler {
 
     /// The limit that keeps later messages from getting a lane, if any does.
     pub(in crate::consumer) fn shortage(&self) -> Option<Shortage> {
-        self.shortage
+        self.shortage.or(self.groups.shortage())
     }
 
     pub(in crate::consumer) fn queues(&self) -> &Queues {
@@ -251,7 +255,7 @@ impl LaneScheduler {
 
     /// Whether any lanes must be verified and queued at the start of the next turn.
     pub(in crate::consumer) fn has_upkeep(&self) -> bool {
-        !self.changed.is_empty()
+        !self.changed.is_empty() || self.groups.has_due()
     }
 
     /// Whether a commit that is under way will make a message available.
@@ -261,17 +265,19 @@ impl LaneScheduler {
     }
 
     pub(super) fn is_waiting(&self, stream_seq: u64, source: &dyn MessageSource) -> bool {
-        let lane = || {
-            let key = self.settings.lane_of(source.subject_of(stream_seq)?);
-            self.lanes.get(&*key)?.waiting.as_ref()
+        let waits = |subject: &[u8]| {
+            let lane = self.lanes.get(&*self.settings.lane_of(subject));
+            lane.and_then(|it| it.waiting.as_ref())
+                .is_some_and(|it| it.head <= stream_seq)
+                || self.groups.is_in_backlog(stream_seq, subject)
         };
         (self.waiting > 0 || self.has_upkeep())
             && !self.tracked.contains_key(&stream_seq)
-            && lane().is_some_and(|waiting| waiting.head <= stream_seq)
+            && source.subject_of(stream_seq).is_some_and(waits)
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
-        self.lanes.len() as u64 * LANE_BYTES
+        (self.lanes.len() + self.groups.backlog_count()) as u64 * LANE_BYTES
             + self.key_bytes
             + self.search_bytes
             + self.tracked.len() as u64 * TRACKED_BYTES
@@ -365,6 +371,8 @@ impl LaneScheduler {
             return;
         }
         for (seq, subject) in news.removals().filter(|(seq, _)| *seq < end) {
+            let is_in_backlog = self.groups.is_in_backlog(seq, subject);
+            self.waiting = self.waiting.saturating_sub(u64::from(is_in_backlog));
             let key = self.settings.lane_of(subject);
             let Some((key, lane)) = self.lanes.get_key_value_mut(&*key) else {
                 continue;
@@ -373,11 +381,12 @@ impl LaneScheduler {
             let Some(waiting) = lane.waiting.as_mut().filter(is_counted) else {
                 continue;
             };
-            self.waiting = self.waiting.saturating_sub(1);
+            self.waiting = self.waiting.saturating_sub(u64::from(!is_in_backlog));
             if waiting.head == seq {
                 if std::mem::replace(&mut waiting.status, Status::Unverified) == Status::Queued {
                     let place = first_place(&self.settings, seq, subject);
                     self.queues.remove(self.settings.tenant_of(subject), place);
+                    self.groups.head_left(subject);
                 }
                 self.changed.push_back(key.clone());
             }
@@ -407,7 +416,8 @@ impl LaneScheduler {
             }
         }
         self.changed.shrink_to(LANES_COUNTED_AT_ONCE);
-        Ok(true)
+        self.groups.retry_stalled();
+        Ok(self.refill(cursor.next_seq(), cx))
     }
 
     /// Counts a lane's messages after a rebuild, and searches for its head again if the head may have been removed.
@@ -420,8 +430,7 @@ impl LaneScheduler {
             Status::Idle | Status::Queued => return,
             Status::Unverified => {}
             Status::Uncounted => {
-                self.waiting +=
-                    search::count(&self.settings, key, stream_seq..waiting.last + 1, cx);
+                self.waiting += self.count_lane(key, stream_seq..waiting.last + 1, cx);
             }
         }
         let next_seq = self.find(key, stream_seq, false, cx);
@@ -474,13 +483,16 @@ impl LaneScheduler {
         }
     }
 
-    /// Queues a lane's head if its key is free.
+    /// Queues a lane's head if its key is free, and the head is not in a backlog.
     fn queue_head(&mut self, key: &LaneKey, source: &dyn MessageSource) {
         if let Some(lane) = self.lanes.get_mut(key).filter(|lane| lane.unsettled == 0)
             && let Some(waiting) = lane.waiting.as_mut().filter(|it| it.status == Status::Idle)
         {
-            waiting.status = Status::Queued;
             let subject = source.subject_of(waiting.head).unwrap_or_default();
+            if self.groups.is_in_backlog(waiting.head, subject) {
+                return;
+            }
+            waiting.status = Status::Queued;
             let place = first_place(&self.settings, waiting.head, subject);
             let tenant = self.settings.tenant_of(subject);
             self.queues.push(tenant, place, Entry::Head(key.clone()));
@@ -499,12 +511,17 @@ impl LaneScheduler {
             (false, _) if admission.has_slot => (Kind::Return, Wait::Acks),
             (false, _) => (Kind::Redelivery, Wait::Acks),
         };
-        if self.has_upkeep() {
+        if !self.changed.is_empty() || !self.refill(cursor.next_seq(), cx) {
             return Err(Wait::Turn);
         }
         let looks_ahead = self.settings.looks_ahead();
         if admitted == Kind::First && looks_ahead {
             wait = self.look_ahead(cursor, cx).ok_or(Wait::Turn)?;
+            if wait == Wait::Input && self.groups.has_due() {
+                wait = Wait::Turn;
+            } else if wait == Wait::Input && self.groups.shortage().is_some() {
+                wait = Wait::Memory;
+            }
         }
         let choice = self.choose(admitted, admission.has_tenant_rate, cx);
         let is_turn_of_new = choice.as_ref().is_none_or(|it| it.skips_first);
@@ -587,6 +604,7 @@ impl LaneScheduler {
             let subject = source.subject_of(stream_seq).unwrap_or_default();
             let key = self.settings.lane_of(subject);
             let has_budget = match self.lanes.get_mut(&*key).map(|lane| &mut lane.waiting) {
+                _ if self.groups.is_in_backlog(stream_seq, subject) => cx.budget.spend(1),
                 Some(Some(waiting)) => {
                     waiting.last = stream_seq;
                     cx.budget.spend(1)
@@ -610,42 +628,17 @@ impl LaneScheduler {
         outcome
     }
 
-    /// Makes the message at the cursor wait, when no other message of its lane does.
-    fn defer(
-        &mut self,
-        key: &[u8],
-        stream_seq: u64,
-        subject: &[u8],
-        cx: &mut Context<'_>,
-    ) -> Result<(), Shortage> {
-        let need = match self.queued_heads(subject) {
-            0 => self.first_need(),
-            _ => Need::LookAhead,
-        };
-        self.check_fits(need, key, cx)?;
-        self.open(key, stream_seq, cx);
-        Ok(())
-    }
-
-    /// The number of lanes that are queued for the tenant and class of a subject.
-    fn queued_heads(&self, subject: &[u8]) -> u32 {
-        self.queues.heads(
-            self.settings.tenant_of(subject),
-            self.settings.class_of(subject),
-        )
-    }
-
-    fn open(&mut self, key: &[u8], stream_seq: u64, cx: &mut Context<'_>) {
+    fn open(&mut self, key: &[u8], head: u64, last: u64, cx: &mut Context<'_>) {
         let (key, lane) = self.lane(key);
         lane.waiting = Some(Waiting {
-            head: stream_seq,
-            last: stream_seq,
+            head,
+            last,
             status: Status::Idle,
             search: None,
         });
         self.queue_head(&key, cx.source);
         cx.record(Fact::Deferred {
-            stream_seq,
+            stream_seq: head,
             lane: key,
         });
     }
@@ -671,6 +664,7 @@ impl LaneScheduler {
         };
         self.waiting = self.waiting.saturating_sub(1);
         self.advance(lane, *next_seq);
+        self.groups.head_left(sent.subject);
         // Without a key order the lane is free at once, and all its messages have one class and tenant.
         if self.settings.order_by.is_none()
             && let Some(waiting) = self.lanes.get_mut(lane).and_then(|it| it.waiting.as_mut())

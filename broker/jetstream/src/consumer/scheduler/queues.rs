@@ -124,6 +124,10 @@ impl Tenant {
                 .any(|front| self.has_too_many_retries(front, retry_cap))
     }
 
+    fn has_heads(&self) -> bool {
+        self.heads.iter().any(|count| *count > 0)
+    }
+
     fn is_held_by_rate(&self) -> bool {
         self.is_throttled && !self.queue.is_empty()
     }
@@ -171,6 +175,7 @@ pub(in crate::consumer) struct Queues {
     retry_cap: Option<u64>,
     tenants_held_by_retries: u64,
     tenants_held_by_rate: u64,
+    tenants_with_heads: u64,
     tenants: HashMap<TenantName, Tenant, RandomState>,
     name_bytes: u64,
     clock: ClassClock,
@@ -197,6 +202,7 @@ impl Queues {
                 .then_some(MAX_RETRIES_PER_TENANT),
             tenants_held_by_retries: 0,
             tenants_held_by_rate: 0,
+            tenants_with_heads: 0,
             tenants: HashMap::default(),
             name_bytes: 0,
             clock: ClassClock::default(),
@@ -278,6 +284,11 @@ impl Queues {
             .get(tenant)
             .and_then(|it| it.heads.get(usize::from(class)));
         count.copied().unwrap_or(0)
+    }
+
+    /// Whether any tenant has a new message queued.
+    pub(super) fn has_heads(&self) -> bool {
+        self.tenants_with_heads > 0
     }
 
     /// Whether any tenant has a new message queued, and is allowed a delivery.
@@ -389,7 +400,9 @@ impl Queues {
         let retry_cap = self.retry_cap.unwrap_or(u64::MAX);
         self.tenants_held_by_retries -= u64::from(tenant.is_held_by_retries(retry_cap));
         self.tenants_held_by_rate -= u64::from(tenant.is_held_by_rate());
+        self.tenants_with_heads -= u64::from(tenant.has_heads());
         let result = change(tenant);
+        self.tenants_with_heads += u64::from(tenant.has_heads());
         self.tenants_held_by_rate += u64::from(tenant.is_held_by_rate());
         self.tenants_held_by_retries += u64::from(tenant.is_held_by_retries(retry_cap));
         for front @ Place { class, kind, .. } in tenant.fronts() {

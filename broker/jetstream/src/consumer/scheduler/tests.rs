@@ -7,4 +7,5 @@ mod model;
 mod order;
 mod rates;
 mod rig;
+mod tenants;
 mod workers;

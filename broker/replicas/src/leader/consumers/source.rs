@@ -226,6 +226,7 @@ impl Consumer {
         }
         if delivery.state().lanes().is_some() || delivery.has_rate() {
             delivery.allow_level_4(replica.env.level.get() >= Level::V4);
+            delivery.allow_backlogs(replica.env.level.get() >= Level::V5);
         }
         if delivery.awaits_feature_level() {
             self.allow_scheduling(replica, machine, machine.now_ns());

@@ -70,6 +70,13 @@ impl MessageSource for Stream {
         all.find(|it| filters.matches(&it.subject)).map(|it| it.seq)
     }
 
+    fn last_in(&self, filters: &Filters, up_to_seq: u64) -> Option<u64> {
+        let all = self
+            .matching(0)
+            .filter(|it| it.seq <= up_to_seq && filters.matches(&it.subject));
+        all.map(|it| it.seq).max()
+    }
+
     fn count_in(&self, filters: &Filters, from_seq: u64) -> u64 {
         let all = self.matching(from_seq);
         all.filter(|it| filters.matches(&it.subject)).count() as u64

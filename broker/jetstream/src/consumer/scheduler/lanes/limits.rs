@@ -34,9 +34,13 @@ pub(in crate::consumer) enum Shortage {
     Lanes,
 }
 
-/// The reason for a lane.
+/// The reason for a lane. The lesser needs get only a part of each limit, so that they leave space for new tenants.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
+    /// Its tenant and class have another lane queued, so a backlog would serve as well.
+    Spare,
+    /// Its key waits for another group's backlog. Without the lane, the later keys of its own group wait too.
+    BehindBacklog,
     /// The cursor cannot reach later messages without it.
     LookAhead,
     /// Nothing can be delivered without it, so it opens even if memory is short.
@@ -52,7 +56,7 @@ impl LaneScheduler {
         lanes + self.search_bytes + self.queues.memory_bytes()
     }
 
-    /// The need for the first lane of a tenant and class.
+    /// The need for the first lane or the backlog of a tenant and class.
     pub(super) fn first_need(&self) -> Need {
         match self.queues.has_ready_head() {
             true => Need::LookAhead,
@@ -69,7 +73,12 @@ impl LaneScheduler {
         let Some(lanes) = cx.state.lanes() else {
             return Ok(());
         };
-        let fits = |used: u64, limit: u64| used < limit;
+        let quarters = match need {
+            Need::Spare => 2,
+            Need::BehindBacklog => 3,
+            Need::LookAhead | Need::Delivery => 4,
+        };
+        let fits = |used: u64, limit: u64| used < limit / 4 * quarters;
         if !fits(
             lanes.encoded_bytes() + key.len() as u64,
             MAX_ENCODED_LANE_BYTES,

@@ -26,6 +26,25 @@ pub(super) fn matches(
     })
 }
 
+/// The sequence and subject of a lane's last message before `seq`.
+pub(super) fn previous<'a>(
+    settings: &Scheduling,
+    lane: &[u8],
+    search: &LaneSearch,
+    mut seq: u64,
+    source: &'a dyn MessageSource,
+) -> Option<(u64, &'a [u8])> {
+    loop {
+        seq = source.last_in(search.filters.as_ref()?, seq.checked_sub(1)?)?;
+        if let Some(subject) = source
+            .subject_of(seq)
+            .filter(|it| *settings.lane_of(it) == *lane)
+        {
+            return Some((seq, subject));
+        }
+    }
+}
+
 /// Counts a lane's messages among `seqs`. It visits them one by one only if no subject filters describe the lane exactly.
 pub(super) fn count(settings: &Scheduling, lane: &[u8], seqs: Range<u64>, cx: &Context<'_>) -> u64 {
     let count_matches = |search: LaneSearch| {

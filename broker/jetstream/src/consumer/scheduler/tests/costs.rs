@@ -32,7 +32,7 @@ fn keys_that_are_free_get_no_lanes() {
 #[test]
 fn without_memory_for_lanes_it_says_so_and_still_fills_every_batch() {
     let mut rig = Rig::new(config("order-by=subject; fair-by=1"));
-    rig.with(|delivery, _| delivery.set_lane_memory(LaneMemory::NONE));
+    rig.lane_memory = LaneMemory::NONE;
     rig.publish((0..3000).map(|number| format!("t{number}.x")));
     let mut all = rig.fetch(1);
     let info = rig.info();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::rig::{ACK_WAIT, Received, Rig, config};
 use crate::command::{Action as Change, Purge};
 use crate::config::Retention;
-use crate::consumer::{ConsumerConfig, Scheduling};
+use crate::consumer::{ConsumerConfig, LaneMemory, Scheduling};
 use crate::stream::Consumer;
 
 const SEEDS: u64 = 240;
@@ -21,6 +21,17 @@ const SETTINGS: [&str; 8] = [
     "fair-by=3; priorities=a.1.> b.*; priority-mode=strict",
     "priorities=a.>=2",
 ];
+/// Settings for a consumer without memory for lanes. Most have keys that span tenants or classes.
+const CROWDED_SETTINGS: [&str; 7] = [
+    "order-by=subject; fair-by=1; max-deliveries-per-tenant=1/10s",
+    "order-by=1,2; fair-by=1; priorities=*.*.x=3; max-deliveries-per-tenant=1/5s",
+    "order-by=2,3; fair-by=1; max-in-flight-per-tenant=2",
+    "order-by=2; fair-by=1; priorities=*.*.x=3; max-deliveries=1/s; max-deliveries-burst=9",
+    "order-by=1,2; priorities=*.*.x *.*.y; priority-mode=strict",
+    "order-by=1,2; fair-by=3; dead-letter-stream=D",
+    "fair-by=2; priorities=a.>=2; max-deliveries-per-tenant=1/10s",
+];
+const KEYS: [&str; 8] = [".1", ".2", ".3", ".4", ".5", ".6", ".7", ".8"];
 
 const FILTERS: [&[&str]; 5] = [
     &[],
@@ -40,6 +51,10 @@ struct Model {
     rig: Rig,
     settings: Scheduling,
     random: u64,
+    /// The dead letters that restores have made pending again, because a backup does not mark them.
+    revived: BTreeSet<u64>,
+    /// How many of `KEYS` are in use.
+    key_count: usize,
     /// What workers have received and not answered, from any leader.
     unanswered: Vec<Received>,
     newest_by_key: BTreeMap<Vec<u8>, u64>,
@@ -88,7 +103,11 @@ impl Model {
                 let verb = self.one_of(&["+ACK", "+ACK", "+ACK", "+TERM", "-NAK", delayed, "+WPI"]);
                 self.answer(&message, verb);
             }
-            70..86 => drop(self.rig.commit_one()),
+            70..73 => {
+                let count = 1 + self.below(6);
+                self.rig.commit_facts(count);
+            }
+            73..86 => drop(self.rig.commit_one()),
             86..89 => self.rig.now_ns += ACK_WAIT / 2,
             89..93 => self.change_leader(),
             93..96 => self.remove(),
@@ -116,9 +135,15 @@ impl Model {
     /// Deliveries are sent before they are committed, so the next leader may repeat them within their ack wait.
     fn change_leader(&mut self) {
         self.working.clear();
-        match self.below(4) {
-            0 => self.rig.restore(self.rig.backup()),
+        match self.below(5) {
+            0 => {
+                let dead = self.rig.replicated().state.dead_letters();
+                self.revived
+                    .extend(dead.into_iter().flat_map(|it| it.waiting().keys()));
+                self.rig.restore(self.rig.backup());
+            }
             1 => self.rig.relocate(),
+            2 => self.rig.hand_over(),
             _ => self.rig.fail_over(),
         }
     }
@@ -158,7 +183,7 @@ impl Model {
         for _ in 0..=self.below(3) {
             let tokens = [
                 self.one_of(&["a", "b", "c"]),
-                self.one_of(&[".1", ".2", ".3"]),
+                self.one_of(&KEYS[..self.key_count]),
                 self.one_of(&["", ".x", ".y", ".x.z", ".*"]),
             ];
             self.rig.publish([tokens.concat()]);
@@ -274,13 +299,17 @@ impl Model {
             assert!(floor < seq, "the ack floor {floor} has passed {seq}");
         }
         assert_eq!(delivery.live_info().num_pending, undelivered);
-        assert!(state.in_flight() <= WINDOW);
+        let revived = self
+            .revived
+            .iter()
+            .filter(|seq| state.pending().contains_key(seq));
+        assert!(state.in_flight() <= WINDOW + revived.count());
         let cap = self.settings.max_in_flight_per_tenant.unwrap_or(u64::MAX);
         assert!(by_tenant.values().all(|count| *count <= cap));
     }
 
     fn drain(&mut self) {
-        for _ in 0..self.stored().len() + 4 {
+        for _ in 0..2 * self.stored().len() + 4 {
             self.unblock(true);
             self.fetch(WINDOW);
             if self.unanswered.is_empty() {
@@ -303,6 +332,9 @@ impl Model {
                 )
             );
         }
+        self.rig.now_ns += ACK_WAIT;
+        self.rig.run();
+        self.rig.run();
         let lanes = self.rig.delivery().memory_bytes();
         assert_eq!(lanes, 0, "the scheduler keeps nothing");
     }
@@ -318,33 +350,64 @@ impl Drop for NamesSeed {
     }
 }
 
+/// Plays one seed, and returns whether the consumer ever had a backlog.
+fn play(seed: u64, settings: &str, key_count: usize, lane_memory: LaneMemory) -> bool {
+    let retentions = [Retention::Limits, Retention::Interest, Retention::WorkQueue];
+    let _names_seed = NamesSeed(seed);
+    let at = seed as usize;
+    let config = ConsumerConfig {
+        max_ack_pending: WINDOW as i64,
+        max_deliver: [-1, 1, 2, 3][at / 24 % 4],
+        filter_subjects: Vec::from_iter(FILTERS[at % 5].iter().map(|it| it.to_string())),
+        ..config(settings)
+    };
+    let mut model = Model {
+        settings: config.scheduling().unwrap(),
+        rig: Rig::with_retention(config, retentions[at % 3]),
+        random: seed,
+        revived: BTreeSet::new(),
+        key_count,
+        unanswered: Vec::new(),
+        newest_by_key: BTreeMap::new(),
+        delivered: BTreeSet::new(),
+        owed: BTreeSet::new(),
+        passed: BTreeSet::new(),
+        working: Vec::new(),
+    };
+    model.rig.lane_memory = lane_memory;
+    (0..4 * (key_count - 3)).for_each(|_| model.publish());
+    let mut had_backlog = false;
+    for _ in 0..STEPS {
+        model.step();
+        model.check_counts();
+        had_backlog |= model.rig.replicated().state.backlogs().is_some();
+    }
+    model.drain();
+    had_backlog
+}
+
+/// The seeds to play. `QUEUE_MODEL_SEEDS` sets their number.
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("QUEUE_MODEL_SEEDS").map_or(SEEDS, |count| count.parse().unwrap())
+}
+
 #[test]
 fn keys_stay_in_order_and_every_message_is_delivered() {
-    let retentions = [Retention::Limits, Retention::Interest, Retention::WorkQueue];
-    for seed in 0..SEEDS {
-        let _names_seed = NamesSeed(seed);
-        let at = seed as usize;
-        let config = ConsumerConfig {
-            max_ack_pending: WINDOW as i64,
-            max_deliver: [-1, 1, 2, 3][at / 24 % 4],
-            filter_subjects: Vec::from_iter(FILTERS[at % 5].iter().map(|it| it.to_string())),
-            ..config(SETTINGS[at % 8])
-        };
-        let mut model = Model {
-            settings: config.scheduling().unwrap(),
-            rig: Rig::with_retention(config, retentions[at % 3]),
-            random: seed,
-            unanswered: Vec::new(),
-            newest_by_key: BTreeMap::new(),
-            delivered: BTreeSet::new(),
-            owed: BTreeSet::new(),
-            passed: BTreeSet::new(),
-            working: Vec::new(),
-        };
-        for _ in 0..STEPS {
-            model.step();
-            model.check_counts();
-        }
-        model.drain();
+    for seed in seeds() {
+        assert!(!play(
+            seed,
+            SETTINGS[seed as usize % SETTINGS.len()],
+            3,
+            LaneMemory::UNLIMITED
+        ));
     }
+}
+
+#[test]
+fn the_guarantees_hold_with_rates_and_few_lanes() {
+    let with_backlogs = seeds().filter(|&seed| {
+        let settings = CROWDED_SETTINGS[seed as usize % CROWDED_SETTINGS.len()];
+        play(seed, settings, KEYS.len(), LaneMemory::NONE)
+    });
+    assert!(with_backlogs.count() > seeds().count() / 3);
 }

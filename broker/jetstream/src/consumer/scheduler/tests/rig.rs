@@ -11,7 +11,7 @@ use crate::config::{Retention, Storage, StreamConfig};
 use crate::consumer::feed::{Feed, Subscription};
 use crate::consumer::source::{Gaps, Reach, StoreSource};
 use crate::consumer::{
-    AckPolicy, AckToken, Action, ConsumerConfig, CreateLimits, Delivery, End, Progress,
+    AckPolicy, AckToken, Action, ConsumerConfig, CreateLimits, Delivery, End, LaneMemory, Progress,
     SchedulingInfo, Setup, Step,
 };
 use crate::snapshot::{Contents, Restoring, message_entry};
@@ -59,6 +59,8 @@ struct Leader {
 pub(super) struct Rig {
     pub(super) machine: StreamMachine,
     pub(super) now_ns: i64,
+    pub(super) lane_memory: LaneMemory,
+    pub(super) allows_backlogs: bool,
     leader: Option<Leader>,
 }
 
@@ -104,6 +106,8 @@ impl Rig {
         let mut rig = Rig {
             machine: empty_stream(retention),
             now_ns: SECOND,
+            lane_memory: LaneMemory::UNLIMITED,
+            allows_backlogs: true,
             leader: None,
         };
         let (name, config) = (NAME.to_owned(), Box::new(config));
@@ -130,6 +134,8 @@ impl Rig {
     /// Works with the delivery, and proposes its progress.
     pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T) -> T {
         let leader = self.leader.as_mut().unwrap();
+        leader.delivery.set_lane_memory(self.lane_memory);
+        leader.delivery.allow_backlogs(self.allows_backlogs);
         let result = work(&mut leader.delivery, &source(&self.machine));
         let progress = std::iter::from_fn(|| leader.delivery.take_progress());
         let progress = progress.map(|it| Progress::decode(it.encode()).unwrap());
@@ -293,6 +299,15 @@ impl Rig {
             progress,
         }]));
         true
+    }
+
+    /// Commits only the first facts of the oldest proposal, as if it had been split there.
+    pub(super) fn commit_facts(&mut self, count: usize) {
+        let proposed = &mut self.leader.as_mut().unwrap().proposed;
+        if let Some(first) = proposed.front_mut().map(|it| it.take(count)) {
+            proposed.push_front(first);
+            self.commit_one();
+        }
     }
 
     pub(super) fn commit(&mut self) {
