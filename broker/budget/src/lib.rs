@@ -14,7 +14,9 @@ mod rate;
 mod refusal;
 mod slots;
 
-pub use pool::{Attribution, Holding, Pool, Pressure, Purpose, Share, SharedCharge};
+pub use pool::{
+    Attribution, Evictable, Holding, Pool, Pressure, Purpose, Registration, Share, SharedCharge,
+};
 pub use queue::{Drain, Queue, Ticket};
 pub use rate::{Cost, Limiter, Rates};
 pub use refusal::Reason;

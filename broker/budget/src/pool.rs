@@ -3,6 +3,9 @@
 //! Queues drain by themselves, so their senders wait: an account's queues are [congested](Share::is_congested) once
 //! they hold as much as is still free.
 //!
+//! Backlogs drain only as fast as their subscribers read, so no sender waits for them. They use the free memory, and are
+//! [evicted](Pool::reclaim) when it runs out.
+//!
 //! Sessions and state do not drain, so their growth is refused, but only when the pool is down to its reserve. What an
 //! account adds from then on is its *overdraft*, and only that counts against it. The account that grows is therefore
 //! the one that is refused, however much the others already hold.
@@ -17,8 +20,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::refusal::{Reason, Refusals};
 
+mod backlogs;
 mod shared;
 
+pub use backlogs::{Evictable, Registration};
 pub use shared::{Attribution, SharedCharge};
 
 /// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
@@ -34,28 +39,12 @@ pub enum Purpose {
     Sessions,
     /// Streams with their indexes, message ids and consumers; memory streams; MQTT sessions.
     State,
-    /// Messages and requests that are arriving, waiting or being sent.
+    /// Messages and requests that are arriving or waiting.
     Queues,
+    /// Messages that are being sent.
+    Backlogs,
     /// Anything that can be computed or read again.
     Caches,
-}
-
-impl Purpose {
-    pub const ALL: [Purpose; 4] = [
-        Purpose::Sessions,
-        Purpose::State,
-        Purpose::Queues,
-        Purpose::Caches,
-    ];
-
-    pub fn label(self) -> &'static str {
-        match self {
-            Purpose::Sessions => "sessions",
-            Purpose::State => "state",
-            Purpose::Queues => "queues",
-            Purpose::Caches => "caches",
-        }
-    }
 }
 
 /// How close an account's state is to its limit. The names are part of the peer protocol.
@@ -78,10 +67,14 @@ pub enum Pressure {
 pub struct Pool {
     limit: u64,
     used: AtomicU64,
-    /// The parts of `used` that are in caches, and in sessions and state.
+    /// The parts of `used` that are in caches, in backlogs, and in sessions and state.
     cached: AtomicU64,
+    backlogged: AtomicU64,
     retained: AtomicU64,
     has_overdrafts: AtomicBool,
+    /// The sum of the intervals passed to [`Pool::tick`].
+    pub(crate) clock_ms: AtomicU64,
+    evictable: backlogs::Registry,
     shares: Mutex<BTreeMap<Box<str>, Weak<Share>>>,
 }
 
@@ -92,8 +85,11 @@ impl Default for Pool {
             limit: u64::MAX / 2,
             used: AtomicU64::new(0),
             cached: AtomicU64::new(0),
+            backlogged: AtomicU64::new(0),
             retained: AtomicU64::new(0),
             has_overdrafts: AtomicBool::new(false),
+            clock_ms: AtomicU64::new(0),
+            evictable: backlogs::Registry::default(),
             shares: Mutex::default(),
         }
     }
@@ -124,8 +120,9 @@ impl Pool {
     }
 
     /// The usage that limits the growth of state, given the `used` and `retained` totals. Queues count only beyond the
-    /// reserve, which exists for them, so a backlog stops state from growing only when the pool is really full.
+    /// reserve, which exists for them. Backlogs never count, because they are evicted.
     fn used_for_state(&self, used: u64, retained: u64) -> u64 {
+        let used = used.saturating_sub(self.backlogged.load(Relaxed));
         let queued = used
             .saturating_sub(retained)
             .saturating_sub(self.cached.load(Relaxed));
@@ -138,7 +135,7 @@ impl Pool {
     }
 
     /// The last part of the pool. It keeps queues moving, and lets other accounts grow after one has been refused.
-    fn reserve(&self) -> u64 {
+    pub(crate) fn reserve(&self) -> u64 {
         self.limit / 16 * 3
     }
 
@@ -155,9 +152,11 @@ impl Pool {
         self.used() >= self.limit + self.limit / 8
     }
 
-    /// Forgets all overdrafts if the reserve is free again, so that an idle account does not bring one into the next
-    /// shortage. Call it regularly.
-    pub fn clear_overdrafts(&self) {
+    /// Advances the clock by which queues [stall](crate::Queue::is_stalled). Call it several times a second.
+    pub fn tick(&self, interval: Duration) {
+        (self.clock_ms).fetch_add(interval.as_millis() as u64, Relaxed);
+        self.reclaim();
+        // An idle account must not bring its overdraft into the next shortage.
         if self.free_for_state() > self.reserve() && self.has_overdrafts.swap(false, Relaxed) {
             (self.shares().iter()).for_each(|share| share.overdraft.store(0, Relaxed));
         }
@@ -173,6 +172,7 @@ impl Pool {
             pool: self.clone(),
             account: account.into(),
             used: Default::default(),
+            stalled: AtomicU64::new(0),
             overdraft: AtomicU64::new(0),
             congested_at: AtomicU64::new(u64::MAX),
             state_quota: AtomicU64::new(u64::MAX),
@@ -201,7 +201,9 @@ pub struct Share {
     pool: Arc<Pool>,
     account: Box<str>,
     /// The bytes in use, indexed by [`Purpose`].
-    used: [AtomicU64; 4],
+    used: [AtomicU64; 5],
+    /// The part of its queues that has stalled.
+    pub(crate) stalled: AtomicU64,
     /// The sessions and state that it has added since the pool was down to its reserve.
     overdraft: AtomicU64,
     /// The lowest usage of the account's queues since they became congested, or `u64::MAX` if they are not congested.
@@ -323,10 +325,16 @@ impl Share {
 
     // Queues.
 
-    /// The memory that is free for the account's queues, including what they hold already.
+    /// The bytes in the account's queues that are draining. Senders never wait for the others.
+    #[inline]
+    pub fn queued(&self) -> u64 {
+        (self.used(Purpose::Queues)).saturating_sub(self.stalled.load(Relaxed))
+    }
+
+    /// The memory that is free for those queues, including what they hold already.
     #[inline]
     pub fn queue_limit(&self) -> u64 {
-        let others = self.pool.used().saturating_sub(self.used(Purpose::Queues));
+        let others = self.pool.used().saturating_sub(self.queued());
         let free = self.pool.limit.saturating_sub(others);
         free.max(self.pool.limit / 128)
     }
@@ -334,7 +342,7 @@ impl Share {
     /// Whether the account's queues hold half of their limit, so that their senders have to wait.
     #[inline]
     pub fn is_congested(&self) -> bool {
-        let (used, mark) = (self.used(Purpose::Queues), self.congested_at.load(Relaxed));
+        let (used, mark) = (self.queued(), self.congested_at.load(Relaxed));
         let is_congested = used >= self.queue_limit() / 2;
         let new_mark = if is_congested {
             mark.min(used)
@@ -351,7 +359,7 @@ impl Share {
     /// paused get this far. Another account that lowers the limit does not cause it.
     #[inline]
     pub fn is_flooded(&self) -> bool {
-        let used = self.used(Purpose::Queues);
+        let used = self.queued();
         self.is_congested()
             && used >= self.queue_limit() / 8 * 7
             && used.saturating_sub(self.congested_at.load(Relaxed)) >= 8 * self.pool.floor()
@@ -372,7 +380,14 @@ impl Share {
     /// a limit.
     #[cold]
     pub fn refuse(&self, reason: Reason, count: usize) {
-        self.refusals.record(&self.account, reason, count as u64);
+        self.refusals.record(&self.account, None, reason, count);
+    }
+
+    /// Like [`Share::refuse`], and names the affected stream in the log.
+    #[cold]
+    pub fn refuse_at(&self, stream: &str, reason: Reason, count: usize) {
+        self.refusals
+            .record(&self.account, Some(stream), reason, count);
     }
 
     /// The count for each reason that has occurred.
@@ -392,6 +407,7 @@ impl Share {
         let before = self.pool.used.fetch_add(change, Relaxed);
         match purpose {
             Purpose::Queues => {}
+            Purpose::Backlogs => _ = self.pool.backlogged.fetch_add(change, Relaxed),
             Purpose::Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
             Purpose::Sessions | Purpose::State => self.count_overdraft(before, change as i64),
         }
@@ -456,6 +472,7 @@ impl Holding {
             Purpose::Sessions => share.has_room_for_session(),
             Purpose::State => share.headroom() > 0,
             Purpose::Queues => self.amount() < QUEUE_FLOOR_BYTES || !share.is_flooded(),
+            Purpose::Backlogs => true,
             // All caches share a twelfth of the pool. An account may take at most half of what the others leave of
             // that.
             Purpose::Caches => {
@@ -476,9 +493,8 @@ impl Holding {
         let others = |used: u64| used.saturating_sub(own);
         let available = match self.purpose {
             Purpose::Sessions | Purpose::State => own + share.headroom(),
-            Purpose::Queues => {
-                (share.queue_limit()).saturating_sub(others(share.used(Purpose::Queues)))
-            }
+            Purpose::Queues => share.queue_limit().saturating_sub(others(share.queued())),
+            Purpose::Backlogs => own + pool.free(),
             Purpose::Caches => (pool.limit - pool.reserve()).saturating_sub(others(pool.used())),
         };
         available / 2

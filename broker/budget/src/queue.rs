@@ -1,25 +1,20 @@
 //! Backpressure: a queue takes what was sent to it, and gives the sender a ticket if it should wait before it sends more.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{
     AtomicU64,
     Ordering::{Acquire, Relaxed, Release},
 };
-use std::time::Duration;
 
 use crate::pool::{Holding, Purpose, QUEUE_FLOOR_BYTES, Share};
 
 /// A [`Queue`] that has not drained at all for this long is stalled.
-const STALL: Duration = Duration::from_secs(15);
+const STALL_MS: u64 = 2000;
 
 /// The progress of a queue that senders wait for.
 pub trait Drain: Send + Sync {
-    /// The bytes that have left the queue so far. `u64::MAX` once it is gone.
+    /// The bytes that have left the queue so far. `u64::MAX` if it is gone or stalled.
     fn drained(&self) -> u64;
-
-    /// Whether to release a sender that has waited for several seconds. The queue has not drained for `stuck_for`.
-    fn releases_overdue(&self, stuck_for: Duration) -> bool;
 }
 
 /// A position in a queue. Its holder is not read until the queue has drained that far, so senders resume in the order in
@@ -48,16 +43,6 @@ impl Ticket {
     pub fn is_ready(&self) -> bool {
         self.queue.drained() >= self.position
     }
-
-    pub fn queue(&self) -> &dyn Drain {
-        &*self.queue
-    }
-}
-
-impl fmt::Debug for Ticket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Ticket({})", self.position)
-    }
 }
 
 /// The size of a queue inside the broker, such as a stream's publishes. The entries are kept by its owner.
@@ -66,8 +51,10 @@ pub struct Queue {
     memory: Holding,
     window: u64,
     drained: AtomicU64,
-    /// The value of `drained` when a sender last gave up waiting.
-    stalled_at: AtomicU64,
+    /// The pool's clock when the queue last drained or was empty.
+    moved_ms: AtomicU64,
+    /// What it has added to the stalled bytes of its account.
+    stalled: AtomicU64,
 }
 
 impl Queue {
@@ -77,7 +64,8 @@ impl Queue {
             memory: share.holding(Purpose::Queues),
             window,
             drained: AtomicU64::new(0),
-            stalled_at: AtomicU64::new(u64::MAX),
+            moved_ms: AtomicU64::new(0),
+            stalled: AtomicU64::new(0),
         })
     }
 
@@ -89,17 +77,31 @@ impl Queue {
         self.memory.amount()
     }
 
-    /// False if the account's queues are flooded.
+    /// False if the account's queues are flooded. A stalled queue may use all free memory but the pool's reserve.
     #[inline]
     pub fn try_push(&self, bytes: u64) -> bool {
-        self.memory.try_add(bytes)
+        let (share, pool) = (self.share(), self.share().pool());
+        let fits = self.bytes() < QUEUE_FLOOR_BYTES
+            || match self.is_stalled() {
+                true => pool.free() > pool.reserve(),
+                false => !share.is_flooded(),
+            };
+        if fits {
+            self.push(bytes);
+        }
+        fits
     }
 
     pub fn push(&self, bytes: u64) {
+        if self.bytes() == 0 {
+            self.moved_ms.store(self.now_ms(), Relaxed);
+        }
         self.memory.add(bytes);
     }
 
     pub fn pop(&self, bytes: u64) {
+        self.moved_ms.store(self.now_ms(), Relaxed);
+        self.count_stalled(0);
         self.memory.release(bytes);
         self.drained.fetch_add(bytes, Release);
     }
@@ -113,22 +115,37 @@ impl Queue {
         }
     }
 
-    /// Whether the queue has not drained since a sender gave up waiting. A stalled queue pauses no sender, so that it
-    /// does not block their other traffic. Its owner refuses entries beyond a limit instead.
+    /// Whether the queue has stopped draining. It then pauses no connection, so that it does not block their other
+    /// traffic, and does not congest its account.
     #[inline]
     pub fn is_stalled(&self) -> bool {
-        self.stalled_at.load(Relaxed) == self.drained.load(Relaxed)
+        let is_old = self.now_ms() >= self.moved_ms.load(Relaxed) + STALL_MS;
+        let bytes = if is_old { self.bytes() } else { 0 };
+        self.count_stalled(bytes);
+        bytes > 0
     }
 
-    /// What the sender of the last entry has to wait for, if anything.
+    fn now_ms(&self) -> u64 {
+        self.share().pool().clock_ms.load(Relaxed)
+    }
+
+    fn count_stalled(&self, bytes: u64) {
+        if self.stalled.load(Relaxed) != bytes {
+            let change = bytes.wrapping_sub(self.stalled.swap(bytes, Relaxed));
+            self.share().stalled.fetch_add(change, Relaxed);
+        }
+    }
+
+    /// What the sender of the last entry has to wait for, if the queue is full. A stalled queue's ticket is ready at once.
     #[inline]
     pub fn ticket(self: &Arc<Self>) -> Option<Ticket> {
         let backlog = self.bytes();
-        let window = match backlog > QUEUE_FLOOR_BYTES && self.share().is_congested() {
+        let is_scarce = || self.is_stalled() || self.share().is_congested();
+        let window = match backlog > QUEUE_FLOOR_BYTES && is_scarce() {
             true => self.window.min(QUEUE_FLOOR_BYTES),
             false => self.window,
         };
-        (backlog > window && !self.is_stalled()).then(|| {
+        (backlog > window).then(|| {
             // Wait for an eighth more than necessary, so that the sender's next message does not pause it again. The
             // size is read again here, so a concurrent pop can only make the position too low.
             let end = self.drained.load(Acquire) + self.bytes();
@@ -140,19 +157,23 @@ impl Queue {
 
 impl Drain for Queue {
     fn drained(&self) -> u64 {
-        self.drained.load(Relaxed)
-    }
-
-    fn releases_overdue(&self, stuck_for: Duration) -> bool {
-        if stuck_for >= STALL {
-            self.stalled_at.store(self.drained(), Relaxed);
+        match self.is_stalled() {
+            true => u64::MAX,
+            false => self.drained.load(Relaxed),
         }
-        stuck_for >= STALL
+    }
+}
+
+impl Drop for Queue {
+    fn drop(&mut self) {
+        self.count_stalled(0);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::Pool;
 
@@ -187,12 +208,33 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_queue_pauses_nobody_until_it_moves_again() {
-        let queue = Queue::new(&Pool::unlimited().share("A"), 10);
+    fn a_sender_waits_for_a_slow_queue_but_not_for_a_stalled_one() {
+        let (pool, half) = (Pool::unlimited(), Duration::from_millis(STALL_MS / 2));
+        let queue = Queue::new(&pool.share("A"), 10);
+        pool.tick(10 * half);
         queue.push(100);
-        assert!(!queue.releases_overdue(STALL / 2) && queue.ticket().is_some());
-        assert!(queue.releases_overdue(STALL) && queue.ticket().is_none());
+        let ticket = queue.ticket().unwrap();
+        for _ in 0..10 {
+            pool.tick(half);
+            assert!(!ticket.is_ready());
+            queue.pop(1);
+        }
+        pool.tick(2 * half);
+        assert!(ticket.is_ready() && queue.ticket().unwrap().is_ready());
         queue.pop(1);
-        assert!(queue.ticket().is_some());
+        assert!(!queue.ticket().unwrap().is_ready());
+    }
+
+    #[test]
+    fn a_stalled_queue_uses_the_free_memory_and_congests_no_other() {
+        let pool = Pool::new(16_000 * KIB);
+        let [stalled, other] = [(); 2].map(|()| Queue::new(&pool.share("A"), 4096 * KIB));
+        stalled.push(KIB);
+        pool.tick(Duration::from_millis(STALL_MS));
+        while stalled.try_push(KIB) {}
+        assert_eq!(stalled.bytes(), 13_000 * KIB);
+        assert!(other.try_push(1000 * KIB) && other.ticket().is_none());
+        drop(stalled);
+        assert_eq!(other.share().queued(), 1000 * KIB);
     }
 }

@@ -46,7 +46,7 @@ reasons! {
     StateQuota "state_quota" "the account's quota for state is used up"
         "raise its max_state, or delete data";
     QueueMemory "queue_memory" "the account's queues have filled the broker's free memory"
-        "raise the broker's memory limit (the container's, or GOMEMLIMIT), or find the slow receivers";
+        "raise the broker's memory limit (the container's, or GOMEMLIMIT), or find the slow subscriber or stream";
     StreamStalled "stream_stalled" "a stream has stopped storing messages and its queue is full"
         "check its disk and its replicas; max_buffered_msgs and max_buffered_size set the queue's size";
     StreamRate "stream_rate" "a stream's rate limit is exceeded"
@@ -116,11 +116,17 @@ struct Count {
 }
 
 impl Refusals {
-    pub fn record(&self, account: &str, reason: Reason, count: u64) {
-        if let Some(count) = self.add(reason, count) {
+    pub fn record(&self, account: &str, stream: Option<&str>, reason: Reason, count: usize) {
+        if let Some(count) = self.add(reason, count as u64) {
             let (cause, remedy) = (reason.cause(), reason.remedy());
             let reason = reason.label();
-            tracing::warn!(account, reason, count, "limit reached: {cause}; {remedy}");
+            tracing::warn!(
+                account,
+                reason,
+                count,
+                stream,
+                "limit reached: {cause}; {remedy}"
+            );
         }
     }
 

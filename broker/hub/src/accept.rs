@@ -68,7 +68,7 @@ impl Io {
         }
         let limits = shared.limits();
         let new = NewConnection {
-            memory: shared.server_share.clone(),
+            memory: shared.anonymous_share.clone(),
             id: cid,
             kind: OriginKind::Client,
             peer,

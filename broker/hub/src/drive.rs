@@ -82,7 +82,7 @@ pub(crate) enum Next {
     Pause,
     /// A delay, during which the connection is written but not read; then the rest of the buffer.
     Wait(Duration),
-    /// A wait for the queue that the last message has filled; then the rest of the buffer.
+    /// A wait for the queue that the last message has filled, if any; then the rest of the buffer.
     Backpressure,
     /// The connection closes.
     Close,
@@ -111,6 +111,10 @@ pub(crate) trait Protocol: Send {
     /// Whether events that were deferred because the socket was full can be handled now.
     fn has_events(&self) -> bool {
         false
+    }
+    /// The memory that those events hold.
+    fn deferred_bytes(&self) -> usize {
+        0
     }
     /// Called once the connection is closed, to append the final output for its peer.
     fn write_final_output(&mut self) {}
@@ -157,6 +161,8 @@ pub(crate) struct Driver<P> {
     needed: usize,
     /// The limit of the next read.
     read_bytes: usize,
+    /// The bytes that have met a lagging subscriber since the last stall.
+    unpaced_bytes: usize,
     /// `leftover` may hold complete operations, and must be processed before the next read.
     unread: bool,
     is_paused: bool,
@@ -182,6 +188,7 @@ impl<P: Protocol> Driver<P> {
             leftover: Vec::new(),
             needed: 0,
             read_bytes: READ_BYTES_MAX,
+            unpaced_bytes: 0,
             unread: false,
             is_paused: false,
             waiting: None,
@@ -307,14 +314,12 @@ impl<P: Protocol> Driver<P> {
 
     fn charged_turn(&mut self, cx: &mut Context<'_>) -> Poll<Turn> {
         let turn = self.turn(cx);
-        if self.transport.as_ref().is_some_and(|it| {
-            !self
-                .charges
-                .hold_transport(self.protocol.inbound_budget(), it)
-        }) {
-            self.connection.close_for_memory();
-            return Poll::Ready(Turn::End);
-        }
+        let memory = self.transport.as_ref().map(Transport::memory);
+        let memory = memory
+            .unwrap_or_default()
+            .with_buffered(self.protocol.deferred_bytes());
+        let budget = self.protocol.inbound_budget();
+        self.charges.hold_layers(budget, &self.connection, memory);
         turn
     }
 
@@ -483,7 +488,7 @@ impl<P: Protocol> Driver<P> {
 
     /// Suspends reading for another while, unless the queue that the connection waits for has room.
     fn wait_for_queue(&mut self) {
-        match self.waiter.as_mut().and_then(|waiter| waiter.next_pause()) {
+        match self.waiter.as_ref().and_then(|waiter| waiter.next_pause()) {
             Some(pause) => self.wait_for_memory(pause),
             None => self.waiter = None,
         }
@@ -534,9 +539,7 @@ impl<P: Protocol> Driver<P> {
         let step = match next {
             Next::Read { needed } => {
                 (self.needed, self.unread) = (needed, false);
-                if self.protocol.stalls_on_slow_consumers() {
-                    self.pace(feedback.lag, buf.len());
-                }
+                self.pace(feedback.lag, done);
                 Step::Done
             }
             Next::Login(options) => Step::EndTurn(Turn::Login(Some(options))),
@@ -549,7 +552,10 @@ impl<P: Protocol> Driver<P> {
                 self.wait(pause);
                 Step::Done
             }
-            Next::Backpressure => Step::Done,
+            Next::Backpressure => {
+                self.pace(feedback.lag, done);
+                Step::Done
+            }
             Next::Close => Step::EndTurn(Turn::End),
         };
         if feedback.ticket.is_some() || !feedback.notices.is_empty() {
@@ -580,7 +586,17 @@ impl<P: Protocol> Driver<P> {
     }
 
     fn pace(&mut self, lag: Lag, sent: usize) {
+        if !self.protocol.stalls_on_slow_consumers() {
+            return;
+        }
         self.read_bytes = pacing::next_read_bytes(self.read_bytes, lag);
+        self.unpaced_bytes += if lag == Lag::None { 0 } else { sent };
+        // A stall has a minimum length, so reads that the broker has cut short are added up.
+        let is_cut_short = || self.unread || self.protocol.inbound_budget().is_tight();
+        if lag == Lag::None || self.unpaced_bytes < pacing::READ_BYTES_MIN && is_cut_short() {
+            return;
+        }
+        let sent = std::mem::take(&mut self.unpaced_bytes);
         if lag == Lag::Critical {
             self.connection.stalls.fetch_add(1, Ordering::Relaxed);
         }

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use routing::{backpressure, connection::Connection, protocol_log};
+use routing::{backpressure, batch, connection::Connection, protocol_log};
 use wire::{
     Error, ServerInfo, encode,
     route::{Message, Op, Parsed},
@@ -90,7 +90,7 @@ pub(crate) trait LinkSession {
             if connection.is_closed() {
                 break Next::Close;
             }
-            if !connection.is_shared() && backpressure::must_stop() {
+            if batch::must_yield() || !connection.is_shared() && backpressure::must_stop() {
                 break Next::Backpressure;
             }
         };

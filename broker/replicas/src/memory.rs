@@ -220,6 +220,11 @@ pub fn idle_stream_bytes(is_clustered: bool) -> u64 {
 #[cold]
 pub fn refuse(share: &Share, reason: Reason, count: usize) -> ApiError {
     share.refuse(reason, count);
+    error_for(reason)
+}
+
+/// The error that a client gets for a limit.
+pub(crate) fn error_for(reason: Reason) -> ApiError {
     match reason {
         // nats-server has no such limits, so its error text does not identify the limit. Append the cause.
         Reason::Memory | Reason::ReplicaMemory | Reason::StateQuota => {

@@ -1,15 +1,11 @@
 //! The rules for a connection's unsent bytes.
 //!
 //! As a connection's backlog approaches `max_pending`, consumers wait and publishers are slowed down. Beyond that limit
-//! the connection is closed, as in nats-server. While its account's queues are congested, publishers wait until the
-//! connection has made progress.
+//! the connection is closed, as in nats-server. The same happens earlier if all backlogs together use up the free memory.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
-use budget::{Drain, Ticket};
+use budget::{Evictable, Share};
 use subject::Location;
 use wire::CloseReason;
 
@@ -20,7 +16,6 @@ use crate::{
         account::Account,
         connection::{Connection, traits},
         delivery::OriginKind,
-        message::Message,
         subscription::{Sub, Target},
     },
     outbound::{CHUNK_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
@@ -85,18 +80,15 @@ fn is_congested(sub: &Sub) -> bool {
 }
 
 fn holds_scarce_memory(out: &Outbound) -> bool {
-    out.pending() > NEGLIGIBLE_BYTES && out.share().is_congested()
+    out.pending() > NEGLIGIBLE_BYTES && out.share().is_backlogged()
 }
-
-/// The message that was appended, and the subscription that it is for. `None` for the protocol's own operations.
-pub(crate) type Cause<'a> = Option<(&'a Message<'a>, &'a Sub)>;
 
 /// Called after an append: assigns a writer and applies backpressure. Returns whether the caller must put the target on
 /// its batch's list.
 #[inline]
-pub(crate) fn settle(out: &mut Outbound, target: &Arc<Connection>, cause: Cause<'_>) -> bool {
+pub(crate) fn settle(out: &mut Outbound, target: &Arc<Connection>) -> bool {
     if out.pending() >= out.next_check
-        && let Some(must_write) = apply_backpressure(out, target, cause)
+        && let Some(must_write) = apply_backpressure(out, target)
     {
         return must_write;
     }
@@ -109,11 +101,7 @@ pub(crate) fn settle(out: &mut Outbound, target: &Arc<Connection>, cause: Cause<
 
 /// Overrides [`settle`] if the target must be flushed at once or closed.
 #[inline(never)]
-fn apply_backpressure(
-    out: &mut Outbound,
-    target: &Arc<Connection>,
-    cause: Cause<'_>,
-) -> Option<bool> {
+fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bool> {
     let pending = out.pending();
     out.next_check = (pending + CHECK_STEP_BYTES).min(target.max_pending / BEHIND_SHARE);
     if pending <= NEGLIGIBLE_BYTES.min(target.max_pending / BEHIND_SHARE) {
@@ -121,60 +109,37 @@ fn apply_backpressure(
     }
     out.report_traffic();
     out.charge();
-    if is_near_max_pending(out, target) {
+    target.register_for_eviction(out);
+    if is_critical(out, target) {
+        target.set_full(target.has_trait(traits::DROPS_WHEN_SLOW));
         backpressure::note_lag(Lag::Critical);
     } else if is_behind(out, target) {
         backpressure::note_lag(Lag::Behind);
     } else if has_backlog(out, target) {
         backpressure::note_lag(Lag::Backlog);
     }
-    let drops = target.has_trait(traits::DROPS_WHEN_SLOW);
-    if drops && is_critical(out, target) {
-        target.set_full(true);
-    }
-    let is_scarce = holds_scarce_memory(out);
-    // Close a blocked connection if its account is flooded, which only senders that cannot wait can cause. A link that
-    // all accounts share is closed only when the whole pool is exhausted.
-    out.lacked_memory |= is_scarce
-        && out.writer == Writer::Blocked
-        && out.share().is_flooded()
-        && (!target.is_shared() || out.share().pool().is_overrun());
-    if pending > target.max_pending || out.lacked_memory {
+    if pending > target.max_pending {
         out.clear();
         target.close(CloseReason::SlowConsumerPendingBytes);
         return Some(false);
     }
-    if !is_scarce {
-        return None;
-    }
-    if let Some((message, sub)) = cause.filter(|_| !drops) {
-        let ticket = Ticket::new(
-            target.clone(),
-            out.progress_position(),
-            pending as u64,
-            true,
-        );
-        backpressure::hold_back(message, sub, ticket);
-    }
     // A wide fan-out would otherwise hold a copy for every target until the batch ends.
-    matches!(out.writer, Writer::Idle | Writer::Scheduled).then(|| {
+    let is_writable = matches!(out.writer, Writer::Idle | Writer::Scheduled);
+    (is_writable && holds_scarce_memory(out) || out.share().pool().must_reclaim()).then(|| {
         batch::flush_next_at_once();
         true
     })
 }
 
-impl Drain for Connection {
-    fn drained(&self) -> u64 {
-        match self.is_closed() {
-            true => u64::MAX,
-            false => self.out.lock().sent(),
-        }
+impl Evictable for Connection {
+    fn lag(&self) -> Option<(Arc<Share>, u64)> {
+        let out = self.out.lock();
+        Some((out.share().clone(), out.lag()?))
     }
 
-    /// Detecting a [lagging](Outbound::is_lagging) connection takes time, and a waiting publisher's requests must not
-    /// time out meanwhile.
-    fn releases_overdue(&self, _: Duration) -> bool {
-        true
+    fn evict(&self) {
+        self.close_for_memory();
+        self.out.lock().clear();
     }
 }
 
@@ -188,21 +153,36 @@ fn has_backlog(out: &Outbound, target: &Connection) -> bool {
     target.kind == OriginKind::Client && out.pending() > CHUNK_BYTES
 }
 
-fn is_near_max_pending(out: &Outbound, target: &Connection) -> bool {
-    out.pending() > target.max_pending / CRITICAL_SHARE.1 * CRITICAL_SHARE.0
-}
-
-/// Whether messages to a target must be dropped, given that its publishers do not wait for it.
+/// Whether the target is about to be closed, so that publishers stall or its messages are dropped.
 pub(crate) fn is_critical(out: &Outbound, target: &Connection) -> bool {
-    is_near_max_pending(out, target) || out.writer == Writer::Blocked && holds_scarce_memory(out)
+    out.pending() > target.max_pending / CRITICAL_SHARE.1 * CRITICAL_SHARE.0
+        || out.writer == Writer::Blocked && out.share().is_near_eviction()
 }
 
 impl Connection {
+    fn register_for_eviction(self: &Arc<Connection>, out: &mut Outbound) {
+        if out.registration.is_none() {
+            out.registration = Some(out.share().pool().register(Arc::<Self>::downgrade(self)));
+        }
+    }
+
+    /// Counts the buffers of the connection's transport and protocol as part of its backlog.
+    pub fn charge_buffers(self: &Arc<Connection>, bytes: usize) {
+        let mut out = self.out.lock();
+        out.buffered = bytes;
+        out.charge();
+        self.register_for_eviction(&mut out);
+        let pool = out.share().pool();
+        let full_pool = pool.must_reclaim().then(|| pool.clone());
+        drop(out);
+        full_pool.inspect(|pool| pool.reclaim());
+    }
+
     /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind the queued data.
     pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.append(size, encode);
-        let must_flush = settle(&mut out, self, None);
+        let must_flush = settle(&mut out, self);
         drop(out);
         if must_flush {
             batch::schedule_flush(self);
@@ -213,7 +193,7 @@ impl Connection {
     pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
         let mut out = self.out.lock();
         out.prepend(encode);
-        let must_flush = settle(&mut out, self, None);
+        let must_flush = settle(&mut out, self);
         drop(out);
         if must_flush {
             batch::schedule_flush(self);

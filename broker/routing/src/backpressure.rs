@@ -2,6 +2,8 @@
 //!
 //! A client is paused with a [`Ticket`]. A link that carries the messages of many clients is never paused: the server at
 //! its other end gets a [`Notice`], and pauses those of its publishers that send to that subscription.
+//!
+//! Only queues inside the broker issue tickets. A subscriber causes no more than the bounded stall for its [`Lag`].
 
 use std::{
     cell::{Cell, RefCell},
@@ -28,7 +30,7 @@ pub enum Lag {
     Backlog,
     /// The receiver's backlog is large enough to slow publishers down.
     Behind,
-    /// The receiver is about to exceed `max_pending`.
+    /// The receiver is about to be closed, or to lose messages.
     Critical,
 }
 
@@ -74,17 +76,7 @@ pub fn watch<R>(read: impl FnOnce() -> R) -> (R, Feedback) {
 /// Whether the reader must wait before it processes the next message in its buffer.
 #[inline]
 pub fn must_stop() -> bool {
-    IS_URGENT.get() && is_still_urgent()
-}
-
-#[cold]
-fn is_still_urgent() -> bool {
-    // The socket may already have accepted the whole backlog.
-    FEEDBACK.with_borrow_mut(|feedback| {
-        feedback.ticket.take_if(|ticket| ticket.is_ready());
-        IS_URGENT.set(feedback.ticket.is_some());
-    });
-    IS_URGENT.get()
+    IS_URGENT.get() || batch::must_yield()
 }
 
 /// Whether a message must wait before it is published, because it would go to a paused link whose window is full.
@@ -98,7 +90,7 @@ pub fn must_wait_before(account: &Account, subject: &[u8], bytes: usize) -> bool
     let matches = account.matches(subject);
     let paused = matches.plain().filter(|sub| sub.is_paused.load(Relaxed));
     let mut tickets = paused.filter_map(|sub| account.pauses.ticket(sub, bytes));
-    if let Some(ticket) = tickets.find(|ticket| ticket.is_urgent) {
+    if let Some(ticket) = tickets.find(|ticket| ticket.is_urgent && !ticket.is_ready()) {
         IS_URGENT.set(true);
         FEEDBACK.with_borrow_mut(|feedback| feedback.ticket = Some(ticket));
     }
@@ -122,7 +114,14 @@ pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
         .export
         .is_some_and(|(_, exported)| !is_delivery(exported))
         || import_chain::includes(message.chain, Crossing::Response);
-    if is_foreign || message.origin.kind == OriginKind::System || !IS_WATCHED.get() {
+    if message.origin.kind == OriginKind::System || !IS_WATCHED.get() || ticket.is_ready() {
+        return;
+    }
+    if is_foreign {
+        // Before it has to drop messages, such a queue causes the same stall that the account's subscribers could.
+        if message.account.share().is_congested() {
+            note_lag(Lag::Critical);
+        }
         return;
     }
     FEEDBACK.with_borrow_mut(|feedback| {

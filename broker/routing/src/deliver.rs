@@ -241,7 +241,7 @@ fn to_client<F: MaybeTrace>(
     out.append_message(line_size(message, sid.len()), line, body);
     out.messages += 1;
     out.bytes += body.len() as u64;
-    let must_flush = settle(&mut out, target, Some((message, sub)));
+    let must_flush = settle(&mut out, target);
     drop(out);
     if let Some(trace) = traced.trace() {
         trace.reached(target, sub);
@@ -267,7 +267,7 @@ fn accepts_when_behind(message: &Message<'_>, target: &Connection) -> bool {
     target.set_full(is_full);
     let is_dropped = is_full && message.origin.kind == OriginKind::Client;
     if is_dropped {
-        let reason = match out.share().is_congested() {
+        let reason = match out.share().is_near_eviction() {
             true => Reason::QueueMemory,
             false => Reason::MaxPending,
         };

@@ -7,14 +7,9 @@
 mod chunk;
 mod payload;
 
-use std::{
-    cell::RefCell,
-    collections::VecDeque,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
 
-use budget::{Holding, Purpose, Share};
+use budget::{Holding, Purpose, Registration, Share};
 
 pub use self::chunk::Chunk;
 use self::chunk::Insert;
@@ -33,10 +28,8 @@ const POOL_CHUNK_MIN_BYTES: usize = 4 * 1024;
 const POOL_CHUNK_MAX_BYTES: usize = 2 * CHUNK_BYTES;
 /// First allocation of a queue when the pool is empty.
 const FIRST_CHUNK_BYTES: usize = 1024;
-/// A shorter queue is not charged, and no publisher waits for it. That keeps shared counters off the path of a request.
+/// A shorter queue is neither charged nor evicted. That keeps shared counters off the path of a request.
 pub(crate) const NEGLIGIBLE_BYTES: usize = 4 * 1024;
-/// A peer makes progress if it reads an eighth of its backlog in this time.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 thread_local! {
     static POOL: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
@@ -100,8 +93,10 @@ pub struct Outbound {
     pub(crate) next_check: usize,
     /// The connection was closed for its account's memory rather than for `max_pending`.
     pub lacked_memory: bool,
-    /// While there is a backlog: the time by which `sent` has to reach this value.
-    progress_due: Option<(Instant, u64)>,
+    /// The memory in the buffers of the connection's transport and protocol.
+    pub(crate) buffered: usize,
+    /// Present once the connection has had a backlog.
+    pub(crate) registration: Option<Registration>,
     pub writer: Writer,
     /// While [`Writer::Blocked`]: when the socket last accepted bytes.
     blocked_since: Option<Instant>,
@@ -121,10 +116,11 @@ impl Outbound {
     pub fn new(share: &Arc<Share>) -> Outbound {
         Outbound {
             capacity: 0,
-            memory: share.holding(Purpose::Queues),
+            memory: share.holding(Purpose::Backlogs),
             next_check: 0,
             lacked_memory: false,
-            progress_due: None,
+            buffered: 0,
+            registration: None,
             consumer_deliveries: 0,
             full: VecDeque::new(),
             tail: Vec::new(),
@@ -172,11 +168,6 @@ impl Outbound {
     /// Bytes not yet accepted by the socket.
     pub fn pending(&self) -> usize {
         self.pending
-    }
-
-    /// Bytes that the socket has taken so far.
-    pub(crate) fn sent(&self) -> u64 {
-        self.sent
     }
 
     /// Bytes queued since the connection began, sent or not.
@@ -266,6 +257,11 @@ impl Outbound {
         }
         let mut chunk = self.replace_tail(Vec::new());
         chunk.payload = Some(payload);
+        self.push_closed(chunk);
+    }
+
+    fn push_closed(&mut self, mut chunk: Chunk) {
+        chunk.closed_at = Some(Instant::now());
         self.full.push_back(chunk);
     }
 
@@ -292,9 +288,9 @@ impl Outbound {
             Some(take_chunk(size))
         } else if self.tail.is_empty() {
             None
-        } else if self.share().is_congested() {
+        } else if self.share().is_backlogged() {
             // Grow in small steps. The queues of one subject's subscribers fill together, so doubling them all for one
-            // message would flood the account.
+            // message would cause an eviction.
             let small = (self.capacity / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
             Some(Vec::with_capacity(size.max(small)))
         } else if self.tail.len() + size > CHUNK_BYTES {
@@ -306,7 +302,9 @@ impl Outbound {
         };
         if let Some(next) = next {
             let closed = self.replace_tail(next);
-            self.full.extend((charged > 0).then_some(closed));
+            if charged > 0 {
+                self.push_closed(closed);
+            }
             charged = 0;
         }
         let needed = self.tail.len() + size;
@@ -332,7 +330,8 @@ impl Outbound {
 
     pub(crate) fn charge(&self) {
         let chunks = self.full.len() * size_of::<Chunk>();
-        self.memory.set((self.capacity + chunks) as u64);
+        self.memory
+            .set((self.capacity + chunks + self.buffered) as u64);
     }
 
     fn free(&mut self, chunk: Chunk) {
@@ -391,7 +390,6 @@ impl Outbound {
         if chunk.is_none() {
             self.blocked_since = None;
             self.chunk_since = None;
-            self.progress_due = None;
             self.full.shrink_to_fit();
         }
         chunk
@@ -428,20 +426,14 @@ impl Outbound {
         }
     }
 
-    /// The position that the socket has to reach for its backlog to count as shrinking.
-    pub(crate) fn progress_position(&self) -> u64 {
-        self.sent + self.pending.div_ceil(8) as u64
-    }
-
-    /// Whether the peer has failed to make progress. Call it regularly while the socket is full.
-    pub fn is_lagging(&mut self, now: Instant) -> bool {
-        match self.progress_due {
-            Some((due, position)) if self.sent < position => now >= due,
-            _ => {
-                self.progress_due = Some((now + PROGRESS_INTERVAL, self.progress_position()));
-                false
-            }
-        }
+    /// How far behind the peer is: its backlog times the age of the oldest part. Size alone would single out a healthy
+    /// receiver of a burst among many that have stopped reading.
+    pub(crate) fn lag(&self) -> Option<u64> {
+        let bytes = self.pending + self.buffered;
+        let closed = self.full.iter().find_map(|chunk| chunk.closed_at);
+        let since = closed.into_iter().chain(self.chunk_since).min();
+        let age_ms = since.map_or(0, |since| since.elapsed().as_millis() as u64);
+        (bytes > NEGLIGIBLE_BYTES).then(|| (bytes as u64).saturating_mul(age_ms + 1))
     }
 
     /// Drops all queued bytes.
@@ -451,6 +443,7 @@ impl Outbound {
         self.tail_inserts = Vec::new();
         self.pending = 0;
         self.capacity = 0;
+        self.buffered = 0;
         self.memory.set(0);
     }
 }
@@ -541,7 +534,7 @@ mod tests {
             out.charge();
         }
         drop(exported);
-        let charged = |number: usize| shares[number].used(budget::Purpose::Queues) >> 20;
+        let charged = |number: usize| shares[number].used(budget::Purpose::Backlogs) >> 20;
         assert_eq!((pool.used() >> 20, charged(1), charged(49)), (2, 1, 1));
         queues.drain(..50);
         assert_eq!((pool.used() >> 20, charged(1), charged(49)), (1, 0, 1));
@@ -580,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn blocked_recipients_share_small_messages_once_their_account_is_congested() {
+    fn blocked_recipients_share_small_messages_once_their_account_is_backlogged() {
         let pool = budget::Pool::new(16 << 20);
         let mut queues = Vec::from_iter((0..50).map(|_| Outbound::new(&pool.share("A"))));
         let mut expected = Vec::new();
@@ -605,32 +598,32 @@ mod tests {
     }
 
     #[test]
-    fn backlogs_grow_in_small_steps_while_their_account_is_congested() {
+    fn backlogs_grow_in_small_steps_while_their_account_is_backlogged() {
         let pool = budget::Pool::new(8 << 20);
         let mut queues = Vec::from_iter((0..100).map(|_| Outbound::new(&pool.share("A"))));
         let mut largest_step = 0;
         while pool.used() < 6 << 20 {
-            let (before, was_congested) = (pool.used(), queues[0].share().is_congested());
+            let (before, was_backlogged) = (pool.used(), queues[0].share().is_backlogged());
             for out in &mut queues {
                 out.append(100, |buf| buf.extend_from_slice(&[0; 100]));
             }
-            largest_step = largest_step.max((pool.used() - before) * u64::from(was_congested));
+            largest_step = largest_step.max((pool.used() - before) * u64::from(was_backlogged));
         }
         assert!((1..pool.used() / 8).contains(&largest_step));
     }
 
     #[test]
-    fn a_peer_lags_unless_it_reads_an_eighth_of_its_backlog_in_time() {
-        let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
-        out.append(800, |buf| buf.extend_from_slice(&[0; 800]));
-        let start = Instant::now();
-        let lags = [(0, 0), (99, 1), (1, 1), (0, 2)].map(|(read, intervals)| {
-            let mut chunk = out.take_for(Writer::Writing).unwrap();
-            chunk.advance(read);
-            out.put_back(chunk, read, Writer::Blocked);
-            out.is_lagging(start + PROGRESS_INTERVAL * intervals)
+    fn an_old_backlog_lags_more_than_a_larger_burst() {
+        let share = budget::Pool::unlimited().share("");
+        let [idle, mut old, burst] = [0, 2, 8].map(|chunks| {
+            let mut out = Outbound::new(&share);
+            for _ in 0..chunks {
+                out.append(CHUNK_BYTES, |buf| buf.extend(vec![0; CHUNK_BYTES]));
+            }
+            out
         });
-        assert_eq!(lags, [false, true, false, true]);
+        old.full[0].closed_at = Some(Instant::now() - std::time::Duration::from_secs(600));
+        assert!(idle.lag().is_none() && burst.lag().is_some() && burst.lag() < old.lag());
     }
 
     #[test]

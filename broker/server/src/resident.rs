@@ -47,6 +47,8 @@ pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
                 holding.get_or_insert_with(new).set(bytes);
             }
         }
+        // State can grow quickly into memory that idle backlogs hold.
+        pool.reclaim();
         let is_small = resident_bytes < limit_bytes / 4;
         tokio::time::sleep(if is_small {
             SLOW_CHECK_INTERVAL

@@ -1,4 +1,4 @@
-//! Memory that the queues of several accounts refer to.
+//! Memory that the backlogs of several accounts refer to.
 //!
 //! The pool counts it once. Each account counts all of it for as long as it holds on to it, so none pays for another's delay.
 
@@ -14,7 +14,7 @@ pub struct SharedCharge {
     amount: u64,
 }
 
-/// A charge to an account's queues but not to the pool, released on drop.
+/// A charge to an account's backlogs but not to the pool, released on drop.
 #[derive(Debug)]
 pub struct Attribution {
     share: Arc<Share>,
@@ -24,6 +24,7 @@ pub struct Attribution {
 impl SharedCharge {
     pub fn new(pool: &Arc<Pool>, amount: u64) -> SharedCharge {
         pool.used.fetch_add(amount, Relaxed);
+        pool.backlogged.fetch_add(amount, Relaxed);
         SharedCharge {
             pool: pool.clone(),
             amount,
@@ -31,7 +32,7 @@ impl SharedCharge {
     }
 
     pub fn attribute_to(&self, share: &Arc<Share>) -> Attribution {
-        share.used[Purpose::Queues as usize].fetch_add(self.amount, Relaxed);
+        share.used[Purpose::Backlogs as usize].fetch_add(self.amount, Relaxed);
         Attribution {
             share: share.clone(),
             amount: self.amount,
@@ -42,11 +43,12 @@ impl SharedCharge {
 impl Drop for SharedCharge {
     fn drop(&mut self) {
         self.pool.used.fetch_sub(self.amount, Relaxed);
+        self.pool.backlogged.fetch_sub(self.amount, Relaxed);
     }
 }
 
 impl Drop for Attribution {
     fn drop(&mut self) {
-        self.share.used[Purpose::Queues as usize].fetch_sub(self.amount, Relaxed);
+        self.share.used[Purpose::Backlogs as usize].fetch_sub(self.amount, Relaxed);
     }
 }

@@ -157,7 +157,7 @@ fn neither_a_restart_nor_an_earlier_shortage_leaves_an_overdraft() {
     assert!(last.share().headroom() > 4 * MIB);
     while last.try_add(STEP) {}
     first.set(0);
-    pool.clear_overdrafts();
+    pool.tick(Duration::ZERO);
     while first.try_add(STEP) {}
     assert!(last.share().headroom() > 4 * MIB);
 }
@@ -187,4 +187,41 @@ fn refusals_are_counted_by_account_and_reason() {
         [(Reason::Memory, 5), (Reason::MaxPayload, 1)]
     );
     assert_eq!(shares[1].refusals(), []);
+}
+
+struct Subscriber {
+    memory: Holding,
+    lag: u64,
+}
+
+impl Evictable for Subscriber {
+    fn lag(&self) -> Option<(Arc<Share>, u64)> {
+        Some((self.memory.share().clone(), self.lag))
+    }
+
+    fn evict(&self) {
+        self.memory.set(0);
+    }
+}
+
+#[test]
+fn backlogs_give_way_to_state_beginning_with_the_slowest_of_the_largest_account() {
+    let pool = pool();
+    let subscribers = [("small", 5, 9), ("large", 100, 1), ("large", 60, 2)];
+    let subscribers = subscribers.map(|(account, mib, lag)| {
+        let memory = pool.share(account).holding(Purpose::Backlogs);
+        memory.set(mib * MIB);
+        let subscriber = Arc::new(Subscriber { memory, lag });
+        let registration = pool.register(Arc::<Subscriber>::downgrade(&subscriber));
+        (subscriber, registration)
+    });
+    assert!(!pool.share("large").is_congested());
+    assert_eq!(filled(&pool, "large", Purpose::State).amount() / MIB, 163);
+    let state = pool.share("other").holding(Purpose::State);
+    let left = [0, 20, 300].map(|mib| {
+        state.set(mib * MIB);
+        pool.reclaim();
+        subscribers.each_ref().map(|it| it.0.memory.amount() / MIB)
+    });
+    assert_eq!(left, [[5, 100, 60], [5, 100, 0], [5, 0, 0]]);
 }

@@ -12,7 +12,7 @@ use routing::{account::Account, connection::Connection, ingress::Throttle};
 use tokio::time::{Instant, Sleep};
 
 use super::SMALL_READ_BYTES;
-use crate::{stream::AsyncStream, transport::Transport};
+use crate::stream::StreamMemory;
 
 /// A peer that is silent for this long in the middle of an operation is closed if its account is short of that memory.
 const STALL_MAX: Duration = Duration::from_secs(10);
@@ -54,7 +54,9 @@ impl<'a> InboundBudget<'a> {
             InboundBudget::Account {
                 account,
                 is_rate_limited,
-            } => is_rate_limited || account.share().is_congested(),
+            } => {
+                is_rate_limited || account.share().is_congested() || account.share().is_backlogged()
+            }
             InboundBudget::Unmetered => false,
         }
     }
@@ -90,18 +92,15 @@ pub(super) struct Charges {
     input: Option<Box<Input>>,
     stall_check: Option<Pin<Box<Sleep>>>,
     anonymous: Arc<Share>,
-    transport: Option<Box<TransportCharges>>,
+    /// For the session state of TLS.
+    transport: Option<Box<Holding>>,
+    /// The buffers that count as part of the connection's backlog.
+    buffered: usize,
 }
 
 struct Input {
     memory: Holding,
     starved_since: Option<Instant>,
-}
-
-/// For TLS, WebSocket and compression.
-struct TransportCharges {
-    idle: Holding,
-    buffered: Holding,
 }
 
 impl Charges {
@@ -110,6 +109,7 @@ impl Charges {
             input: None,
             stall_check: None,
             transport: None,
+            buffered: 0,
             anonymous,
         }
     }
@@ -123,24 +123,31 @@ impl Charges {
         }
     }
 
-    /// Charges what a transport holds between two turns. Returns false if its buffers have grown in a flooded account.
-    pub fn hold_transport(&mut self, budget: InboundBudget<'_>, transport: &Transport) -> bool {
+    /// Charges what the transport and the protocol hold between two turns.
+    pub fn hold_layers(
+        &mut self,
+        budget: InboundBudget<'_>,
+        connection: &Arc<Connection>,
+        memory: StreamMemory,
+    ) {
         let Some(share) = Charges::share(&self.anonymous, budget) else {
             self.transport = None;
-            return true;
+            return self.hold_buffers(connection, 0);
         };
-        let memory = transport.memory();
-        (self.transport).take_if(|it| !Arc::ptr_eq(it.idle.share(), share));
-        let charges = self.transport.get_or_insert_with(|| {
-            Box::new(TransportCharges {
-                idle: share.holding(Purpose::Sessions),
-                buffered: share.holding(Purpose::Queues),
-            })
-        });
-        let has_grown = memory.buffered as u64 > charges.buffered.amount();
-        charges.idle.set(memory.idle as u64);
-        charges.buffered.set(memory.buffered as u64);
-        !has_grown || !share.is_flooded()
+        (self.transport).take_if(|it| !Arc::ptr_eq(it.share(), share));
+        if memory.idle > 0 {
+            let new = || Box::new(share.holding(Purpose::Sessions));
+            self.transport
+                .get_or_insert_with(new)
+                .set(memory.idle as u64);
+        }
+        self.hold_buffers(connection, memory.buffered);
+    }
+
+    fn hold_buffers(&mut self, connection: &Arc<Connection>, bytes: usize) {
+        if std::mem::replace(&mut self.buffered, bytes) != bytes {
+            connection.charge_buffers(bytes);
+        }
     }
 
     fn input(&mut self, budget: InboundBudget<'_>) -> Option<&mut Input> {
@@ -167,7 +174,7 @@ impl Charges {
         if held as usize > arrived {
             return Grant::Bytes(needed.min(held as usize));
         }
-        let others = share.used(Purpose::Queues).saturating_sub(held);
+        let others = share.queued().saturating_sub(held);
         let [gradual, whole] = budget.input_limits(share);
         let step = needed.min(FIRST_STEP_BYTES.max(GROWTH_FACTOR * arrived));
         let is_ordinary = needed <= FIRST_STEP_BYTES
@@ -219,8 +226,7 @@ impl Charges {
         while timer.as_mut().poll(cx).is_ready() {
             let last_in_ms = connection.last_in_ms.load(Ordering::Relaxed);
             let silence = Duration::from_millis(connection.age_ms().saturating_sub(last_in_ms));
-            if silence >= STALL_MAX && share.used(Purpose::Queues) >= budget.input_limits(share)[0]
-            {
+            if silence >= STALL_MAX && share.queued() >= budget.input_limits(share)[0] {
                 return true;
             }
             timer.as_mut().reset(Instant::now() + STALL_RECHECK);

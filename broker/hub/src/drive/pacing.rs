@@ -8,7 +8,7 @@ use routing::backpressure::Lag;
 /// sends to one target should still fit in a core's cache.
 pub(super) const READ_BYTES_MAX: usize = 256 * 1024;
 /// A subscriber with a backlog gets long writes anyway, so longer reads would only take memory.
-const READ_BYTES_MIN: usize = 64 * 1024;
+pub(super) const READ_BYTES_MIN: usize = 64 * 1024;
 /// The read size grows by this much after each read whose subscribers have no backlog.
 const READ_BYTES_STEP: usize = 2 * 1024;
 /// How long a publisher waits when a subscriber falls behind: long enough for the subscriber to catch up while its

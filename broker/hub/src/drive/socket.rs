@@ -87,7 +87,7 @@ pub(super) fn write_through(
             break;
         };
         let mut size = chunk.rest().len();
-        if size > CONGESTED_WRITE_BYTES && out.share().is_congested() {
+        if size > CONGESTED_WRITE_BYTES && out.share().is_backlogged() {
             size = CONGESTED_WRITE_BYTES;
         }
         drop(out);

@@ -77,7 +77,7 @@ async fn run(hub: Weak<Hub>) {
         if tick.is_multiple_of(ACTIVATION_TICKS) {
             hub.router.check_activations();
         }
-        hub.router.memory().clear_overdrafts();
+        hub.router.memory().tick(TICK);
         if tick.is_multiple_of(REFUSAL_TICKS) {
             hub.router.memory().unmute_refusals();
         }
@@ -268,12 +268,6 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
             connection.liveness.is_some() && age < silent_for(connection, policy.write_deadline);
         if stuck_for > policy.write_limit(is_live_link) {
             return connection.close(CloseReason::SlowConsumerWriteDeadline);
-        }
-        let mut out = connection.out.lock();
-        let is_wasteful = out.is_lagging(std::time::Instant::now()) && out.share().is_congested();
-        drop(out);
-        if is_wasteful && !connection.is_shared() {
-            return connection.close_for_memory();
         }
         if stuck_for >= WRITE_RETRY {
             connection.signal(signal::RETRY_WRITE);

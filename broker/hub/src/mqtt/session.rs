@@ -14,7 +14,6 @@ use ::mqtt::{
     packet::{Error, Reason},
     session::{Event, NEVER, QoS},
 };
-use budget::{Holding, Purpose};
 use identity::Login;
 use routing::{
     batch,
@@ -59,8 +58,6 @@ pub(super) struct Session {
     backlog: VecDeque<Event>,
     /// The size of the QoS 0 deliveries in the backlog, which `max_pending` limits.
     backlog_bytes: usize,
-    /// The charge for those bytes.
-    charge: Holding,
 }
 
 impl Protocol for Session {
@@ -183,15 +180,12 @@ impl Protocol for Session {
         }
         self.host.flush_writes();
         let connection = &self.host.connection;
-        self.charge.set(self.backlog_bytes as u64);
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();
         } else if !is_blocked {
             connection.signal(signal::EVENTS);
         } else if self.backlog_bytes > connection.max_pending {
             connection.close(CloseReason::SlowConsumerPendingBytes);
-        } else if self.backlog_bytes > 0 && self.charge.share().is_flooded() {
-            connection.close_for_memory();
         }
         self.update_keep_alive();
         self.machine.is_paused()
@@ -199,6 +193,10 @@ impl Protocol for Session {
 
     fn has_events(&self) -> bool {
         !self.backlog.is_empty() && !self.host.connection.is_blocked()
+    }
+
+    fn deferred_bytes(&self) -> usize {
+        self.backlog_bytes
     }
 
     fn write_final_output(&mut self) {
@@ -263,9 +261,7 @@ impl Session {
             downgrade_qos2_subscribe: options.downgrade_qos2_subscribe,
             clock: unix_ms,
         };
-        let charge = mqtt.shared.server_share.holding(Purpose::Queues);
         Session {
-            charge,
             machine: Machine::new(settings),
             host: BrokerHost {
                 mqtt,
@@ -339,7 +335,6 @@ impl Session {
             return Err(self.close(CloseReason::SessionStoreUnavailable));
         }
         account.join().map_err(|error| self.refuse(&error))?;
-        self.charge.move_to(account.share());
         let relay = RelayOptions {
             domain,
             is_remote,

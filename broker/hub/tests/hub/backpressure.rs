@@ -80,6 +80,15 @@ async fn only_the_publisher_waits(near: &Server, far: &Server) {
     near.learns("other").await;
 
     let publisher = publish(near.modern().await, MESSAGES, MESSAGE_BYTES);
+    // Keeps the stream from stalling, however long the test takes.
+    let queue = stream.queue.clone();
+    tokio::spawn(async move {
+        let mut ticks = tokio::time::interval(std::time::Duration::from_millis(100));
+        loop {
+            ticks.tick().await;
+            queue.pop(0);
+        }
+    });
     eventually("it is paused", || !share(near, "$G").paused().is_zero()).await;
     let mut bystander = near.modern().await;
     bystander.send("PUB other 0\r\n\r\n").await;
@@ -138,27 +147,56 @@ async fn a_large_broadcast_takes_its_own_size_and_not_that_of_its_audience() {
     }
     publish(server.modern().await, 10, SIZE).await.unwrap();
     let share = share(&server, "$G");
-    assert!(share.paused().is_zero() && share.used(Purpose::Queues) < 22 * MIB);
+    assert!(share.paused().is_zero() && share.used(Purpose::Backlogs) < 22 * MIB);
     futures::future::join_all(subscribers.into_iter().map(|it| receive(it, 10, SIZE))).await;
 }
 
 #[tokio::test]
-async fn subscribers_that_pause_slow_their_publisher_down_and_miss_nothing() {
-    const COUNT: usize = 12_000;
-    let server = with_memory(4 * MIB, Users::default()).await;
+async fn subscribers_that_pause_share_the_free_memory_and_miss_nothing() {
+    const COUNT: usize = 18_000;
+    let server = with_memory(64 * MIB, Users::default()).await;
     let mut subscribers = Vec::new();
-    for _ in 0..3 {
+    for _ in 0..5 {
         subscribers.push(subscribe(server.modern().await).await);
     }
-    let (publisher, share) = (
-        publish(server.modern().await, COUNT, KIB),
-        share(&server, "$G"),
-    );
-    eventually("it is paused", || !share.paused().is_zero()).await;
-    assert!(!share.is_flooded());
+    publish(server.modern().await, COUNT, KIB).await.unwrap();
     futures::future::join_all(subscribers.into_iter().map(|it| receive(it, COUNT, KIB))).await;
-    publisher.await.unwrap();
-    assert_eq!(share.refusals(), []);
+    let share = share(&server, "$G");
+    assert!(share.paused().is_zero() && share.refusals().is_empty());
+}
+
+#[tokio::test]
+async fn a_stalled_stream_releases_its_publisher_behind_a_route() {
+    let far = Server::member("NFAR", &[]).await;
+    let near = Server::member("NNEAR", &[&far]).await;
+    let stream = Arc::new(SlowStream {
+        queue: Queue::new(&share(&far, "$G"), MIB),
+        received: AtomicUsize::new(0),
+    });
+    (far.hub.router).subscribe("$G", "full.*", None, stream.clone());
+    near.learns("full.a").await;
+    publish(near.modern().await, MESSAGES, MESSAGE_BYTES);
+    let has_all = || stream.received.load(Relaxed) == MESSAGES;
+    eventually("everything has arrived", has_all).await;
+}
+
+#[tokio::test]
+async fn a_subscriber_at_a_leafnode_is_closed_without_pausing_the_link() {
+    let (hub, leaf) = (
+        Server::named("HUB").await,
+        with_memory(16 * MIB, Users::default()).await,
+    );
+    leaf.solicit(&[&hub.accept_leaves(|_| {}).await]);
+    let _stalled = subscribe(leaf.modern().await).await;
+    let mut healthy = subscribe(leaf.modern().await).await;
+    hub.learns("full.a").await;
+    for _ in 0..32 {
+        publish(hub.modern().await, 1, 1000 * KIB).await.unwrap();
+        assert_eq!(healthy.message().await.unwrap().payload.len(), 1000 * KIB);
+    }
+    leaf.first_close_reason().await;
+    assert_eq!(share(&leaf, "$G").refusals(), [(Reason::QueueMemory, 1)]);
+    assert!(share(&leaf, "$G").paused().is_zero() && share(&hub, "$G").paused().is_zero());
 }
 
 #[tokio::test]

@@ -24,35 +24,36 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     fill_memory(shares, sheet);
 }
 
+/// The values of the label `purpose`, and what each covers.
+const PURPOSES: [(&str, &[Purpose]); 4] = [
+    ("sessions", &[Purpose::Sessions]),
+    ("state", &[Purpose::State]),
+    ("queues", &[Purpose::Queues, Purpose::Backlogs]),
+    ("caches", &[Purpose::Caches]),
+];
+
+fn used(share: &Share, purposes: &[Purpose]) -> u64 {
+    purposes.iter().map(|it| share.used(*it)).sum()
+}
+
 /// The largest accounts are shown under their own names.
 fn fill_memory(mut shares: Vec<Arc<Share>>, sheet: &mut Sheet) {
-    let total = |share: &Share| Purpose::ALL.map(|it| share.used(it)).iter().sum::<u64>();
+    let total = |share: &Share| PURPOSES.iter().map(|it| used(share, it.1)).sum::<u64>();
     shares.sort_by_cached_key(|share| Reverse(total(share)));
     let (shown, rest) = shares.split_at(shares.len().min(MAX_ACCOUNTS));
     for share in shown {
         let account = share.account();
-        for purpose in Purpose::ALL {
-            sheet.count(
-                &ACCOUNT_MEMORY,
-                &[account, purpose.label()],
-                share.used(purpose),
-            );
+        for (label, purposes) in PURPOSES {
+            sheet.count(&ACCOUNT_MEMORY, &[account, label], used(share, purposes));
         }
         let state_limit = share.used(Purpose::State) + share.headroom();
-        sheet.count(
-            &ACCOUNT_MEMORY_LIMIT,
-            &[account, Purpose::State.label()],
-            state_limit,
-        );
-        sheet.count(
-            &ACCOUNT_MEMORY_LIMIT,
-            &[account, Purpose::Queues.label()],
-            share.queue_limit() / 2,
-        );
+        sheet.count(&ACCOUNT_MEMORY_LIMIT, &[account, "state"], state_limit);
+        let queue_limit = share.used(Purpose::Backlogs) + share.queue_limit() / 2;
+        sheet.count(&ACCOUNT_MEMORY_LIMIT, &[account, "queues"], queue_limit);
     }
-    for purpose in Purpose::ALL.into_iter().filter(|_| !rest.is_empty()) {
-        let used = rest.iter().map(|share| share.used(purpose)).sum();
-        sheet.count(&ACCOUNT_MEMORY, &[OTHER, purpose.label()], used);
+    for (label, purposes) in PURPOSES.into_iter().filter(|_| !rest.is_empty()) {
+        let bytes = rest.iter().map(|share| used(share, purposes)).sum();
+        sheet.count(&ACCOUNT_MEMORY, &[OTHER, label], bytes);
     }
 }
 

@@ -205,19 +205,15 @@ impl Inbox {
         let mut queues = self.queues.lock();
         let size = size(message);
         let queue = &self.settled.queue;
-        if queue.is_stalled()
-            && (queues.publishes.len() >= self.max_messages
-                // A stalled stream may use a quarter of its account's queue memory, so that it does not congest the
-                // account's other streams.
-                || queue.bytes() > queue.share().queue_limit() / 4
-                || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty())
-        {
-            return Err(Reason::StreamStalled);
-        }
-        if !queue
-            .try_push((size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES) as u64)
-        {
-            return Err(Reason::QueueMemory);
+        let is_stalled = queue.is_stalled();
+        let is_at_limit = queues.publishes.len() >= self.max_messages
+            || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty();
+        let charge = size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES;
+        if is_stalled && is_at_limit || !queue.try_push(charge as u64) {
+            return Err(match is_stalled {
+                true => Reason::StreamStalled,
+                false => Reason::QueueMemory,
+            });
         }
         let first = queues.publishes.is_empty();
         if let Some(follower) = follower {
@@ -620,7 +616,8 @@ mod tests {
         let publish = |size: usize| inbox.publish(&incoming(b"a", &vec![0; size]));
         assert_eq!([publish(1), publish(1), publish(1)], [Ok(()); 3]);
         let ticket = inbox.publish_ticket().expect("backpressure");
-        assert!(ticket.queue().releases_overdue(Duration::MAX));
+        assert!(!ticket.is_ready());
+        inbox.requests.share().pool().tick(Duration::from_secs(2));
         assert_eq!(publish(1), Err(Reason::StreamStalled));
         inbox.take_batch();
         assert!(ticket.is_ready());

@@ -214,7 +214,8 @@ impl Handler for Publishes {
 
 impl Publishes {
     fn refuse(&self, reason: Reason) -> ApiError {
-        memory::refuse(&self.share, reason, 1)
+        self.share.refuse_at(&self.stream, reason, 1);
+        memory::error_for(reason)
     }
 
     #[cold]

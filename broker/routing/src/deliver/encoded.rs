@@ -54,7 +54,7 @@ fn append(message: &Message<'_>, sub: &Sub, encoded: &Encoded) -> bool {
     }
     out.messages += 1;
     out.bytes += (message.body.len() - message.header_len) as u64;
-    let must_flush = settle(&mut out, target, Some((message, sub)));
+    let must_flush = settle(&mut out, target);
     drop(out);
     if must_flush {
         batch::schedule_flush(target);

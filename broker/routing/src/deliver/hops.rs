@@ -190,7 +190,7 @@ fn send_on<F: MaybeTrace>(
     );
     out.messages += 1;
     out.bytes += message.body.len() as u64;
-    let must_flush = settle(&mut out, connection, hop.sub.map(|sub| (message, sub)));
+    let must_flush = settle(&mut out, connection);
     drop(out);
     if let Some(trace) = traced.trace() {
         trace.forwarded(connection);

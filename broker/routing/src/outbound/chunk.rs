@@ -1,5 +1,7 @@
 //! One part of an outbound queue.
 
+use std::time::Instant;
+
 use super::payload::Payload;
 
 /// A chunk is expanded in steps of about this size, so that a blocked connection holds few private copies.
@@ -19,6 +21,8 @@ pub struct Chunk {
     pub(super) inserts: Vec<Insert>,
     /// The body of the last message, if other queues have it too.
     pub(super) payload: Option<Payload>,
+    /// When it was closed, if it had to wait for a writer then.
+    pub(super) closed_at: Option<Instant>,
     /// The number of bytes already written, counting the chunk's own bytes and then the shared body.
     start: usize,
 }

@@ -6,11 +6,14 @@ use budget::{Attribution, Share, SharedCharge};
 
 /// Smaller bodies are always copied, because a reference would take nearly as much memory.
 const SHARED_BYTES_MIN: usize = 64;
-/// A body below this size is shared only in a wide fan-out, and only by recipients with a full socket. It is copied again
+/// A body below this size is shared only if that saves memory, and only by recipients with a full socket. It is copied again
 /// shortly before it is written, so that one write carries many messages.
 pub(super) const SMALL_BYTES: usize = 4 * 1024;
-const WIDE_FAN_OUT: usize = 8;
-/// A body of this size is always shared. Smaller ones are shared only while the account's queues are congested, because a
+/// The least that sharing a small body must save. The first two recipients save nothing.
+const SAVED_BYTES_MIN: usize = 384;
+/// The allocations around a shared body.
+const OVERHEAD_BYTES: usize = 96;
+/// A body of this size is always shared. Smaller ones are shared only while the account is backlogged, because a
 /// chunk of many messages is written faster.
 const LARGE_BYTES: usize = 64 * 1024;
 
@@ -85,7 +88,8 @@ impl<'a> SharedBody<'a> {
     pub fn of(body: &'a [u8], recipients: impl FnOnce() -> usize) -> Option<SharedBody<'a>> {
         let is_new =
             || CURRENT.with_borrow(|current| current.as_ref().is_none_or(|it| !it.contains(body)));
-        (is_worth_sharing(body, || recipients() >= WIDE_FAN_OUT) && is_new()).then(|| SharedBody {
+        let saves_memory = || recipients().saturating_sub(2) * body.len() >= SAVED_BYTES_MIN;
+        (is_worth_sharing(body, saves_memory) && is_new()).then(|| SharedBody {
             outer: CURRENT.replace(Some(FanOut {
                 addresses: addresses(body),
                 has_recipient: false,
@@ -115,7 +119,7 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
         let fan_out = current.as_mut()?;
         let is_shared = fan_out.contains(body)
             && std::mem::replace(&mut fan_out.has_recipient, true)
-            && (body.len() >= LARGE_BYTES || share.is_congested())
+            && (body.len() >= LARGE_BYTES || share.is_backlogged())
             // The protocol log, which this level enables, reads whole operations from one buffer.
             && !tracing::enabled!(tracing::Level::TRACE);
         if !is_shared {
@@ -128,7 +132,7 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
         let copy = fan_out.copy.get_or_insert_with(|| {
             Arc::new(SharedCopy {
                 bytes: [body, b"\r\n"].concat().into_boxed_slice(),
-                memory: SharedCharge::new(share.pool(), size as u64),
+                memory: SharedCharge::new(share.pool(), (size + OVERHEAD_BYTES) as u64),
             })
         });
         let hold = || {

@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use budget::{Drain, Ticket};
@@ -84,15 +84,12 @@ impl Drain for Pause {
     fn drained(&self) -> u64 {
         self.0.lock().released_at(Instant::now())
     }
-
-    /// The other server ends the pause of a queue that is stuck, and a dead link ends the subscription.
-    fn releases_overdue(&self, _: Duration) -> bool {
-        false
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
