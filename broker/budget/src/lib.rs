@@ -15,7 +15,8 @@ mod refusal;
 mod slots;
 
 pub use pool::{
-    Attribution, Evictable, Holding, Pool, Pressure, Purpose, Registration, Share, SharedCharge,
+    Attribution, Evictable, Holding, Pool, Pressure, Priority, Purpose, Registration, Share,
+    SharedCharge,
 };
 pub use queue::{Drain, Queue, Ticket};
 pub use rate::{Cost, Limiter, Rates};

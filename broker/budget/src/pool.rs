@@ -53,14 +53,22 @@ pub enum Purpose {
 pub enum Pressure {
     #[default]
     None,
-    /// Less than a quarter is left. Speculative work should stop.
     Tight,
-    /// Less than an eighth is left. Deferrable work should wait, so that publishes are the last to be refused.
     Short,
     /// New subjects, message ids and streams are refused.
     Exhausted,
-    /// The account has kept growing beyond that, so all publishes and new consumers are refused.
+    /// The account has kept growing beyond that, so only what frees memory is admitted, and a few [sessions](Priority).
     Overdrawn,
+}
+
+/// How much of the pool's emergency memory an overdrawn account may use for a session: the smaller the value, the more.
+/// Ordinary work therefore leaves enough for a client that comes to empty the broker.
+#[derive(Clone, Copy, Debug)]
+pub enum Priority {
+    /// A connection, or one of its first subscriptions.
+    Connection = 1,
+    Consumer = 3,
+    Ordinary = 8,
 }
 
 #[derive(Debug)]
@@ -72,6 +80,9 @@ pub struct Pool {
     backlogged: AtomicU64,
     retained: AtomicU64,
     has_overdrafts: AtomicBool,
+    /// The sum of the accounts' emergency memory.
+    emergency: AtomicU64,
+    share_count: AtomicU64,
     /// The sum of the intervals passed to [`Pool::tick`].
     pub(crate) clock_ms: AtomicU64,
     evictable: backlogs::Registry,
@@ -88,6 +99,8 @@ impl Default for Pool {
             backlogged: AtomicU64::new(0),
             retained: AtomicU64::new(0),
             has_overdrafts: AtomicBool::new(false),
+            emergency: AtomicU64::new(0),
+            share_count: AtomicU64::new(0),
             clock_ms: AtomicU64::new(0),
             evictable: backlogs::Registry::default(),
             shares: Mutex::default(),
@@ -139,17 +152,23 @@ impl Pool {
         self.limit / 16 * 3
     }
 
-    /// The memory that each account may use for each purpose, regardless of the other accounts.
+    /// The memory that each account may add, regardless of the other accounts. Well above the limit, all accounts divide
+    /// the floors of sixteen.
     fn floor(&self) -> u64 {
-        match self.is_overrun() {
-            true => 0,
+        match self.used() >= self.limit + self.limit / 8 {
+            true => self.limit / 32 / self.share_count.load(Relaxed).max(16),
             false => self.limit / 512,
         }
     }
 
-    /// Whether the accounts together exceed the pool's limit by an eighth, which suspends their guaranteed minimums.
+    /// The state that one account can always reach on an empty broker.
+    pub fn state_capacity(&self) -> u64 {
+        self.limit - self.reserve()
+    }
+
+    /// Whether sessions and state alone exceed the pool, as they can after a restart with a lower limit.
     pub fn is_overrun(&self) -> bool {
-        self.used() >= self.limit + self.limit / 8
+        self.retained.load(Relaxed) > self.limit
     }
 
     /// Advances the clock by which queues [stall](crate::Queue::is_stalled). Call it several times a second.
@@ -158,7 +177,10 @@ impl Pool {
         self.reclaim();
         // An idle account must not bring its overdraft into the next shortage.
         if self.free_for_state() > self.reserve() && self.has_overdrafts.swap(false, Relaxed) {
-            (self.shares().iter()).for_each(|share| share.overdraft.store(0, Relaxed));
+            for share in self.shares() {
+                share.overdraft.store(0, Relaxed);
+                share.count_emergency(i64::MIN);
+            }
         }
     }
 
@@ -174,12 +196,14 @@ impl Pool {
             used: Default::default(),
             stalled: AtomicU64::new(0),
             overdraft: AtomicU64::new(0),
+            emergency: AtomicU64::new(0),
             congested_at: AtomicU64::new(u64::MAX),
             state_quota: AtomicU64::new(u64::MAX),
             paused_us: AtomicU64::new(0),
             refusals: Refusals::default(),
         });
         shares.insert(account.into(), Arc::downgrade(&share));
+        self.share_count.store(shares.len() as u64, Relaxed);
         share
     }
 
@@ -206,6 +230,8 @@ pub struct Share {
     pub(crate) stalled: AtomicU64,
     /// The sessions and state that it has added since the pool was down to its reserve.
     overdraft: AtomicU64,
+    /// The sessions that it has added while it was overdrawn.
+    emergency: AtomicU64,
     /// The lowest usage of the account's queues since they became congested, or `u64::MAX` if they are not congested.
     congested_at: AtomicU64,
     state_quota: AtomicU64,
@@ -286,41 +312,28 @@ impl Share {
 
     /// Whether the overdraft exceeds what is left of the reserve, counting at most half of the reserve and at least the
     /// floor. Queues do not count, so that a burst of one account does not block others.
-    fn is_overdrawn(&self) -> bool {
+    pub fn is_overdrawn(&self) -> bool {
         let pool = &*self.pool;
         let left = pool.limit.saturating_sub(pool.retained.load(Relaxed));
-        let allowed = match pool.floor() {
-            0 => 0,
-            floor => left.min(pool.reserve() / 2).max(floor),
-        };
-        self.overdraft() > allowed
+        self.overdraft() > left.min(pool.reserve() / 2).max(pool.floor())
     }
 
     pub fn pressure(&self) -> Pressure {
         let (used, quota) = (self.used(Purpose::State), self.state_quota.load(Relaxed));
-        if self.headroom() == 0 {
-            return match self.is_overdrawn() || used > quota.saturating_add(quota / 16) {
-                true => Pressure::Overdrawn,
-                false => Pressure::Exhausted,
-            };
-        }
-        // Queues and caches shrink under pressure, so a temporary backlog does not count here.
-        let unretained = self
-            .pool
-            .limit
-            .saturating_sub(self.pool.retained.load(Relaxed));
-        let passing = unretained.saturating_sub(self.pool.free_for_state());
-        match (self.pool_headroom() + passing).min(self.quota_headroom()) {
-            left if left < used / 7 => Pressure::Short,
-            left if left < used / 3 => Pressure::Tight,
-            _ => Pressure::None,
+        if self.headroom() > 0 {
+            Pressure::None
+        } else if self.is_overdrawn() || used > quota.saturating_add(quota / 16) {
+            Pressure::Overdrawn
+        } else {
+            Pressure::Exhausted
         }
     }
 
-    /// Whether the account may add a connection or a subscription. It still may when new state is refused, so that its
-    /// clients can delete something.
-    pub fn has_room_for_session(&self) -> bool {
-        !self.is_overdrawn() || self.used(Purpose::Sessions) < self.pool.floor()
+    /// Whether the account may add a session. Once it is overdrawn, that comes from a sixteenth of the pool that is set
+    /// aside for emergencies, of which each account leaves at least half to the next.
+    pub fn admits_session(&self, priority: Priority) -> bool {
+        let left = (self.pool.limit / 16).saturating_sub(self.pool.emergency.load(Relaxed));
+        !self.is_overdrawn() || self.emergency.load(Relaxed) * (priority as u64) < left
     }
 
     // Queues.
@@ -411,12 +424,25 @@ impl Share {
             Purpose::Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
             Purpose::Sessions | Purpose::State => self.count_overdraft(before, change as i64),
         }
+        if purpose == Purpose::Sessions && ((change as i64) < 0 || self.is_overdrawn()) {
+            self.count_emergency(change as i64);
+        }
+    }
+
+    fn count_emergency(&self, change: i64) {
+        let add = |old: u64| old.saturating_add_signed(change);
+        let (Ok(old) | Err(old)) = self
+            .emergency
+            .fetch_update(Relaxed, Relaxed, |old| Some(add(old)));
+        self.pool
+            .emergency
+            .fetch_add(add(old).wrapping_sub(old), Relaxed);
     }
 
     fn count_overdraft(&self, used_before: u64, change: i64) {
         let retained_before = self.pool.retained.fetch_add(change as u64, Relaxed);
         let pool_before = self.pool.used_for_state(used_before, retained_before);
-        let line = self.pool.limit - self.pool.reserve();
+        let line = self.pool.state_capacity();
         let changed = self.overdraft.fetch_update(Relaxed, Relaxed, |old| {
             let new = match pool_before < line {
                 true => pool_before
@@ -469,7 +495,7 @@ impl Holding {
     pub fn try_add(&self, amount: u64) -> bool {
         let (share, pool) = (&*self.share, &*self.share.pool);
         let fits = match self.purpose {
-            Purpose::Sessions => share.has_room_for_session(),
+            Purpose::Sessions => share.admits_session(Priority::Ordinary),
             Purpose::State => share.headroom() > 0,
             Purpose::Queues => self.amount() < QUEUE_FLOOR_BYTES || !share.is_flooded(),
             Purpose::Backlogs => true,
@@ -495,7 +521,7 @@ impl Holding {
             Purpose::Sessions | Purpose::State => own + share.headroom(),
             Purpose::Queues => share.queue_limit().saturating_sub(others(share.queued())),
             Purpose::Backlogs => own + pool.free(),
-            Purpose::Caches => (pool.limit - pool.reserve()).saturating_sub(others(pool.used())),
+            Purpose::Caches => pool.state_capacity().saturating_sub(others(pool.used())),
         };
         available / 2
     }

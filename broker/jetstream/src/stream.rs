@@ -26,6 +26,7 @@ mod encoding;
 mod expiry;
 mod fast;
 mod gaps;
+mod growth;
 mod headers;
 mod invariants;
 mod limits;
@@ -57,6 +58,7 @@ pub use consumer_set::{Consumer, ConsumerSet};
 pub use copy::Position;
 pub use dedupe::{PageStore, message_id};
 pub use effect::{Answer, Effect};
+pub use growth::Growth;
 pub use limits::is_full_error;
 pub use restore::Restoration;
 
@@ -310,16 +312,6 @@ impl StreamMachine {
     /// Whether storing a message with these headers would add an id to the duplicate window.
     pub fn has_new_id(&self, headers: &[u8]) -> bool {
         message_id(headers).is_some_and(|id| self.dedupe.seen(id).is_none())
-    }
-
-    /// Whether storing a message takes more memory than a few bytes of index.
-    pub fn needs_memory(&self, message: &crate::Publish) -> bool {
-        self.config.storage == crate::config::Storage::Memory
-            || self.has_new_id(&message.headers)
-            || self
-                .store
-                .subject_count(&self.stored_subject(&message.subject))
-                == 0
     }
 
     /// An estimate of the memory that grows with the stream's contents.

@@ -36,7 +36,7 @@ const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
 pub const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 
-/// The accounts of one server whose pressure is [`Pressure::Short`] or higher.
+/// The accounts of one server whose pressure is [`Pressure::Exhausted`] or higher.
 pub type PressureReport = BTreeMap<String, Pressure>;
 
 pub struct Memory {
@@ -91,7 +91,7 @@ impl Memory {
 
     /// Includes the account in this server's reports whenever it is short of memory.
     pub fn watch(&self, share: &Arc<Share>) {
-        if share.pressure() >= Pressure::Short {
+        if share.pressure() >= Pressure::Exhausted {
             let account = share.account().to_owned();
             self.watched.lock().insert(account, share.clone());
             self.has_watched.notify_one();
@@ -101,7 +101,7 @@ impl Memory {
     /// This server's report of memory pressure, for its peers.
     pub fn own_report(&self) -> PressureReport {
         let mut watched = self.watched.lock();
-        watched.retain(|_, share| share.pressure() >= Pressure::Short);
+        watched.retain(|_, share| share.pressure() >= Pressure::Exhausted);
         let pressures = watched
             .iter()
             .map(|(name, it)| (name.clone(), it.pressure()));

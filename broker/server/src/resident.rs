@@ -37,7 +37,14 @@ pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
         explained_bytes: 0,
     };
     let mut holding: Option<Holding> = None;
+    let mut was_overrun = false;
     while let Some(resident_bytes) = anonymous_bytes() {
+        if !std::mem::replace(&mut was_overrun, pool.is_overrun()) && was_overrun {
+            tracing::warn!(
+                limit_bytes,
+                "streams and sessions exceed the memory budget, so growth is refused; delete data or raise the memory limit"
+            );
+        }
         let charged_bytes =
             (pool.used()).saturating_sub(holding.as_ref().map_or(0, Holding::amount));
         match excess.update(resident_bytes, charged_bytes) {

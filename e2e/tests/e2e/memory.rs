@@ -179,3 +179,90 @@ async fn a_burst_of_system_requests_is_slowed_down_and_answered() {
     .await;
     assert_eq!(refusals(&broker, "A", "request_queue").await, None);
 }
+
+/// Looks, consumes, overwrites and deletes on a new connection. `key.0` to `key.3` must exist.
+async fn can_be_emptied(broker: &Broker) {
+    let client = Client::connect(broker.setup.client_port, "a").await;
+    client.api("STREAM.INFO.KEYS", json!(null)).await;
+    client.create_consumer("KEYS", "C").await;
+    let next = client
+        .request("$JS.API.CONSUMER.MSG.NEXT.KEYS.C", "", "1")
+        .await;
+    assert!(next.subject.starts_with(b"key."));
+    for (key, headers) in [
+        ("key.0", ""),
+        ("key.1", "NATS/1.0\r\nKV-Operation: DEL\r\n\r\n"),
+        ("key.2", "NATS/1.0\r\nKV-Operation: PURGE\r\nNats-Rollup: sub\r\n\r\n"),
+    ] {
+        let ack = client.request(key, headers, "").await.json();
+        assert!(ack["error"].is_null(), "{key}: {ack}");
+    }
+    client
+        .api("STREAM.PURGE.KEYS", json!({"filter": "key.3"}))
+        .await;
+    client.api("STREAM.DELETE.KEYS", json!(null)).await;
+}
+
+fn purgeable_bucket(storage: &str, history: u64) -> Value {
+    json!({"name": "KEYS", "subjects": ["key.>"], "storage": storage, "max_msgs_per_subject": history, "allow_rollup_hdrs": true})
+}
+
+#[tokio::test]
+async fn a_full_bucket_can_be_emptied_at_each_limit() {
+    let limits = [
+        "jetstream: on",
+        "jetstream: on, limits { max_state: 4MB }",
+        "jetstream { max_mem: 4MB, max_file: 4MB }",
+    ];
+    for (limit, storage) in limits.iter().flat_map(|it| [(it, "memory"), (it, "file")]) {
+        let files = TempDir::new().unwrap();
+        let (broker, client, _) = start(&files, limit, 32 * MIB).await;
+        client.create_stream(purgeable_bucket(storage, 1)).await;
+        add_keys(&client, 200).await.expect("a refusal");
+        can_be_emptied(&broker).await;
+    }
+}
+
+#[tokio::test]
+async fn a_broker_that_restarts_above_its_limit_can_be_emptied() {
+    let files = TempDir::new().unwrap();
+    let (broker, client, neighbour) = start(&files, "jetstream: on", 256 * MIB).await;
+    client.create_stream(purgeable_bucket("file", 1)).await;
+    neighbour.create_stream(json!({"name": "ORDERS"})).await;
+    assert_eq!(add_keys(&client, 100).await, None);
+    broker.stop().await;
+    let (broker, _, neighbour) = start(&files, "jetstream: on", 32 * MIB).await;
+    broker.logs("exceed the memory budget").await;
+    neighbour.api("STREAM.INFO.ORDERS", json!(null)).await;
+    can_be_emptied(&broker).await;
+}
+
+#[tokio::test]
+async fn a_copy_stops_where_a_publisher_would_reports_it_and_resumes() {
+    let origin = json!({"name": "KEYS"});
+    for (field, origins, info) in [
+        ("mirror", origin.clone(), "/mirror"),
+        ("sources", json!([origin]), "/sources/0"),
+    ] {
+        let files = TempDir::new().unwrap();
+        let quota = |size| format!("jetstream: on, limits {{ max_state: {size} }}");
+        let (mut broker, client, _) = start(&files, &quota("24MB"), 256 * MIB).await;
+        client.create_stream(bucket(1)).await;
+        assert_eq!(add_keys(&client, 50).await, None);
+        client
+            .create_stream(json!({"name": "COPY", field: origins}))
+            .await;
+        let until = async |pointer: &str, expected: u64| {
+            e2e::until(pointer, async || {
+                let info = client.api("STREAM.INFO.COPY", json!(null)).await;
+                let has_it = info.pointer(pointer) == Some(&json!(expected));
+                has_it.then_some(()).ok_or(info)
+            })
+            .await;
+        };
+        until(&format!("{info}/error/err_code"), 10028).await;
+        broker.logs("raise its max_state").await;
+        broker.reconfigure(&accounts(&quota("100MB")));
+        until("/state/messages", 50 * 101).await;
+    }
+}

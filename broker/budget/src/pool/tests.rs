@@ -18,7 +18,7 @@ fn filled(pool: &Arc<Pool>, account: &str, purpose: Purpose) -> Holding {
 fn a_sole_account_can_use_most_of_the_pool_for_any_purpose() {
     for (purpose, mib) in [
         (Purpose::State, 163),
-        (Purpose::Sessions, 174),
+        (Purpose::Sessions, 175),
         (Purpose::Queues, 168),
     ] {
         let pool = pool();
@@ -63,20 +63,25 @@ fn every_account_has_a_floor_after_another_has_overshot_the_pool() {
     hog.set(200 * MIB);
     assert_eq!(hog.share().pressure(), Pressure::Overdrawn);
     // It can still connect, to delete something.
-    assert!(hog.share().has_room_for_session());
+    assert!(hog.share().admits_session(Priority::Connection));
     let other = pool.share("other");
     assert!(other.pressure() == Pressure::None && !other.is_congested());
     assert_eq!(filled(&pool, "other", Purpose::State).amount(), 384 << 10);
 }
 
 #[test]
-fn no_number_of_accounts_exceeds_the_pool_by_more_than_an_eighth() {
+fn a_thousand_growing_accounts_exceed_the_pool_by_less_than_a_fifth() {
     let pool = pool();
+    let _shares = Vec::from_iter((0..1000).map(|number| pool.share(&number.to_string())));
     let fill = |number: usize| {
         [Purpose::State, Purpose::Sessions].map(|it| filled(&pool, &number.to_string(), it))
     };
     let _all = Vec::from_iter((0..1000).map(fill));
-    assert!((192 * MIB..221 * MIB).contains(&pool.used()), "{pool:?}");
+    assert!(
+        (192 * MIB..230 * MIB).contains(&pool.used()),
+        "{}",
+        pool.used()
+    );
 }
 
 #[test]
@@ -103,9 +108,9 @@ fn a_quota_limits_state_and_nothing_else() {
         share.pressure()
     });
     use Pressure::*;
-    assert_eq!(pressures, [None, Tight, Short, Exhausted, Overdrawn]);
+    assert_eq!(pressures, [None, None, None, Exhausted, Overdrawn]);
     assert_eq!(share.state_limit(), Reason::StateQuota);
-    assert!(share.has_room_for_session() && !share.is_congested());
+    assert!(share.admits_session(Priority::Connection) && !share.is_congested());
     share.set_state_quota(Option::None);
     assert_eq!(share.pressure(), None);
 }
@@ -224,4 +229,27 @@ fn backlogs_give_way_to_state_beginning_with_the_slowest_of_the_largest_account(
         subscribers.each_ref().map(|it| it.0.memory.amount() / MIB)
     });
     assert_eq!(left, [[5, 100, 60], [5, 100, 0], [5, 0, 0]]);
+}
+
+#[test]
+fn clients_can_connect_whatever_has_filled_the_pool() {
+    for (restored_mib, grown_mib) in [(0, 0), (0, 180), (0, 400), (190, 0), (400, 0), (300, 100)] {
+        let pool = pool();
+        let state = pool.share("A").holding(Purpose::State);
+        state.restore(restored_mib * MIB);
+        state.add(grown_mib * MIB);
+        let subscriptions = filled(&pool, "A", Purpose::Sessions);
+        assert!(state.share().admits_session(Priority::Consumer));
+        assert_eq!(pool.share("B").pressure(), Pressure::None);
+        let connections = ["A", "B", "SYS"].map(|account| {
+            let connections = pool.share(account).holding(Purpose::Sessions);
+            while connections.share().admits_session(Priority::Connection) {
+                connections.add(STEP);
+            }
+            assert!(connections.amount() > MIB, "{restored_mib} {grown_mib}");
+            connections
+        });
+        drop((subscriptions, connections));
+        assert_eq!(pool.emergency.load(Relaxed), 0);
+    }
 }

@@ -327,12 +327,11 @@ fn prepare(
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
             let config = rules::validate_create(config, &facts, &limits)?;
-            let (pressure, limit) = replica.memory_pressure();
-            if pressure == budget::Pressure::Overdrawn
-                || !config_fits(replica.memory_share(), &config, None)
-            {
-                return Err(replica.refusal(limit, 1));
-            }
+            let admitted = match config_fits(replica.memory_share(), &config, None) {
+                true => replica.admit_consumer(&name),
+                false => Err(replica.memory_share().state_limit()),
+            };
+            admitted.map_err(|limit| replica.refusal(limit, 1))?;
             let action = Action::CreateConsumer {
                 name: name.clone(),
                 config: Box::new(config),

@@ -442,7 +442,7 @@ impl Session {
         let account = sender.account();
         let count = self.connection.subs.lock().len();
         if count >= self.reserved_subscriptions() {
-            account.admit_subscription(count >= self.subscriptions_allowed(account))?;
+            account.admit_subscription(count, count >= self.subscriptions_allowed(account))?;
         }
         let is_field = |text| Field::new(text).is_some();
         if !(subject::is_valid_subscribe(subject) && queue.is_none_or(is_field) && is_field(sid)) {

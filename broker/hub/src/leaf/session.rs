@@ -155,7 +155,9 @@ impl LeafSession {
         // The interest of a hub that this server dialled is not limited.
         if bound.throttle.is_some() && !bound.subscriptions.contains(interest) {
             let is_at_limit = bound.subscriptions.len() >= self.max_subscriptions;
-            bound.account.admit_subscription(is_at_limit)?;
+            bound
+                .account
+                .admit_subscription(bound.subscriptions.len(), is_at_limit)?;
         }
         bound.subscriptions.add(&bound.account, interest);
         Ok(())

@@ -202,12 +202,13 @@ impl Host for BrokerHost {
     }
 
     fn admits_subscription(&self, is_at_limit: bool) -> bool {
+        // A device cannot empty the broker, so none of its subscriptions has priority.
         let membership = self.membership.as_ref();
         membership.is_some_and(|membership| {
             membership
                 .sender
                 .account()
-                .admit_subscription(is_at_limit)
+                .admit_subscription(usize::MAX, is_at_limit)
                 .is_ok()
         })
     }

@@ -10,7 +10,7 @@ use crate::config::Discard;
 use crate::error::ApiError;
 
 /// Converts a configured limit to an option. Values below 1 mean no limit.
-fn limit(value: i64) -> Option<u64> {
+pub(super) fn limit(value: i64) -> Option<u64> {
     u64::try_from(value).ok().filter(|limit| *limit > 0)
 }
 

@@ -132,7 +132,9 @@ impl Rounds {
             self.store.tick();
         }
         let (replica, memory) = (&self.replica, &self.memory);
-        let is_starved = replica.check_growth(1, || true).is_err();
+        let is_starved = replica
+            .check_growth(1, jetstream::stream::Growth::State)
+            .is_err();
         let mut limits = replica.env.offer().ceilings.mqtt;
         let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
         limits.max_state_bytes = limits.max_state_bytes.min(ceiling);

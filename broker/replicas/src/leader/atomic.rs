@@ -15,6 +15,9 @@ use crate::replica::Replica;
 use crate::replica::advisory::batch_abandoned;
 use crate::replica::traces::Traces;
 
+/// The size of a stream's open batches while its account may add no state.
+const STAGED_BYTES_WHEN_EXHAUSTED: usize = 1 << 20;
+
 pub struct AtomicBatches {
     staging: Staging,
     /// The stream's share of the open batches on this server.
@@ -94,8 +97,11 @@ impl AtomicBatches {
     }
 
     fn stage(&mut self, replica: &Replica, message: Publish) -> Outcome {
+        // An open batch is state. A small one may replace messages, so it is checked when it is complete.
+        let is_large = self.staging.bytes() > STAGED_BYTES_WHEN_EXHAUSTED;
         let checked = match replica.memory_pressure() {
-            (Pressure::Exhausted | Pressure::Overdrawn, limit) => Err(replica.refusal(limit, 1)),
+            (Pressure::Exhausted, limit) if is_large => Err(replica.refusal(limit, 1)),
+            (Pressure::Overdrawn, limit) => Err(replica.refusal(limit, 1)),
             _ => replica.read(|machine| machine.check_stream(&message)),
         };
         if let Err(error) = checked {

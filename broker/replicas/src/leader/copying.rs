@@ -148,9 +148,12 @@ impl Copying {
         let infos = sources.map(|source| {
             let (copier, key) = (&source.copier, source.copier.key());
             let (position, gap) = replica.read(|machine| (machine.position(key), machine.gap(key)));
+            let info = copier.info(now_ns, copier.copied_seq(&position));
             SourceInfo {
                 gap,
-                ..copier.info(now_ns, copier.copied_seq(&position))
+                lag: info.lag + source.held_messages(),
+                error: source.limit.clone().or(info.error),
+                ..info
             }
         });
         infos.collect()

@@ -77,32 +77,16 @@ impl Proposal {
     fn admit(&mut self, replica: &Replica) -> bool {
         let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
             < replica.publishes_in_flight() + self.messages().len();
-        let has_quota = replica.admission.storage().room.left().is_some();
-        let total = if has_quota {
-            size(replica, self.messages())
-        } else {
-            0
-        };
-        if !is_out_of_ids && replica.check_growth(total, || true).is_ok() {
+        if !is_out_of_ids && replica.admits_all(self.messages().iter()) {
             return true;
         }
-        let mut bytes = 0;
+        let mut check = replica.message_check();
         self.retain(replica, |message| {
-            let (size, adds_state, has_new_id) = replica.read(|machine| {
-                let has_new_id = is_out_of_ids && machine.has_new_id(&message.headers);
-                (
-                    machine.size_of(message),
-                    machine.needs_memory(message),
-                    has_new_id,
-                )
-            });
-            let checked = replica.check_growth(bytes + size, || adds_state);
-            let checked = checked.and(if has_new_id {
-                Err(Reason::MessageIds)
-            } else {
-                Ok(())
-            });
-            bytes += checked.map_or(0, |()| size);
+            let checked = match is_out_of_ids && replica.read(|it| it.has_new_id(&message.headers))
+            {
+                true => Err(Reason::MessageIds),
+                false => check(message),
+            };
             checked.map_err(|reason| replica.refusal(reason, 1))
         })
     }
@@ -361,19 +345,6 @@ fn leave(replica: &Replica, proposal: Proposal) {
         Proposal::Each(batch) => replica.defer(batch),
         Proposal::Together(_) => refuse(replica, &proposal, ApiError::CLUSTER_NOT_AVAIL),
     }
-}
-
-/// The bytes that messages add to the stream.
-fn size(replica: &Replica, messages: &[Publish]) -> u64 {
-    replica.read(|machine| {
-        let store = machine.store();
-        let sizes = messages.iter().map(|message| {
-            let (subject, headers, payload) =
-                (&message.subject, &message.headers, &message.payload);
-            store.message_size(subject.len(), headers.len(), payload.len())
-        });
-        sizes.sum()
-    })
 }
 
 /// Notifies the publishers of why nothing was stored. This changes no state, so the next publish is attempted as usual.

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use budget::{Holding, Pressure, Purpose, Reason};
-use jetstream::{ApiError, StreamMachine};
-use parking_lot::RwLock;
+use budget::{Holding, Pressure, Priority, Purpose, Reason};
+use jetstream::stream::Growth;
+use jetstream::{ApiError, Publish, StreamMachine};
+use parking_lot::{Mutex, RwLock};
 
 use super::Replica;
 use super::quota::Share;
@@ -12,10 +13,16 @@ use crate::batches::OpenBatches;
 use crate::env::Env;
 use crate::memory;
 
+/// The consumers that a stream may add while its account is overdrawn, and the emergency memory of each.
+const EMERGENCY_CONSUMERS_MAX: usize = 32;
+const EMERGENCY_CONSUMER_BYTES: u64 = 16 << 10;
+
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
     /// The memory charged for the replica's state.
     pub(super) memory: Holding,
+    /// The consumers that were added while the account was overdrawn, by name.
+    emergency_consumers: Mutex<Vec<(String, Holding)>>,
     storage: RwLock<Share>,
     /// The stream's open fast batches.
     pub(crate) batches: OpenBatches,
@@ -25,6 +32,7 @@ impl Admission {
     pub(super) fn new(env: &Env, account: &str) -> Admission {
         Admission {
             memory: env.memory.pool.share(account).holding(Purpose::State),
+            emergency_consumers: Mutex::default(),
             storage: RwLock::default(),
             batches: env.batches.fast(account),
         }
@@ -57,7 +65,11 @@ impl Replica {
 
     /// Reports its memory to the server's pool.
     pub fn update_memory(&self) {
-        self.read(|machine| self.charge_memory(machine));
+        self.read(|machine| {
+            let exists = |(name, _): &(String, Holding)| machine.consumers().contains_key(name);
+            self.admission.emergency_consumers.lock().retain(exists);
+            self.charge_memory(machine);
+        });
     }
 
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
@@ -72,21 +84,40 @@ impl Replica {
         self.env.memory.pressure(self.memory_share(), hosts_replica)
     }
 
-    /// Checks the limits on storing `bytes` more. `adds_state` returns whether storing takes memory beyond an index
-    /// entry.
-    pub fn check_growth(
-        &self,
-        bytes: u64,
-        adds_state: impl FnOnce() -> bool,
-    ) -> Result<(), Reason> {
+    /// Checks the memory for a new consumer. An overdrawn account gets a few, because reading a stream takes one.
+    pub fn admit_consumer(&self, name: &str) -> Result<(), Reason> {
+        let (Pressure::Overdrawn, limit) = self.memory_pressure() else {
+            return Ok(());
+        };
+        let (share, mut added) = (
+            self.memory_share(),
+            self.admission.emergency_consumers.lock(),
+        );
+        if added.len() >= EMERGENCY_CONSUMERS_MAX || !share.admits_session(Priority::Consumer) {
+            return Err(limit);
+        }
+        let memory = share.holding(Purpose::Sessions);
+        memory.set(EMERGENCY_CONSUMER_BYTES);
+        added.push((name.to_owned(), memory));
+        Ok(())
+    }
+
+    /// Checks the limits on storing `bytes` more, with this effect on memory.
+    pub fn check_growth(&self, bytes: u64, growth: Growth) -> Result<(), Reason> {
         let (storage, (pressure, memory_limit)) =
             (self.admission.storage(), self.memory_pressure());
-        if storage.is_used_up() {
+        let share = self.memory_share();
+        let lacks_memory = match growth {
+            Growth::None => false,
+            Growth::Turnover => share.pool().is_overrun() && share.is_overdrawn(),
+            Growth::Entry => pressure == Pressure::Overdrawn,
+            Growth::State => pressure >= Pressure::Exhausted,
+        };
+        if bytes > 0 && storage.is_used_up() {
             Err(Reason::ServerStorage)
-        } else if pressure == Pressure::Overdrawn || pressure == Pressure::Exhausted && adds_state()
-        {
+        } else if lacks_memory {
             Err(memory_limit)
-        } else if !storage.is_allowed(bytes) {
+        } else if (bytes > 0 || storage.prohibition.is_some()) && !storage.is_allowed(bytes) {
             Err(Reason::AccountStorage)
         } else if self.is_full() {
             Err(Reason::DiskFull)
@@ -95,17 +126,43 @@ impl Replica {
         }
     }
 
-    /// [`Replica::check_growth`] for messages of another stream or a backup, which are not inspected one by one.
+    /// Whether the messages fit even if they free nothing. That is quicker to check than each of them.
+    pub fn admits_all<'a>(&self, messages: impl Iterator<Item = &'a Publish>) -> bool {
+        let quota = self.admission.storage.read().room.left();
+        let total = |machine: &StreamMachine| messages.map(|it| machine.size_of(it)).sum::<u64>();
+        let bytes = quota.map_or(1, |_| self.read(total));
+        self.check_growth(bytes, Growth::State).is_ok()
+    }
+
+    /// Returns the check for the messages of one command, in their order. It admits each by what it adds, less what it
+    /// frees.
+    pub fn message_check(&self) -> impl FnMut(&Publish) -> Result<(), Reason> {
+        let mut admitted = 0;
+        move |message: &Publish| {
+            let (mut bytes, growth) = self.read(|it| (it.size_of(message), it.growth(message)));
+            // The size of a replaced message may have to be read from the disk.
+            if self.check_growth(admitted + bytes, growth).is_err() {
+                bytes = self.read(|machine| machine.added_bytes(message));
+                self.check_growth(if bytes == 0 { 0 } else { admitted + bytes }, growth)?;
+            }
+            admitted += bytes;
+            Ok(())
+        }
+    }
+
+    /// [`Replica::check_growth`] for a restore or a move, whose messages are not inspected one by one.
     pub fn check_copying(&self) -> Result<(), Reason> {
-        let is_in_memory =
-            |it: &StreamMachine| it.config().storage == jetstream::config::Storage::Memory;
-        self.check_growth(1, || self.read(is_in_memory))
+        match self.read(|machine| machine.config().storage) {
+            jetstream::config::Storage::Memory => self.check_growth(1, Growth::State),
+            jetstream::config::Storage::File => self.check_growth(1, Growth::Entry),
+        }
     }
 
     /// Records that a limit has refused `count` messages, and returns the error for their publishers.
     #[cold]
     pub fn refusal(&self, reason: Reason, count: usize) -> ApiError {
-        let error = memory::refuse(self.memory_share(), reason, count);
+        (self.memory_share()).refuse_at(&self.key().1, reason, count);
+        let error = memory::error_for(reason);
         match reason {
             Reason::AccountStorage => self.admission.storage().prohibition.unwrap_or(error),
             _ => error,

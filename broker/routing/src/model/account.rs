@@ -13,7 +13,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use budget::{Holding, Pool, Purpose, Reason, Share};
+use budget::{Holding, Pool, Priority, Purpose, Reason, Share};
 use parking_lot::{Mutex, RwLock};
 use subject::{Changes, MatchCache, Matches, Sublist};
 
@@ -40,6 +40,8 @@ pub const UNLIMITED: i64 = -1;
 
 /// The connections per server that an account's management user may open outside the account's limits.
 const RESERVED_CONNECTIONS: usize = 8;
+/// The subscriptions that a client needs to make requests and to consume. They are admitted like its connection.
+const FIRST_SUBSCRIPTIONS: usize = 8;
 
 /// The limits on an account's connections. Negative = no limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -219,12 +221,20 @@ impl Account {
         self.memory.share()
     }
 
-    /// Checks whether a connection may add a subscription. `is_at_limit` means that it has reached its subscription
-    /// limit.
-    pub fn admit_subscription(&self, is_at_limit: bool) -> Result<(), wire::Error> {
+    /// Checks whether a connection may add a subscription to its `existing` ones. `is_at_limit` means that it has reached
+    /// its subscription limit.
+    pub fn admit_subscription(
+        &self,
+        existing: usize,
+        is_at_limit: bool,
+    ) -> Result<(), wire::Error> {
+        let priority = match existing < FIRST_SUBSCRIPTIONS {
+            true => Priority::Connection,
+            false => Priority::Ordinary,
+        };
         let (reason, error) = match is_at_limit {
             true => (Reason::MaxSubscriptions, wire::Error::MaxSubscriptions),
-            false if self.share().has_room_for_session() => return Ok(()),
+            false if self.share().admits_session(priority) => return Ok(()),
             false => (Reason::Memory, wire::Error::NoMemoryForSubscription),
         };
         self.share().refuse(reason, 1);
@@ -233,7 +243,7 @@ impl Account {
 
     /// Counts a client, if the cluster-wide limit allows it. As in nats-server, this server's leafnodes count too.
     pub fn join(&self) -> Result<(), wire::Error> {
-        let has_memory = self.share().has_room_for_session();
+        let has_memory = self.share().admits_session(Priority::Connection);
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
         self.memory.add(CONNECTION_BYTES);
         let (reason, error) = match self.is_full_with(before) {

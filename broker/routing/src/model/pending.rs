@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use budget::{Holding, Purpose, Reason};
+use budget::{Holding, Priority, Purpose, Reason};
 
 use super::{
     account::Account,
@@ -78,7 +78,9 @@ impl PendingTable {
             share.refuse(Reason::PendingResponses, 1);
             return None;
         }
-        if !share.has_room_for_session() {
+        // The JetStream API may be imported, so one request at a time must get through.
+        let priority = count.map_or(Priority::Connection, |_| Priority::Ordinary);
+        if !share.admits_session(priority) {
             share.refuse(Reason::Memory, 1);
             return None;
         }

@@ -37,14 +37,7 @@ pub(crate) async fn store(
 
 /// Checks the limits of the server and the account, as for a publish.
 fn admit(replica: &Replica, batch: &DeadLetterBatch) -> Result<(), ApiError> {
-    let messages = || batch.letters.iter().map(|(_, message)| message);
-    let (bytes, needs_memory) = replica.read(|machine| {
-        let bytes = messages().map(|message| machine.size_of(message)).sum();
-        (
-            bytes,
-            messages().any(|message| machine.needs_memory(message)),
-        )
-    });
-    let checked = replica.check_growth(bytes, || needs_memory);
+    let mut messages = batch.letters.iter().map(|(_, message)| message);
+    let checked = messages.try_for_each(replica.message_check());
     checked.map_err(|reason| replica.refusal(reason, batch.letters.len()))
 }

@@ -165,7 +165,7 @@ impl Session {
         match count > self.subscriptions_allowed(&account) && count > self.reserved_subscriptions()
         {
             true => account
-                .admit_subscription(true)
+                .admit_subscription(count, true)
                 .map_err(ReauthFailure::WithError),
             false => Ok(()),
         }

@@ -30,6 +30,10 @@ const WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 const MESSAGE_OVERHEAD_BYTES: usize = 192;
 /// Pause before proposing a batch again that the log did not accept, in nanoseconds.
 const BUSY_NS: i64 = 10_000_000;
+/// The same for a batch that a limit has refused.
+const LIMITED_NS: i64 = 100_000_000;
+/// The size of a batch when the account can add little or no state.
+const SMALL_BATCH_BYTES: usize = 64 << 10;
 
 pub(super) struct Source {
     pub copier: Copier,
@@ -38,7 +42,7 @@ pub(super) struct Source {
     deliveries: Option<Subscription>,
     /// The reply subjects of the last probe and the last ping, with their subscriptions.
     probes: Vec<(Expected, String, Subscription)>,
-    /// A batch that the log did not accept, to be proposed again.
+    /// A batch that the log or a limit did not accept, to be proposed again.
     held: Option<Copied>,
     /// The sizes of the batches that are proposed but not applied.
     in_flight: VecDeque<usize>,
@@ -46,7 +50,7 @@ pub(super) struct Source {
     queue: Arc<Queue>,
     turns: Turns,
     /// The limit that stops the copying, if one does.
-    limit: Option<Reason>,
+    pub limit: Option<ApiError>,
     /// Present for an external origin.
     reachability: Option<Reachability>,
     /// The reason for the stall that was logged most recently.
@@ -114,6 +118,7 @@ impl Source {
         self.log(replica);
         self.charge();
         match self.held {
+            Some(_) if self.limit.is_some() => replica.now_ns() + LIMITED_NS,
             Some(_) => replica.now_ns() + BUSY_NS,
             None if waits_for_turn => replica.now_ns() + TURN_TIME.as_nanos() as i64,
             None => self.copier.next_deadline(),
@@ -132,6 +137,7 @@ impl Source {
     pub fn applied(&mut self, replica: &Replica, stalled: Option<ApiError>) {
         self.in_flight.pop_front();
         if stalled.is_some() {
+            self.limit = None;
             self.held.take_if(|copied| copied.note.is_none());
             let position = replica.read(|machine| self.copier.logged_position(machine));
             self.copier.begin_anew(replica.now_ns(), position, stalled);
@@ -346,7 +352,13 @@ impl Source {
         let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
         let (share, now) = (replica.memory_share(), Instant::now());
         let takes_turns = replica.env.contention.affects(share.account(), now);
-        while self.in_flight.len() < MAX_IN_FLIGHT && self.may_store(replica) {
+        // Batches take memory only when they are applied, so those in flight must not exceed what is left. A new subject
+        // takes several times the size of a small message.
+        let headroom = usize::try_from(share.headroom()).unwrap_or(usize::MAX);
+        max_bytes = max_bytes.min((headroom / 16).max(SMALL_BATCH_BYTES));
+        let window = (headroom / 4).max(8 * SMALL_BATCH_BYTES);
+        while self.in_flight.len() < MAX_IN_FLIGHT && self.in_flight.iter().sum::<usize>() < window
+        {
             if takes_turns {
                 let Ok(allowance) = self.turns.allowance(now, self.in_flight.is_empty()) else {
                     return false;
@@ -359,23 +371,46 @@ impl Source {
                 break;
             };
             copied.remembers_ids = !copied.is_gap && crate::replica::promotion::tracks_ids(replica);
-            if replica.propose(Action::Copy(copied.clone()), None).is_err() {
+            let admitted = self.admit(replica, &copied);
+            let mut head = copied.clone();
+            if admitted < copied.messages.len() {
+                head.messages.truncate(admitted);
+                head.up_to = head.messages.last().map_or(head.after, |last| last.seq);
+            }
+            let (size, up_to) = (size_of_batch(&head), head.up_to);
+            if self.limit.is_some() || replica.propose(Action::Copy(head), None).is_err() {
                 self.held = Some(copied);
                 break;
             }
-            self.in_flight.push_back(size_of_batch(&copied));
+            self.in_flight.push_back(size);
+            if admitted < copied.messages.len() {
+                copied.messages.drain(..admitted);
+                copied.after = up_to;
+                self.held = Some(copied);
+                break;
+            }
         }
         true
     }
 
-    /// Whether the limits allow storing. Records the moment when a limit begins to stop the copying.
-    fn may_store(&mut self, replica: &Replica) -> bool {
-        let limit = replica.check_copying().err();
-        if let Some(reason) = limit.filter(|_| self.limit != limit) {
-            replica.memory_share().refuse(reason, 1);
-        }
-        self.limit = limit;
-        limit.is_none()
+    /// How many of the batch's first messages a publisher could store. If it could store none, records the limit.
+    fn admit(&mut self, replica: &Replica, copied: &Copied) -> usize {
+        let messages = copied.messages.iter().map(|it| &it.message);
+        let mut checks = messages.clone().map(replica.message_check()).enumerate();
+        let refused = match replica.admits_all(messages) {
+            true => None,
+            false => checks.find_map(|(at, checked)| Some((at, checked.err()?))),
+        };
+        self.limit = match refused {
+            Some((0, reason)) => Some(replica.refusal(reason, usize::from(self.limit.is_none()))),
+            _ => None,
+        };
+        refused.map_or(copied.messages.len(), |(at, _)| at)
+    }
+
+    /// The messages that the copier has handed out, and that are not proposed yet.
+    pub fn held_messages(&self) -> u64 {
+        self.held.as_ref().map_or(0, |it| it.messages.len() as u64)
     }
 }
 

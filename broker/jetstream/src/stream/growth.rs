@@ -1,0 +1,111 @@
+//! What storing a message would add to a stream, less what it would remove. A leader admits publishes by that.
+
+use super::StreamMachine;
+use super::headers::PublishHeaders;
+use super::limits::limit;
+use super::publish::Rollup;
+use crate::Publish;
+use crate::config::{Discard, Storage};
+
+/// The headers and payload of the marker that deletes a key or an object fit into this.
+const MARKER_BYTES_MAX: usize = 1024;
+/// The longest history of a bucket. It bounds the markers of one key.
+const KV_HISTORY_MAX: u64 = 64;
+
+/// The net effect of a message on memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Growth {
+    /// It frees at least what it takes.
+    None,
+    /// It marks a deletion, or displaces an older message. That may take a little.
+    Turnover,
+    /// It adds an index entry, or replaces a somewhat smaller message.
+    Entry,
+    /// It adds a subject, a message id or a payload in memory.
+    State,
+}
+
+/// How a message relates to the stored ones of its subject.
+struct Replacement {
+    /// A message that it removes.
+    removed: Option<u64>,
+    /// It becomes the subject's only message.
+    removes_all: bool,
+    is_marker: bool,
+}
+
+impl StreamMachine {
+    pub fn growth(&self, message: &Publish) -> Growth {
+        if self.has_new_id(&message.headers) {
+            return Growth::State;
+        }
+        let (size, replacement) = (self.size_of(message), self.replacement(message));
+        let is_in_memory = self.config.storage == Storage::Memory;
+        let covers = |seq: u64, size: u64| !is_in_memory || self.stored_size(seq) >= size;
+        if let Some(replacement) = &replacement {
+            let nearly = size.saturating_sub(MARKER_BYTES_MAX as u64);
+            match replacement.removed {
+                Some(seq) if replacement.removes_all && covers(seq, size) => return Growth::None,
+                Some(seq) if covers(seq, size) => return Growth::Turnover,
+                _ if replacement.is_marker => return Growth::Turnover,
+                Some(seq) if covers(seq, nearly) => return Growth::Entry,
+                _ => {}
+            }
+        }
+        // Sizes vary, so a stream that is this close to `max_bytes` discards as much as it stores.
+        let state = self.store.state();
+        let rotates = self.config.discard == Discard::Old
+            && (limit(self.config.max_msgs).is_some_and(|max| state.messages >= max)
+                || limit(self.config.max_bytes)
+                    .is_some_and(|max| state.bytes + size > max - max / 64));
+        if rotates && replacement.is_some() && covers(state.first_seq, size) {
+            Growth::Turnover
+        } else if rotates || replacement.is_some() && !is_in_memory {
+            Growth::Entry
+        } else {
+            Growth::State
+        }
+    }
+
+    /// The bytes by which a message counts against storage quotas: its size, less that of the message it replaces. A
+    /// deletion marker is free.
+    pub fn added_bytes(&self, message: &Publish) -> u64 {
+        let removed = match self.replacement(message) {
+            Some(replacement) if replacement.is_marker => return 0,
+            replacement => replacement.and_then(|it| it.removed),
+        };
+        (self.size_of(message)).saturating_sub(removed.map_or(0, |seq| self.stored_size(seq)))
+    }
+
+    /// `None` if the message has a new subject, and removes nothing.
+    fn replacement(&self, message: &Publish) -> Option<Replacement> {
+        let subject = self.stored_subject(&message.subject);
+        let rollup = self.check_rollup(&PublishHeaders::parse(&message.headers));
+        let rollup = rollup.unwrap_or(Rollup::None);
+        let is_small = message.headers.len() + message.payload.len() <= MARKER_BYTES_MAX;
+        if rollup != Rollup::None {
+            let any = (rollup == Rollup::All).then(|| self.store.state().first_seq);
+            return Some(Replacement {
+                removed: Some(self.store.last_for(&subject).or(any)?),
+                removes_all: true,
+                is_marker: is_small,
+            });
+        }
+        let oldest = self.store.first_for(&subject)?;
+        let history = limit(self.config.max_msgs_per_subject);
+        let is_full = history.is_some_and(|max| self.store.subject_count(&subject) >= max);
+        Some(Replacement {
+            removed: is_full.then_some(oldest),
+            removes_all: history == Some(1),
+            is_marker: is_small
+                && message.payload.is_empty()
+                && history.is_some_and(|max| max <= KV_HISTORY_MAX)
+                && wire::headers::get(&message.headers, "KV-Operation").is_some(),
+        })
+    }
+
+    /// A message whose size cannot be read counts as freeing nothing.
+    fn stored_size(&self, seq: u64) -> u64 {
+        self.store.size_of(seq).ok().flatten().unwrap_or(0)
+    }
+}
