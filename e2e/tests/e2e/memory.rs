@@ -266,3 +266,18 @@ async fn a_copy_stops_where_a_publisher_would_reports_it_and_resumes() {
         until("/state/messages", 50 * 101).await;
     }
 }
+
+#[tokio::test]
+async fn the_largest_memory_stream_that_is_admitted_rotates() {
+    let files = TempDir::new().unwrap();
+    let (_broker, client, _) = start(&files, "jetstream: on", 256 * MIB).await;
+    let stream = |mib: u64| json!({"name": "S", "storage": "memory", "max_bytes": mib * MIB});
+    let refusal = client.try_api("STREAM.CREATE.S", stream(128)).await;
+    assert_eq!(refusal["error"]["err_code"], 10028);
+    client.create_stream(stream(127)).await;
+    let payload = "x".repeat(100_000);
+    for _ in 0..1500 {
+        let ack = client.request("S", "", &payload).await.json();
+        assert!(ack["error"].is_null(), "{ack}");
+    }
+}

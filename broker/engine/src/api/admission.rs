@@ -6,6 +6,7 @@ use cluster::assignment::{insufficient, probe};
 use cluster::candidates::required_tags;
 use cluster::meta_group::plan::Plan;
 use cluster::{Cluster, Registry};
+use consensus::NodeId;
 use jetstream::config::{Storage, validate_restore};
 use jetstream::consumer::CreateLimits;
 use jetstream::{ApiError, StreamConfig};
@@ -76,6 +77,9 @@ pub fn check(
         config,
         old,
     )?;
+    if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
+        return Err(insufficient(Storage::Memory));
+    }
     let share = env.memory.pool.share(account);
     let has_memory = match old {
         _ if !config_fits(&share, config, old) => Err(share.state_limit()),
@@ -188,6 +192,31 @@ fn decide(
         ));
     }
     Ok(Admitted::Fits)
+}
+
+/// Whether enough servers could fill a memory stream up to its `max_bytes`, beside their other reservations. A stream that
+/// cannot get there would refuse messages instead of discarding old ones.
+fn is_reachable(
+    env: &Env,
+    plan: &Plan<'_>,
+    config: &StreamConfig,
+    old: Option<&StreamConfig>,
+) -> bool {
+    // The allocator adds an eighth to each message.
+    let capacity = env.memory.pool.state_capacity() / 9 * 8;
+    let added = max_bytes(config).saturating_sub(old.map_or(0, max_bytes));
+    // Only this server's pool is known, so a server that offers more is assumed to have more.
+    let is_full = |(node, offered): &&(NodeId, u64)| {
+        let reserved = plan.load(*node).replicas.bytes(Storage::Memory);
+        *offered <= env.offer().max_memory_bytes && reserved + u128::from(added) > capacity.into()
+    };
+    let servers = match env.is_clustered() {
+        true => plan.memory_offers(),
+        false => vec![(env.node(), 0)],
+    };
+    // Placement reports a lack of servers.
+    let spare = servers.len().saturating_sub(replicas_of(config) as usize);
+    added == 0 || servers.iter().filter(is_full).count() <= spare
 }
 
 /// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.
