@@ -135,6 +135,7 @@ pub struct FileRecords {
     options: FileOptions,
     /// The end of the last block, not written yet.
     tail: Tail,
+    buffer_bytes_max: usize,
     lender: Option<borrow::Lender>,
     backlog: Arc<Backlog>,
     /// See [`MessageStore::defer_writes`](crate::MessageStore::defer_writes).
@@ -215,6 +216,7 @@ impl FileRecords {
             dir,
             options,
             tail: Tail::default(),
+            buffer_bytes_max: usize::MAX,
             lender: None,
             backlog: Arc::default(),
             defers_writes: false,
@@ -237,6 +239,10 @@ impl FileRecords {
             names_changed: false,
             doomed_bytes: [0; 2],
         }
+    }
+
+    fn write_size_bytes(&self) -> usize {
+        self.options.write_size_bytes.min(self.buffer_bytes_max)
     }
 
     /// Queues the tail for the last block's file.
@@ -298,7 +304,7 @@ impl FileRecords {
         if let Some(times) = &mut block.data.times {
             times.push(time_ns);
         }
-        if self.tail.len_bytes() >= self.options.write_size_bytes {
+        if self.tail.len_bytes() >= self.write_size_bytes() {
             self.flush(block);
         }
         if !self.defers_writes && self.backlog.bytes() > 0 {
@@ -368,6 +374,14 @@ impl Records for FileRecords {
         block.data.writer.iter().for_each(|writer| writer.finish());
     }
 
+    fn limit_buffer(&mut self, bytes: usize) {
+        self.buffer_bytes_max = bytes;
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        self.tail.memory_bytes()
+    }
+
     fn defer_writes(&mut self, is_on: bool) {
         self.defers_writes = is_on;
     }
@@ -375,7 +389,7 @@ impl Records for FileRecords {
     fn write(&mut self, block: &mut Block<Segment>, message: NewMessage<'_>) {
         let time_ns = message.time_ns;
         if self.write_borrowing(block, message).is_none() {
-            self.tail.push(message);
+            self.tail.push(message, self.write_size_bytes());
         }
         self.written(block, time_ns);
     }

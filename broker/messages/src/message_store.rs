@@ -42,6 +42,12 @@ pub trait MessageStore: Archival + Send + Sync {
     /// While this is on, appends do not wait for the disk. The caller then has to write the [backlog](Self::backlog).
     fn defer_writes(&mut self, is_on: bool);
 
+    /// Limits how many bytes of new messages are collected for one write.
+    fn limit_buffer(&mut self, bytes: usize);
+
+    /// The memory that collecting them takes. It is not part of [`memory_bytes`](Self::memory_bytes).
+    fn buffer_bytes(&self) -> usize;
+
     /// The queued writes, if there are enough to be worth a system call.
     fn backlog(&self) -> Option<&Arc<Backlog>>;
 

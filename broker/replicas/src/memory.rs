@@ -82,6 +82,10 @@ impl Memory {
         }
     }
 
+    pub(crate) fn server_share(&self) -> &Arc<Share> {
+        self.cache_charge.share()
+    }
+
     /// Charges the read cache, and shrinks it if its memory is needed elsewhere.
     pub fn fit_read_cache(&self) {
         let ceiling = usize::try_from(self.cache_charge.ceiling()).unwrap_or(usize::MAX);

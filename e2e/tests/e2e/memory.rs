@@ -281,3 +281,22 @@ async fn the_largest_memory_stream_that_is_admitted_rotates() {
         assert!(ack["error"].is_null(), "{ack}");
     }
 }
+
+#[tokio::test]
+async fn the_write_buffers_of_busy_streams_are_charged_and_bounded() {
+    let files = TempDir::new().unwrap();
+    let (broker, client, _) = start(&files, "jetstream: on", 64 * MIB).await;
+    let (payload, mut most) = ("x".repeat(10_000), 0);
+    for name in (0..150).map(|number| format!("S{number}")) {
+        client.create_stream(json!({"name": name})).await;
+        client
+            .send(format!("PUB {name} 10000\r\n{payload}\r\n").repeat(5))
+            .await;
+        assert_eq!(client.request(&name, "", "").await.json()["seq"], 6);
+        if name.ends_with('9') {
+            let charge = r#"weir_account_memory_bytes{account="(server)",purpose="queues"}"#;
+            most = most.max(broker.metric(charge).await.unwrap());
+        }
+    }
+    assert!((1..7 * MIB).contains(&most), "{most}");
+}

@@ -62,7 +62,7 @@ pub trait Maintenance: Records {
 
 impl Maintenance for FileRecords {
     fn backlog(&self) -> Option<&Arc<Backlog>> {
-        (self.backlog.bytes() >= self.options.write_size_bytes).then_some(&self.backlog)
+        (self.backlog.bytes() >= self.write_size_bytes()).then_some(&self.backlog)
     }
 
     fn plan_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {

@@ -24,12 +24,14 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    pub(super) fn push(&mut self, message: NewMessage<'_>) {
+    /// The tail is written when it reaches `write_size_bytes`, so a larger chunk would only take memory.
+    pub(super) fn push(&mut self, message: NewMessage<'_>, write_size_bytes: usize) {
         let (subject, headers) = (message.subject.len(), message.headers.len());
         let size_bytes = record::size_bytes(subject, headers, message.payload.len()) as usize;
         if self.chunk.capacity() < size_bytes {
             let next = self
                 .chunk_size_bytes
+                .min(write_size_bytes.next_power_of_two())
                 .clamp(CHUNK_SIZE_BYTES_MIN, CHUNK_SIZE_BYTES_MAX);
             self.chunk = BytesMut::with_capacity(next.max(size_bytes));
             self.chunk_size_bytes = next * 2;
@@ -47,6 +49,10 @@ impl Tail {
 
     pub(super) fn len_bytes(&self) -> usize {
         self.len_bytes
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.len_bytes + self.chunk_size_bytes / 2 + self.records.capacity() * size_of::<Bytes>()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -70,6 +70,14 @@ where
         self.records.set_command(command);
     }
 
+    fn limit_buffer(&mut self, bytes: usize) {
+        self.records.limit_buffer(bytes);
+    }
+
+    fn buffer_bytes(&self) -> usize {
+        self.records.buffer_bytes()
+    }
+
     fn defer_writes(&mut self, is_on: bool) {
         self.records.defer_writes(is_on);
     }

@@ -60,6 +60,12 @@ pub trait Records: Send + Sync {
 
     fn defer_writes(&mut self, _is_on: bool) {}
 
+    fn limit_buffer(&mut self, _bytes: usize) {}
+
+    fn buffer_bytes(&self) -> usize {
+        0
+    }
+
     /// Keeps a message that the index just added to the end of this block.
     fn write(&mut self, block: &mut Block<Self::Data>, message: NewMessage<'_>);
 

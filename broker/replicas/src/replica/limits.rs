@@ -16,11 +16,17 @@ use crate::memory;
 /// The consumers that a stream may add while its account is overdrawn, and the emergency memory of each.
 const EMERGENCY_CONSUMERS_MAX: usize = 32;
 const EMERGENCY_CONSUMER_BYTES: u64 = 16 << 10;
+/// A stream's write size while memory is short.
+const SMALL_WRITE_BYTES: usize = 8 << 10;
+/// A write buffer is charged in whole steps of this size. The fixed charge of a stream covers the remainder.
+const BUFFER_STEP_BYTES: usize = 32 << 10;
 
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
     /// The memory charged for the replica's state.
     pub(super) memory: Holding,
+    /// The store's write buffer. The server chooses its size, so the account is not charged.
+    buffer: Holding,
     /// The consumers that were added while the account was overdrawn, by name.
     emergency_consumers: Mutex<Vec<(String, Holding)>>,
     storage: RwLock<Share>,
@@ -32,10 +38,25 @@ impl Admission {
     pub(super) fn new(env: &Env, account: &str) -> Admission {
         Admission {
             memory: env.memory.pool.share(account).holding(Purpose::State),
+            buffer: env.memory.server_share().holding(Purpose::Queues),
             emergency_consumers: Mutex::default(),
             storage: RwLock::default(),
             batches: env.batches.fast(account),
         }
+    }
+
+    /// Streams write in small pieces once all write buffers together take a quarter of what is free.
+    pub(super) fn buffer_limit(&self) -> usize {
+        let share = self.buffer.share();
+        match share.queued() < share.pool().free() / 4 {
+            true => usize::MAX,
+            false => SMALL_WRITE_BYTES,
+        }
+    }
+
+    pub(super) fn charge_buffer(&self, machine: &StreamMachine) {
+        let steps = machine.store().buffer_bytes() / BUFFER_STEP_BYTES;
+        self.buffer.set((steps * BUFFER_STEP_BYTES) as u64);
     }
 
     /// The storage quotas that the stream counts towards.
@@ -75,6 +96,7 @@ impl Replica {
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
         let bytes = memory::idle_stream_bytes(self.env.is_clustered());
         self.admission.memory.set(bytes + machine.memory_bytes());
+        self.admission.charge_buffer(machine);
         self.env.memory.watch(self.memory_share());
     }
 

@@ -58,6 +58,10 @@ pub(super) struct Outcome<'a> {
 }
 
 impl Observer for Outcome<'_> {
+    fn buffer_limit(&self) -> usize {
+        self.replica.admission.buffer_limit()
+    }
+
     fn begin(&mut self, machine: &StreamMachine) {
         self.before = Sizes::of(machine);
     }
@@ -136,6 +140,7 @@ impl Observer for Outcome<'_> {
             replica.charge_memory(machine);
         }
         let admission = &replica.admission;
+        admission.charge_buffer(machine);
         admission.batches.set(machine.open_batch_count());
         if after.bytes != before.bytes {
             admission.count_stored(before.bytes, after.bytes, self.is_leader);

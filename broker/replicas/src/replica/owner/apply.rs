@@ -40,6 +40,9 @@ pub(in crate::replica) enum Failure {
 pub(in crate::replica) trait Observer {
     fn begin(&mut self, machine: &StreamMachine);
 
+    /// The limit of the store's write buffer.
+    fn buffer_limit(&self) -> usize;
+
     /// Takes the effects of a command.
     fn applied(
         &mut self,
@@ -66,6 +69,10 @@ impl Owner {
     ) -> Option<Blocked> {
         let mut state = self.write();
         observer.begin(&state.machine);
+        state
+            .machine
+            .store_mut()
+            .limit_buffer(observer.buffer_limit());
         state.machine.store_mut().defer_writes(true);
         let (mut blocked, mut effects) = (None, Vec::new());
         while blocked.is_none()
