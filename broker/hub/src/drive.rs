@@ -40,7 +40,7 @@ pub(crate) use self::memory::InboundBudget;
 use self::{
     backpressure::{PausedSubscriptions, Waiter},
     memory::{Charges, Grant},
-    pacing::READ_BYTES_MAX,
+    pacing::{Pacing, READ_BYTES_MAX},
     socket::{read_some, write_through},
 };
 use crate::{
@@ -159,10 +159,7 @@ pub(crate) struct Driver<P> {
     leftover: Vec<u8>,
     /// Bytes `leftover` must grow to before parsing it again makes sense.
     needed: usize,
-    /// The limit of the next read.
-    read_bytes: usize,
-    /// The bytes that have met a lagging subscriber since the last stall.
-    unpaced_bytes: usize,
+    pacing: Pacing,
     /// `leftover` may hold complete operations, and must be processed before the next read.
     unread: bool,
     is_paused: bool,
@@ -187,8 +184,7 @@ impl<P: Protocol> Driver<P> {
             transport: endpoint.transport,
             leftover: Vec::new(),
             needed: 0,
-            read_bytes: READ_BYTES_MAX,
-            unpaced_bytes: 0,
+            pacing: Pacing::new(),
             unread: false,
             is_paused: false,
             waiting: None,
@@ -457,7 +453,7 @@ impl<P: Protocol> Driver<P> {
         // Logging every operation of a long read would keep the worker from other connections and their pings.
         let read_bytes = match budget.is_tight() || protocol_log::is_enabled() {
             true => SMALL_READ_BYTES,
-            false => self.read_bytes,
+            false => self.pacing.read_bytes,
         };
         SCRATCH.with_borrow_mut(|scratch| {
             scratch.clear();
@@ -589,18 +585,13 @@ impl<P: Protocol> Driver<P> {
         if !self.protocol.stalls_on_slow_consumers() {
             return;
         }
-        self.read_bytes = pacing::next_read_bytes(self.read_bytes, lag);
-        self.unpaced_bytes += if lag == Lag::None { 0 } else { sent };
-        // A stall has a minimum length, so reads that the broker has cut short are added up.
-        let is_cut_short = || self.unread || self.protocol.inbound_budget().is_tight();
-        if lag == Lag::None || self.unpaced_bytes < pacing::READ_BYTES_MIN && is_cut_short() {
-            return;
-        }
-        let sent = std::mem::take(&mut self.unpaced_bytes);
         if lag == Lag::Critical {
             self.connection.stalls.fetch_add(1, Ordering::Relaxed);
         }
-        if let Some(pause) = pacing::pause(lag, sent) {
+        if let Some(pause) = self
+            .pacing
+            .after_read(lag, sent, || self.connection.age_us())
+        {
             self.wait(pause);
         }
     }

@@ -192,7 +192,10 @@ async fn can_be_emptied(broker: &Broker) {
     for (key, headers) in [
         ("key.0", ""),
         ("key.1", "NATS/1.0\r\nKV-Operation: DEL\r\n\r\n"),
-        ("key.2", "NATS/1.0\r\nKV-Operation: PURGE\r\nNats-Rollup: sub\r\n\r\n"),
+        (
+            "key.2",
+            "NATS/1.0\r\nKV-Operation: PURGE\r\nNats-Rollup: sub\r\n\r\n",
+        ),
     ] {
         let ack = client.request(key, headers, "").await.json();
         assert!(ack["error"].is_null(), "{key}: {ack}");
