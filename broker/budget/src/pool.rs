@@ -45,6 +45,10 @@ pub enum Purpose {
     Backlogs,
     /// Anything that can be computed or read again.
     Caches,
+    /// The part of the backlogs that consumers have delivered. The pool does not count it again.
+    Deliveries,
+    /// The part of the queues that mirrors and sources have proposed. The pool does not count it again.
+    Copies,
 }
 
 /// How close an account's state is to its limit. The names are part of the peer protocol.
@@ -225,7 +229,7 @@ pub struct Share {
     pool: Arc<Pool>,
     account: Box<str>,
     /// The bytes in use, indexed by [`Purpose`].
-    used: [AtomicU64; 5],
+    used: [AtomicU64; 7],
     /// The part of its queues that has stalled.
     pub(crate) stalled: AtomicU64,
     /// The sessions and state that it has added since the pool was down to its reserve.
@@ -417,12 +421,15 @@ impl Share {
     #[inline]
     fn count(&self, purpose: Purpose, change: u64) {
         self.used[purpose as usize].fetch_add(change, Relaxed);
+        if matches!(purpose, Purpose::Deliveries | Purpose::Copies) {
+            return;
+        }
         let before = self.pool.used.fetch_add(change, Relaxed);
         match purpose {
-            Purpose::Queues => {}
             Purpose::Backlogs => _ = self.pool.backlogged.fetch_add(change, Relaxed),
             Purpose::Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
             Purpose::Sessions | Purpose::State => self.count_overdraft(before, change as i64),
+            _ => {}
         }
         if purpose == Purpose::Sessions && ((change as i64) < 0 || self.is_overdrawn()) {
             self.count_emergency(change as i64);
@@ -498,7 +505,7 @@ impl Holding {
             Purpose::Sessions => share.admits_session(Priority::Ordinary),
             Purpose::State => share.headroom() > 0,
             Purpose::Queues => self.amount() < QUEUE_FLOOR_BYTES || !share.is_flooded(),
-            Purpose::Backlogs => true,
+            Purpose::Backlogs | Purpose::Deliveries | Purpose::Copies => true,
             // All caches share a twelfth of the pool. An account may take at most half of what the others leave of
             // that.
             Purpose::Caches => {
@@ -520,7 +527,7 @@ impl Holding {
         let available = match self.purpose {
             Purpose::Sessions | Purpose::State => own + share.headroom(),
             Purpose::Queues => share.queue_limit().saturating_sub(others(share.queued())),
-            Purpose::Backlogs => own + pool.free(),
+            Purpose::Backlogs | Purpose::Deliveries | Purpose::Copies => own + pool.free(),
             Purpose::Caches => pool.state_capacity().saturating_sub(others(pool.used())),
         };
         available / 2

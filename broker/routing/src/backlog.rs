@@ -3,9 +3,12 @@
 //! As a connection's backlog approaches `max_pending`, consumers wait and publishers are slowed down. Beyond that limit
 //! the connection is closed, as in nats-server. The same happens earlier if all backlogs together use up the free memory.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use budget::{Evictable, Share};
+use budget::{Drain, Evictable, Share, Ticket};
 use subject::Location;
 use wire::CloseReason;
 
@@ -18,7 +21,7 @@ use crate::{
         delivery::OriginKind,
         subscription::{Sub, Target},
     },
-    outbound::{CHUNK_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
+    outbound::{CHUNK_BYTES, CONGESTED_BYTES, NEGLIGIBLE_BYTES, Outbound, WriteTimeout, Writer},
 };
 
 /// A small backlog is checked only each time it grows by this many bytes, so that a single message touches no shared
@@ -28,8 +31,8 @@ const CHECK_STEP_BYTES: usize = 16 * 1024;
 const BEHIND_SHARE: usize = 32;
 /// A publisher is slowed down heavily when a target's backlog exceeds this fraction of `max_pending`.
 const CRITICAL_SHARE: (usize, usize) = (3, 4);
-/// JetStream waits for a connection whose unsent bytes exceed this, or a quarter of its limit if that is less.
-const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
+/// Publishers do not wait for a link that has accepted nothing for this long.
+const LINK_STALL: Duration = Duration::from_secs(2);
 
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,7 +79,9 @@ fn is_congested(sub: &Sub) -> bool {
         Target::Service(_) => return false,
     };
     let out = target.out.lock();
-    out.pending() > CONGESTED_BYTES.min(target.max_pending / 4) || holds_scarce_memory(&out)
+    out.pending() > CONGESTED_BYTES.min(target.max_pending / 4)
+        || holds_scarce_memory(&out)
+        || out.share().must_defer_deliveries()
 }
 
 fn holds_scarce_memory(out: &Outbound) -> bool {
@@ -131,10 +136,33 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
     })
 }
 
+/// What a publisher waits for if a route or gateway is short of memory. Evicting the link instead would lose the messages
+/// of other accounts.
+pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Ticket> {
+    let pending = out.pending() as u64;
+    (out.writer == Writer::Blocked && link.is_shared() && holds_scarce_memory(out))
+        .then(|| Ticket::new(link.clone(), out.offset() - pending / 8 * 7, pending, true))
+}
+
+impl Drain for Connection {
+    fn drained(&self) -> u64 {
+        let out = self.out.lock();
+        let since = out.stuck_since(WriteTimeout::Retry);
+        match self.is_closed() || since.is_some_and(|it| it.elapsed() >= LINK_STALL) {
+            true => u64::MAX,
+            false => out.offset() - out.pending() as u64,
+        }
+    }
+}
+
 impl Evictable for Connection {
     fn lag(&self) -> Option<(Arc<Share>, u64)> {
         let out = self.out.lock();
-        Some((out.share().clone(), out.lag()?))
+        // Closing a link that accounts share costs all of them messages, so clients go first.
+        Some((
+            out.share().clone(),
+            out.lag()? * u64::from(!self.is_shared()),
+        ))
     }
 
     fn evict(&self) {
@@ -156,7 +184,9 @@ fn has_backlog(out: &Outbound, target: &Connection) -> bool {
 /// Whether the target is about to be closed, so that publishers stall or its messages are dropped.
 pub(crate) fn is_critical(out: &Outbound, target: &Connection) -> bool {
     out.pending() > target.max_pending / CRITICAL_SHARE.1 * CRITICAL_SHARE.0
-        || out.writer == Writer::Blocked && out.share().is_near_eviction()
+        || out.writer == Writer::Blocked
+            && out.pending() > CHUNK_BYTES
+            && out.share().is_near_eviction()
 }
 
 impl Connection {

@@ -3,7 +3,7 @@
 //! A client is paused with a [`Ticket`]. A link that carries the messages of many clients is never paused: the server at
 //! its other end gets a [`Notice`], and pauses those of its publishers that send to that subscription.
 //!
-//! Only queues inside the broker issue tickets. A subscriber causes no more than the bounded stall for its [`Lag`].
+//! Only queues inside or between brokers issue tickets. A subscriber causes only the bounded stall for its [`Lag`].
 
 use std::{
     cell::{Cell, RefCell},

@@ -30,6 +30,8 @@ const POOL_CHUNK_MAX_BYTES: usize = 2 * CHUNK_BYTES;
 const FIRST_CHUNK_BYTES: usize = 1024;
 /// A shorter queue is neither charged nor evicted. That keeps shared counters off the path of a request.
 pub(crate) const NEGLIGIBLE_BYTES: usize = 4 * 1024;
+/// JetStream waits for a connection whose unsent bytes exceed this, or a quarter of its limit if that is less.
+pub(crate) const CONGESTED_BYTES: usize = 2 * 1024 * 1024;
 
 thread_local! {
     static POOL: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
@@ -89,6 +91,8 @@ pub struct Outbound {
     /// The memory charge for `capacity`. It is not updated while the queue holds only a few bytes that are about to be
     /// written.
     memory: Holding,
+    /// The part of it that consumers may have caused.
+    deliveries: Holding,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
     /// The connection was closed for its account's memory rather than for `max_pending`.
@@ -117,6 +121,7 @@ impl Outbound {
         Outbound {
             capacity: 0,
             memory: share.holding(Purpose::Backlogs),
+            deliveries: share.holding(Purpose::Deliveries),
             next_check: 0,
             lacked_memory: false,
             buffered: 0,
@@ -144,6 +149,7 @@ impl Outbound {
 
     pub fn charge_to(&mut self, share: &Arc<Share>) {
         self.memory.move_to(share);
+        self.deliveries.move_to(share);
     }
 
     pub(crate) fn set_total(&mut self, total: Option<Arc<Tally>>) {
@@ -329,6 +335,10 @@ impl Outbound {
     }
 
     pub(crate) fn charge(&self) {
+        if self.consumer_deliveries > 0 {
+            self.deliveries
+                .set(self.capacity.min(CONGESTED_BYTES) as u64);
+        }
         let chunks = self.full.len() * size_of::<Chunk>();
         self.memory
             .set((self.capacity + chunks + self.buffered) as u64);
@@ -445,6 +455,7 @@ impl Outbound {
         self.capacity = 0;
         self.buffered = 0;
         self.memory.set(0);
+        self.deliveries.set(0);
     }
 }
 

@@ -94,6 +94,11 @@ impl Share {
         self.used(Purpose::Backlogs) / 3 >= self.free_for_backlogs()
     }
 
+    /// Whether consumers' deliveries alone come near the limit, so that even an idle reader has to wait for its turn.
+    pub fn must_defer_deliveries(&self) -> bool {
+        self.used(Purpose::Deliveries) > self.pool.backlogs_and_limit().1 / 3 * 2
+    }
+
     /// Never zero, so that an account that holds little is unaffected by the backlogs of others.
     fn free_for_backlogs(&self) -> u64 {
         let (backlogged, limit) = self.pool.backlogs_and_limit();

@@ -8,7 +8,7 @@ use wire::{Field, oversized::Oversized};
 
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size};
 use crate::{
-    backlog::settle,
+    backlog::{link_ticket, settle},
     backpressure,
     batch::{
         self,
@@ -191,7 +191,11 @@ fn send_on<F: MaybeTrace>(
     out.messages += 1;
     out.bytes += message.body.len() as u64;
     let must_flush = settle(&mut out, connection);
+    let ticket = link_ticket(&out, connection);
     drop(out);
+    if let (Some(sub), Some(ticket)) = (hop.sub, ticket) {
+        backpressure::hold_back(message, sub, ticket);
+    }
     if let Some(trace) = traced.trace() {
         trace.forwarded(connection);
     }
