@@ -77,13 +77,14 @@ impl Queue {
         self.memory.amount()
     }
 
-    /// False if the account's queues are flooded. A stalled queue may use all free memory but the pool's reserve.
+    /// False if the account's queues are flooded. A stalled queue may use all free memory but the pool's reserve,
+    /// and at least half of it.
     #[inline]
     pub fn try_push(&self, bytes: u64) -> bool {
         let (share, pool) = (self.share(), self.share().pool());
         let fits = self.bytes() < QUEUE_FLOOR_BYTES
             || match self.is_stalled() {
-                true => pool.free() > pool.reserve(),
+                true => pool.free() > pool.reserve().min(share.stalled.load(Relaxed)),
                 false => !share.is_flooded(),
             };
         if fits {
@@ -234,6 +235,11 @@ mod tests {
         while stalled.try_push(KIB) {}
         assert_eq!(stalled.bytes(), 13_000 * KIB);
         assert!(other.try_push(1000 * KIB) && other.ticket().is_none());
+        let neighbour = Queue::new(&pool.share("B"), 4096 * KIB);
+        neighbour.push(KIB);
+        pool.tick(Duration::from_millis(STALL_MS));
+        while neighbour.try_push(KIB) {}
+        assert_eq!(neighbour.bytes(), 1000 * KIB);
         drop(stalled);
         assert_eq!(other.share().queued(), 1000 * KIB);
     }
