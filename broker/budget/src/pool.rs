@@ -316,10 +316,15 @@ impl Share {
 
     /// Whether the overdraft exceeds what is left of the reserve, counting at most half of the reserve and at least the
     /// floor. Queues do not count, so that a burst of one account does not block others.
-    pub fn is_overdrawn(&self) -> bool {
+    fn is_overdrawn(&self) -> bool {
         let pool = &*self.pool;
         let left = pool.limit.saturating_sub(pool.retained.load(Relaxed));
         self.overdraft() > left.min(pool.reserve() / 2).max(pool.floor())
+    }
+
+    /// Whether the account's own growth has taken the whole reserve, and more than the pool has.
+    pub fn has_overrun_pool(&self) -> bool {
+        self.pool.is_overrun() && self.overdraft() > self.pool.reserve()
     }
 
     pub fn pressure(&self) -> Pressure {

@@ -206,8 +206,8 @@ async fn can_be_emptied(broker: &Broker) {
     client.api("STREAM.DELETE.KEYS", json!(null)).await;
 }
 
-fn purgeable_bucket(storage: &str, history: u64) -> Value {
-    json!({"name": "KEYS", "subjects": ["key.>"], "storage": storage, "max_msgs_per_subject": history, "allow_rollup_hdrs": true})
+fn purgeable_bucket(storage: &str) -> Value {
+    json!({"name": "KEYS", "subjects": ["key.>"], "storage": storage, "max_msgs_per_subject": 1, "allow_rollup_hdrs": true})
 }
 
 #[tokio::test]
@@ -220,7 +220,7 @@ async fn a_full_bucket_can_be_emptied_at_each_limit() {
     for (limit, storage) in limits.iter().flat_map(|it| [(it, "memory"), (it, "file")]) {
         let files = TempDir::new().unwrap();
         let (broker, client, _) = start(&files, limit, 32 * MIB).await;
-        client.create_stream(purgeable_bucket(storage, 1)).await;
+        client.create_stream(purgeable_bucket(storage)).await;
         add_keys(&client, 200).await.expect("a refusal");
         can_be_emptied(&broker).await;
     }
@@ -230,7 +230,7 @@ async fn a_full_bucket_can_be_emptied_at_each_limit() {
 async fn a_broker_that_restarts_above_its_limit_can_be_emptied() {
     let files = TempDir::new().unwrap();
     let (broker, client, neighbour) = start(&files, "jetstream: on", 256 * MIB).await;
-    client.create_stream(purgeable_bucket("file", 1)).await;
+    client.create_stream(purgeable_bucket("file")).await;
     neighbour.create_stream(json!({"name": "ORDERS"})).await;
     assert_eq!(add_keys(&client, 100).await, None);
     broker.stop().await;

@@ -7,10 +7,10 @@ use super::publish::Rollup;
 use crate::Publish;
 use crate::config::{Discard, Storage};
 
-/// The headers and payload of the marker that deletes a key or an object fit into this.
-const MARKER_BYTES_MAX: usize = 1024;
-/// The longest history of a bucket. It bounds the markers of one key.
-const KV_HISTORY_MAX: u64 = 64;
+/// The headers of the marker that deletes a key fit into this.
+const MARKER_BYTES_MAX: usize = 128;
+/// A value in memory that grows by more than this counts as new state.
+const SMALL_GROWTH_BYTES: u64 = 1024;
 
 /// The net effect of a message on memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +31,7 @@ struct Replacement {
     removed: Option<u64>,
     /// It becomes the subject's only message.
     removes_all: bool,
+    /// It purges a key, or deletes one that has a value. Further markers count in full, or they could fill the stream.
     is_marker: bool,
 }
 
@@ -43,7 +44,7 @@ impl StreamMachine {
         let is_in_memory = self.config.storage == Storage::Memory;
         let covers = |seq: u64, size: u64| !is_in_memory || self.stored_size(seq) >= size;
         if let Some(replacement) = &replacement {
-            let nearly = size.saturating_sub(MARKER_BYTES_MAX as u64);
+            let nearly = size.saturating_sub(SMALL_GROWTH_BYTES);
             match replacement.removed {
                 Some(seq) if replacement.removes_all && covers(seq, size) => return Growth::None,
                 Some(seq) if covers(seq, size) => return Growth::Turnover,
@@ -82,13 +83,14 @@ impl StreamMachine {
         let subject = self.stored_subject(&message.subject);
         let rollup = self.check_rollup(&PublishHeaders::parse(&message.headers));
         let rollup = rollup.unwrap_or(Rollup::None);
-        let is_small = message.headers.len() + message.payload.len() <= MARKER_BYTES_MAX;
+        let is_marker = is_marker(&message.headers, &message.payload)
+            && (rollup != Rollup::None || !self.is_deleted(&subject));
         if rollup != Rollup::None {
             let any = (rollup == Rollup::All).then(|| self.store.state().first_seq);
             return Some(Replacement {
                 removed: Some(self.store.last_for(&subject).or(any)?),
                 removes_all: true,
-                is_marker: is_small,
+                is_marker,
             });
         }
         let oldest = self.store.first_for(&subject)?;
@@ -97,15 +99,26 @@ impl StreamMachine {
         Some(Replacement {
             removed: is_full.then_some(oldest),
             removes_all: history == Some(1),
-            is_marker: is_small
-                && message.payload.is_empty()
-                && history.is_some_and(|max| max <= KV_HISTORY_MAX)
-                && wire::headers::get(&message.headers, "KV-Operation").is_some(),
+            is_marker,
         })
+    }
+
+    fn is_deleted(&self, subject: &[u8]) -> bool {
+        let last = self
+            .store
+            .last_for(subject)
+            .and_then(|seq| self.store.get(seq).ok()?);
+        last.is_some_and(|last| is_marker(&last.headers, &last.payload))
     }
 
     /// A message whose size cannot be read counts as freeing nothing.
     fn stored_size(&self, seq: u64) -> u64 {
         self.store.size_of(seq).ok().flatten().unwrap_or(0)
     }
+}
+
+fn is_marker(headers: &[u8], payload: &[u8]) -> bool {
+    payload.is_empty()
+        && headers.len() <= MARKER_BYTES_MAX
+        && wire::headers::get(headers, "KV-Operation").is_some()
 }

@@ -131,7 +131,7 @@ impl Replica {
         let share = self.memory_share();
         let lacks_memory = match growth {
             Growth::None => false,
-            Growth::Turnover => share.pool().is_overrun() && share.is_overdrawn(),
+            Growth::Turnover => share.has_overrun_pool(),
             Growth::Entry => pressure == Pressure::Overdrawn,
             Growth::State => pressure >= Pressure::Exhausted,
         };

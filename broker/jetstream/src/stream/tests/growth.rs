@@ -28,6 +28,7 @@ fn growth_is_never_underestimated_and_deletions_are_always_cheap() {
             Growth::State
         );
         fixture.put("key");
+        let mut has_value = true;
         for (headers, size) in [operations[pair / count], operations[pair % count]] {
             let payload = "x".repeat(size);
             let (next, machine) = (message("key", headers, &payload), &fixture.machine);
@@ -35,7 +36,8 @@ fn growth_is_never_underestimated_and_deletions_are_always_cheap() {
             let before = machine.store().bytes();
             fixture.publish("key", headers, &payload).unwrap();
             let added = fixture.machine.store().bytes().saturating_sub(before);
-            let is_free = added == 0 || !headers.is_empty();
+            let is_free = added == 0 || headers == PURGE || headers == DELETE && has_value;
+            has_value = headers.is_empty();
             assert_eq!(growth <= Growth::Turnover, is_free, "{history} {pair}");
             assert_eq!(counted, if is_free { 0 } else { added });
             assert!(growth > Growth::None || added == 0);
