@@ -265,6 +265,12 @@ async fn a_copy_stops_where_a_publisher_would_reports_it_and_resumes() {
         };
         until(&format!("{info}/error/err_code"), 10028).await;
         broker.logs("raise its max_state").await;
+        e2e::until("it has freed its queue", async || {
+            let queues = r#"weir_account_memory_bytes{account="A",purpose="queues"}"#;
+            let bytes = broker.metric(queues).await;
+            bytes.filter(|bytes| *bytes < MIB / 4).ok_or(bytes)
+        })
+        .await;
         broker.reconfigure(&accounts(&quota("100MB")));
         until("/state/messages", 50 * 101).await;
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use budget::{Queue, Reason, Ticket};
+use budget::{Holding, Purpose, Queue, Reason, Ticket};
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::command::{Action, Copied, OriginNote};
@@ -32,6 +32,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = 192;
 const BUSY_NS: i64 = 10_000_000;
 /// The same for a batch that a limit has refused.
 const LIMITED_NS: i64 = 100_000_000;
+const SUSPEND_AFTER_NS: i64 = 1_000_000_000;
 /// The size of a batch when the account can add little or no state.
 const SMALL_BATCH_BYTES: usize = 64 << 10;
 
@@ -45,7 +46,11 @@ pub(super) struct Source {
     /// A batch that the log or a limit did not accept, to be proposed again.
     held: Option<Copied>,
     /// The sizes of the batches that are proposed but not applied.
-    in_flight: VecDeque<usize>,
+    in_flight: VecDeque<Holding>,
+    /// The source has let go of its origin, until the limit admits the batch that it holds.
+    is_suspended: bool,
+    /// When it last ran without being stopped by a limit.
+    copied_ns: i64,
     /// Accounts for the memory of messages from their arrival until they are applied.
     queue: Arc<Queue>,
     turns: Turns,
@@ -99,6 +104,8 @@ impl Source {
             deliveries: None,
             probes: Vec::new(),
             held: None,
+            is_suspended: false,
+            copied_ns: 0,
             in_flight: VecDeque::new(),
             queue: Queue::new(replica.memory_share(), WINDOW_BYTES),
             turns: Turns::of_stream(),
@@ -111,6 +118,10 @@ impl Source {
     /// Does all work that is possible now. Returns the time at which the source must run again.
     pub fn run(&mut self, replica: &Replica, waker: &Waker) -> i64 {
         subject::work::add(1);
+        if self.stays_suspended(replica) {
+            self.charge();
+            return replica.now_ns() + LIMITED_NS;
+        }
         self.receive(replica.now_ns());
         self.follow_link(replica, waker);
         self.send(replica, waker);
@@ -125,9 +136,30 @@ impl Source {
         }
     }
 
+    /// Suspends a source that a limit has stopped for a while, which frees its queue. It resumes at the stored position.
+    fn stays_suspended(&mut self, replica: &Replica) -> bool {
+        if self.limit.is_none() || !self.in_flight.is_empty() {
+            self.copied_ns = replica.now_ns();
+            return false;
+        }
+        let is_stopped = replica.now_ns() >= self.copied_ns + SUSPEND_AFTER_NS;
+        if is_stopped && !std::mem::replace(&mut self.is_suspended, true) {
+            let position = replica.read(|machine| self.copier.logged_position(machine));
+            self.copier.begin_anew(replica.now_ns(), position, None);
+            (self.deliveries, self.answers, self.probes) = (None, None, Vec::new());
+            self.arrived = Arc::default();
+        }
+        if let Some(held) = self.held.take_if(|_| self.is_suspended) {
+            self.is_suspended = self.admit(replica, &held) == 0;
+            self.held = self.is_suspended.then_some(held);
+        }
+        self.is_suspended
+    }
+
     fn charge(&self) {
         let held = self.held.as_ref().map_or(0, size_of_batch);
-        let taken = self.copier.waiting_bytes() + held + self.in_flight.iter().sum::<usize>();
+        let in_flight = self.in_flight.iter().map(Holding::amount).sum::<u64>();
+        let taken = self.copier.waiting_bytes() + held + in_flight as usize;
         let arrived = self.arrived.0.lock();
         self.queue.set((arrived.bytes + taken) as u64);
     }
@@ -356,9 +388,14 @@ impl Source {
         // takes several times the size of a small message.
         let headroom = usize::try_from(share.headroom()).unwrap_or(usize::MAX);
         max_bytes = max_bytes.min((headroom / 16).max(SMALL_BATCH_BYTES));
-        let window = (headroom / 4).max(8 * SMALL_BATCH_BYTES);
-        while self.in_flight.len() < MAX_IN_FLIGHT && self.in_flight.iter().sum::<usize>() < window
-        {
+        let window = (headroom / 4).max(8 * SMALL_BATCH_BYTES) as u64;
+        while self.in_flight.len() < MAX_IN_FLIGHT {
+            // The account's sources share the window, but a stuck one must not stop the others.
+            match (share.used(Purpose::Copies) < window, self.in_flight.len()) {
+                (true, _) => {}
+                (false, 0) => max_bytes = max_bytes.min(SMALL_BATCH_BYTES),
+                (false, _) => break,
+            }
             if takes_turns {
                 let Ok(allowance) = self.turns.allowance(now, self.in_flight.is_empty()) else {
                     return false;
@@ -382,7 +419,9 @@ impl Source {
                 self.held = Some(copied);
                 break;
             }
-            self.in_flight.push_back(size);
+            let proposed = share.holding(Purpose::Copies);
+            proposed.set(size as u64);
+            self.in_flight.push_back(proposed);
             if admitted < copied.messages.len() {
                 copied.messages.drain(..admitted);
                 copied.after = up_to;
