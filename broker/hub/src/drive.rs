@@ -568,10 +568,12 @@ impl<P: Protocol> Driver<P> {
             let paused = self.paused_subscriptions.get_or_insert_default();
             paused.pause(&self.connection, notice);
         }
-        // A link that accounts share never waits. A leafnode link belongs to one account, so it waits unless it can ask
-        // its peer to pause the publishers and the ticket is not urgent.
+        // A link that accounts share never waits. A leafnode that has been sent notices waits only when memory is short,
+        // because it may ignore them.
+        let share = self.connection.out.lock().share().clone();
         let waits = |ticket: &budget::Ticket| {
-            !self.connection.is_shared() && (ticket.is_urgent || !sends_notices)
+            let is_scarce = share.is_congested() || ticket.backlog > share.queue_limit() / 2;
+            !self.connection.is_shared() && (is_scarce || !sends_notices)
         };
         if let Some(ticket) = feedback.ticket.filter(waits) {
             self.waiter = Some(Box::new(Waiter::new(ticket)));

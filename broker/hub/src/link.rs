@@ -16,7 +16,11 @@ use std::{
     time::Duration,
 };
 
-use routing::{backpressure, batch, connection::Connection, protocol_log};
+use routing::{
+    backpressure, batch,
+    connection::{Connection, traits},
+    protocol_log,
+};
 use wire::{
     Error, ServerInfo, encode,
     route::{Message, Op, Parsed},
@@ -90,7 +94,8 @@ pub(crate) trait LinkSession {
             if connection.is_closed() {
                 break Next::Close;
             }
-            if batch::must_yield() || !connection.is_shared() && backpressure::must_stop() {
+            let waits = || !connection.is_shared() && !connection.has_trait(traits::NOTICES);
+            if backpressure::must_stop() && (batch::must_yield() || waits()) {
                 break Next::Backpressure;
             }
         };
