@@ -9,10 +9,10 @@ import resource
 import shutil
 import sys
 
-from weirkit import MemoryCgroup, clean_up_on_sigterm, output
+from weirkit import clean_up_on_sigterm, limited, output
 
 import trial
-from brokers import MIB, Cell
+from brokers import Cell
 from trial import COUNTED, REFERENCE, WEIR, Result, Workload
 
 MEMORY_MIB, BROKERS, DISKS = (256, 1024), (1, 3), ("fast", "slow")
@@ -66,13 +66,7 @@ def prepare_machine(options: argparse.Namespace) -> None:
     if open_files < MIN_OPEN_FILES:
         sys.exit(f"the hard limit of open files is {open_files}; the suite needs {MIN_OPEN_FILES}")
     resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
-    try:
-        with MemoryCgroup("probe", min(MEMORY_MIB) * MIB):
-            pass
-    except OSError as error:
-        sys.exit(f"cannot create a memory cgroup, which usually needs root: {error}")
-    # Weir has to find its limit in the cgroup.
-    os.environ.pop("GOMEMLIMIT", None)
+    limited.prepare_machine()
 
 
 def run_and_print(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Result:

@@ -11,11 +11,12 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from weirkit import Process
+from weirkit import Process, limited
+from weirkit.limited import Broker
 
 import brokers
 import heap
-from brokers import Broker, Cell
+from brokers import Cell
 
 WEIR, COUNTED, REFERENCE = "weir", "weir-counted", "nats-server"
 PROGRAM_VARIABLES = {WEIR: "WEIR_SERVER", COUNTED: "WEIR_COUNTED", REFERENCE: "NATS_SERVER"}
@@ -60,7 +61,7 @@ def serve(client: subprocess.Popen[bytes], control: socket.socket, cluster: list
             case [b"stop", number]:
                 cluster[int(number)].stop()
             case [b"start"]:
-                brokers.start(cluster)
+                limited.start(cluster)
             case command:
                 raise ValueError(f"unknown command {command}")
         control.send(b"\n")
@@ -84,7 +85,7 @@ def run(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Res
     data.mkdir()
     log.touch()
     with contextlib.ExitStack() as cleanup:
-        cleanup.callback(remove_subdirectories, directory)
+        cleanup.callback(limited.remove_subdirectories, directory)
         settings = brokers.tls_settings(certificate) if workload.needs_tls else ""
         cluster = brokers.create(cleanup, directory, os.environ[PROGRAM_VARIABLES[server]], server == REFERENCE, cell, settings)
         watches = [cleanup.enter_context(heap.HeapWatch(broker.http_port, broker.is_starting)) for broker in cluster if server == COUNTED]
@@ -101,7 +102,7 @@ def run(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Res
         ]
         started, completed, problem = time.monotonic(), False, ""
         try:
-            brokers.start(cluster)
+            limited.start(cluster)
             started = time.monotonic()
             completed = run_client(arguments, log, cluster, WORKLOAD_SECONDS * timeout_factor)
         except (AssertionError, TimeoutError) as error:
@@ -120,10 +121,3 @@ def run(workload: Workload, server: str, cell: Cell, timeout_factor: int) -> Res
     else:
         detail += f" (logs: {directory})"
     return Result(completed, bool(deaths), seconds, max(broker.peak_mib for broker in cluster), detail)
-
-
-def remove_subdirectories(directory: Path) -> None:
-    """Stores and the client's files are too large to keep."""
-    for path in directory.iterdir():
-        if path.is_dir():
-            shutil.rmtree(path)

@@ -39,7 +39,7 @@ class MemoryCgroup:
     def __enter__(self) -> Self:
         self.path.mkdir()
         try:
-            (self.path / ("memory.max" if self.is_v2 else "memory.limit_in_bytes")).write_text(str(self.limit_bytes))
+            self.set_limit(self.limit_bytes)
             swap = self.path / ("memory.swap.max" if self.is_v2 else "memory.swappiness")
             if swap.exists():
                 swap.write_text("0")
@@ -51,6 +51,10 @@ class MemoryCgroup:
     def __exit__(self, *_: object) -> None:
         until(f"{self.path} is empty", lambda: not (self.path / "cgroup.procs").read_text())
         self.path.rmdir()
+
+    def set_limit(self, limit_bytes: int) -> None:
+        (self.path / ("memory.max" if self.is_v2 else "memory.limit_in_bytes")).write_text(str(limit_bytes))
+        self.limit_bytes = limit_bytes
 
     def launcher(self) -> list[str | Path]:
         """A prefix for a command. The program is in the cgroup from its start, when a broker reads its limit."""
