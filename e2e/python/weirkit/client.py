@@ -32,6 +32,7 @@ class Client:
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._input = bytearray()
         self._sids = itertools.count(1)
+        self._open_transport()
         fields = {"verbose": False, "headers": True, "no_responders": True, **options}
         if creds:
             while b"\r\n" not in self._input:
@@ -111,6 +112,9 @@ class Client:
             return line
         split = int(fields.pop()) if verb == "HMSG" else 0
         return Message(fields[0], int(fields[1]), "".join(fields[2:]), body[:split], body[split:])
+
+    def _open_transport(self) -> None:
+        """For a subclass whose transport has a handshake before CONNECT."""
 
     def _fill(self, timeout: float) -> None:
         self.socket.settimeout(timeout)
