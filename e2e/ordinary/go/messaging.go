@@ -27,7 +27,7 @@ func largeBroadcast() {
 	}
 }
 
-// The messages are on the route before the subscribers' broker can pause their publisher.
+// Subscribers cannot pause a publisher on another broker, so their backlogs have to share the payloads.
 func routedBroadcast() {
 	const count, size = 22_000, 200
 	var link network
