@@ -10,7 +10,7 @@ from weirkit import Client, until
 
 from application import acknowledge, publish, reject, worker
 from drill_rig import Rig
-from runbook import follow
+from runbook import follow, shell
 
 Course = Iterator[None]
 KIB = 1024
@@ -63,7 +63,7 @@ def flooding_tenant(rig: Rig) -> Course:
     for _ in range(8):
         rig.run(flood, pause=0)
     yield
-    follow(rig, "WeirBackpressure")
+    follow(rig, "WeirBackpressure", MESSAGES_PER_SECOND="1000")
 
 
 @incident("WeirLoginsFailing", "LoginsFailing", "expired")
@@ -122,7 +122,7 @@ def fill_volume(rig: Rig, free_share: float) -> Course:
     with (volume / "filler").open("wb") as filler:
         os.posix_fallocate(filler.fileno(), 0, int(space.f_bavail - 16 - space.f_blocks * free_share) * space.f_bsize)
     yield
-    follow(rig, "WeirDiskFull")
+    follow(rig, "WeirDiskFull", NEW_VOLUME_SIZE="20Gi")
 
 
 @incident("WeirDiskFull", "DiskFull", "weir-1", brokers=3)
@@ -159,7 +159,7 @@ def full_storage_quota(rig: Rig) -> Course:
     rig.start()
     rig.run(publish_large, pause=0.5)
     yield
-    follow(rig, "WeirQuotaNearlyFull")
+    follow(rig, "WeirQuotaNearlyFull", NEW_FILE_QUOTA="10Gi")
 
 
 @incident("WeirQuotaNearlyFull", "QuotaNearlyFull", "file_bytes")
@@ -168,7 +168,7 @@ def nearly_full_storage_quota(rig: Rig) -> Course:
     rig.start()
     store(rig, 9, 100 * KIB)
     yield
-    follow(rig, "WeirQuotaNearlyFull")
+    follow(rig, "WeirQuotaNearlyFull", NEW_FILE_QUOTA="2Mi")
 
 
 @incident("WeirWorkRefused", "QuotaFull", "connections")
@@ -178,7 +178,7 @@ def too_many_connections(rig: Rig) -> Course:
     for _ in range(8):
         rig.run(publish, pause=1)
     yield
-    follow(rig, "WeirQuotaNearlyFull", block=1)
+    follow(rig, "WeirQuotaNearlyFull", block=1, NEW_CONNECTIONS="1000")
 
 
 @incident("WeirQuotaNearlyFull", "QuotaFull", "state_bytes")
@@ -192,17 +192,28 @@ def full_memory_quota(rig: Rig) -> Course:
 
     rig.run(add_subjects)
     yield
-    follow(rig, "WeirQuotaNearlyFull", block=1)
+    follow(rig, "WeirQuotaNearlyFull", block=2, NEW_MAX_STATE="256Mi")
 
 
-@incident("WeirStoreNearlyFull", "StoreFull", "file_store")
-def full_store(rig: Rig) -> Course:
+def fill_store(rig: Rig) -> None:
     rig.patch("Cluster", "main", {"replicas": 1, "jetstream": {"fileStore": "8Mi"}})
     rig.start()
     with contextlib.suppress(AssertionError):
         store(rig, 600, 16 * KIB)
+
+
+@incident("WeirStoreNearlyFull", "StoreFull", "file_store")
+def full_store(rig: Rig) -> Course:
+    fill_store(rig)
     yield
-    follow(rig, "WeirStoreNearlyFull")
+    follow(rig, "WeirStoreNearlyFull", NEW_STORE_SIZE="16Mi")
+
+
+@incident("WeirStoreNearlyFull", "StoreFull", "file_store")
+def full_store_that_cannot_grow(rig: Rig) -> Course:
+    fill_store(rig)
+    yield
+    follow(rig, "WeirStoreNearlyFull", block=1, MESSAGES_TO_KEEP="100")
 
 
 @incident("WeirWorkRefused", "StreamFull", "orders")
@@ -211,7 +222,7 @@ def full_stream(rig: Rig) -> Course:
     rig.start()
     rig.run(publish)
     yield
-    follow(rig, "WeirWorkRefused")
+    follow(rig, "WeirWorkRefused", NEW_MAX_MESSAGES="1000000")
 
 
 @incident("WeirConsumerStalled", "ConsumerStalled", "max_ack_pending", brokers=3)
@@ -258,7 +269,7 @@ def abandoned_messages(rig: Rig) -> Course:
     rig.start()
     reject_some(rig)
     yield
-    follow(rig, "WeirMessagesAbandoned")
+    follow(rig, "WeirMessagesAbandoned", TARGET="FAILED")
 
 
 @incident("WeirDeadLettersBlocked", "DeadLettersBlocked", "FAILED")
@@ -268,7 +279,7 @@ def blocked_dead_letters(rig: Rig) -> Course:
     rig.start()
     reject_some(rig)
     yield
-    follow(rig, "WeirDeadLettersBlocked", TARGET="failed")
+    follow(rig, "WeirDeadLettersBlocked", TARGET="failed", ORIGINS='["orders"]')
 
 
 @incident("WeirKeysBlocked", "KeysBlocked", "orders.new")
@@ -302,7 +313,7 @@ def acks_not_permitted(rig: Rig) -> Course:
 
     rig.restart_application = restart
     yield
-    follow(rig, "WeirPermissionsDenied")
+    follow(rig, "WeirPermissionsDenied", SUBJECT="$JS.ACK.>")
 
 
 @incident("WeirSlowConsumers", "SlowSubscriber", "app client")
@@ -329,6 +340,8 @@ def slow_subscriber(rig: Rig) -> Course:
 @incident("WeirOriginFailing", "OriginFailing", "stream not found")
 def mirror_without_origin(rig: Rig) -> Course:
     rig.start()
+    shell(rig, "nats stream add PAYMENTS --subjects payments --defaults; nats request payments paid")
+    shell(rig, "weir backup create backups; nats stream rm PAYMENTS --force")
     rig.add_stream("COPY", mirror={"name": "PAYMENTS"})
     yield
-    follow(rig, "WeirOriginFailing", ORIGIN="PAYMENTS", SUBJECTS="payments.>")
+    follow(rig, "WeirOriginFailing", ORIGIN="PAYMENTS", REPOSITORY="backups")
