@@ -1,8 +1,10 @@
 """MkDocs hooks that let the same Markdown work in the repository and on the site.
 
 A file outside docs/ that a page links to is published under repository/, and so are the files that it links to in turn.
+The reference of custom resources becomes a page for each kind, and search lists remedies first.
 """
 
+import json
 import os
 import posixpath
 import re
@@ -11,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.plugins import event_priority
 from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
 
@@ -24,8 +27,13 @@ LINK = re.compile(r"^ *```.*?^ *```$|`[^`\n]*`|(?<!\\)\]\((?P<path>[^)#:\s]+)(?=
 NUMBERED_ITEM = re.compile(r"^(?P<first>\d\. .*\n)(?P<rest>(?:   .*\n|\n)+)", re.MULTILINE)
 TABLE_ROW = re.compile(r"^\|.*", re.MULTILINE)
 CODE_SPAN = re.compile(r"`[^`]*`")
-# Search lists the manual before the internals and the generated reference.
+CRDS = "reference/crds.md"
+# Search lists the runbooks first, and the internals, the release notes and the generated reference last.
+RUNBOOK_BOOST = 1.5
 BACKGROUND_BOOST = 0.3
+ALERT = re.compile(r"Weir(?:[A-Z][a-z]+)+")
+# Other words by which readers look for a heading.
+SYNONYMS = {"Rolling back": "rollback, downgrade"}
 
 
 def site_path(file: Path) -> str:
@@ -74,7 +82,31 @@ def outside_content(file: Path, on_target: Callable[[Path], None]) -> str | byte
     return f"# {file.relative_to(ROOT)}\n\n````{file.suffix.removeprefix('.')}\n{text.rstrip()}\n````\n"
 
 
+def split_crds(files: Files, config: MkDocsConfig) -> None:
+    """Moves each kind to a page of its own. Its row in the table of kinds takes over its anchor, so links to it stay valid."""
+    page = files.src_uris[CRDS]
+    overview, *sections = page.content_string.split("\n## ")
+    notice = overview.partition("\n")[0]
+    for section in sections:
+        kind = section.partition("\n")[0]
+        anchor = kind.lower()
+        name = f"crds/{anchor}.md"
+        overview = overview.replace(f"[{kind}](#{anchor})", f'<a id="{anchor}"></a>[{kind}]({name})')
+        content = f"{notice}\n\n# " + section.replace("\n##", "\n#")
+        files.append(File.generated(config, f"reference/{name}", content=content, inclusion=InclusionLevel.NOT_IN_NAV))
+    page.content_string = overview
+
+
+def search_title(title: str) -> str:
+    """Adds an alert's name in separate words. A separator for all case changes would keep "jetstream" from finding "JetStream"."""
+    if ALERT.fullmatch(title):
+        words = re.findall(r"[A-Z][a-z]+", title.removeprefix("Weir"))
+        return f"{title} ({' '.join(words).lower()})"
+    return f"{title} ({SYNONYMS[title]})" if title in SYNONYMS else title
+
+
 def on_files(files: Files, config: MkDocsConfig) -> Files:
+    split_crds(files, config)
     pending: list[Path] = []
     for page in files.documentation_pages():
         relink(page.content_string, DOCS / page.src_uri, pending.append)
@@ -93,7 +125,9 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
     if path.startswith(f"{OUTSIDE}/"):
         page.meta["search"] = {"exclude": True}
         return markdown
-    if path.startswith("internals/") or markdown.startswith("<!-- Generated from "):
+    if path.startswith("on-call/"):
+        page.meta["search"] = {"boost": RUNBOOK_BOOST}
+    elif path.startswith(("internals/", "reference/release-notes.md")) or markdown.startswith("<!-- Generated from "):
         page.meta["search"] = {"boost": BACKGROUND_BOOST}
     return from_github(relink(markdown, DOCS / path))
 
@@ -104,3 +138,12 @@ def on_post_page(output: str, page: Page, config: MkDocsConfig) -> str:
         return output
     script = posixpath.relpath("assets/mermaid.min.js", page.url or ".")
     return output.replace("</head>", f'<script src="{script}"></script></head>', 1)
+
+
+@event_priority(-50)  # After the search plugin has written its index.
+def on_post_build(config: MkDocsConfig) -> None:
+    file = Path(config.site_dir) / "search/search_index.json"
+    index = json.loads(file.read_text())
+    for section in index["docs"]:
+        section["title"] = search_title(section["title"])
+    file.write_text(json.dumps(index))
