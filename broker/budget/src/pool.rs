@@ -55,10 +55,10 @@ pub enum Purpose {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pressure {
+    /// Release 0.3.0 also reports two stages before exhaustion.
     #[default]
+    #[serde(alias = "tight", alias = "short")]
     None,
-    Tight,
-    Short,
     /// New subjects, message ids and streams are refused.
     Exhausted,
     /// The account has kept growing beyond that, so only what frees memory is admitted, and a few [sessions](Priority).
