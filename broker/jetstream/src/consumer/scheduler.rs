@@ -82,7 +82,6 @@ pub(super) struct Admission {
     /// Send a new message before the next redelivery. Under a delivery rate the two alternate, because otherwise a few
     /// failing messages would take every token.
     pub prefers_new: bool,
-    pub has_tenant_rate: bool,
 }
 
 /// The message to send next.

@@ -105,10 +105,6 @@ impl Delivery {
             has_slot,
             takes_new: has_slot && !is_full,
             prefers_new: self.throttle.as_ref().is_some_and(|it| it.was_redelivery),
-            has_tenant_rate: self
-                .throttle
-                .as_ref()
-                .is_some_and(|it| it.rates().per_tenant.is_some()),
         }
     }
 }

@@ -523,7 +523,7 @@ impl LaneScheduler {
                 wait = Wait::Memory;
             }
         }
-        let choice = self.choose(admitted, admission.has_tenant_rate, cx);
+        let choice = self.choose(admitted, cx);
         let is_turn_of_new = choice.as_ref().is_none_or(|it| it.skips_first);
         if admitted == Kind::First && !looks_ahead && is_turn_of_new {
             match self.scan(cursor, cx) {
@@ -543,12 +543,7 @@ impl LaneScheduler {
     }
 
     /// The first entry of the queues, after adding the redeliveries that have become due.
-    fn choose(
-        &mut self,
-        admitted: Kind,
-        has_tenant_rate: bool,
-        cx: &mut Context<'_>,
-    ) -> Option<Choice> {
+    fn choose(&mut self, admitted: Kind, cx: &mut Context<'_>) -> Option<Choice> {
         while let Some(stream_seq) = cx.redelivery.next_announced() {
             let Some(tracked) = self.tracked.get_mut(&stream_seq) else {
                 cx.redelivery.take(stream_seq);
@@ -567,7 +562,7 @@ impl LaneScheduler {
             self.queues.push(&tracked.tenant, place, entry);
         }
         loop {
-            let choice = self.queues.choose(admitted, has_tenant_rate)?;
+            let choice = self.queues.choose(admitted)?;
             match choice.entry {
                 // A NAK with a delay arrived after the message was queued, so it is no longer due.
                 Entry::Pending(seq) if !cx.redelivery.is_queued(seq) => self.unqueue(seq),

@@ -69,6 +69,15 @@ struct ClassClock {
 }
 
 impl ClassClock {
+    /// Each class begins one stride in. With equal starts, every new tenant's second delivery would be of the second class.
+    fn staggered(classes: &[Class]) -> ClassClock {
+        let finishes = classes
+            .iter()
+            .map(|it| STRIDE / u128::from(it.weight))
+            .collect();
+        ClassClock { now: 0, finishes }
+    }
+
     /// The class with the earliest start is served next.
     fn start(&self, class: u8) -> u128 {
         let finish = self.finishes.get(usize::from(class));
@@ -94,6 +103,8 @@ struct Tenant {
     heads: Vec<u32>,
     /// The tenant has used up its delivery rate.
     is_throttled: bool,
+    /// It has reached its rate or its cap since it arrived.
+    was_limited: bool,
     /// The turn in which the tenant was last served. A new tenant ranks just ahead of the most recently served one.
     turn: u64,
     arrival: u64,
@@ -300,9 +311,9 @@ impl Queues {
 
     /// The entry to serve next, among the kinds up to `admitted`.
     ///
-    /// A tenant with a rate or a cap is ready only now and then, and the class that is due at those moments depends on
+    /// A tenant at its rate or cap is ready only now and then, and the class that is due at those moments depends on
     /// the other tenants' traffic. Such a tenant therefore divides its turns among the classes by a clock of its own.
-    pub(super) fn choose(&mut self, admitted: Kind, has_tenant_rate: bool) -> Option<Choice> {
+    pub(super) fn choose(&mut self, admitted: Kind) -> Option<Choice> {
         let mut candidates = (0..).zip(&self.classes).filter_map(|(index, class)| {
             let kinds = KINDS.into_iter().filter(|kind| *kind <= admitted);
             let firsts = kinds.filter_map(|kind| {
@@ -320,8 +331,7 @@ impl Queues {
         }?;
         let tenant = self.tenants.get(name)?;
         self.turn_class = class;
-        let is_limited = has_tenant_rate || self.tenant_cap < u64::MAX;
-        let front = match is_limited && !self.is_strict {
+        let front = match tenant.was_limited && !self.is_strict {
             true => self.own_choice(tenant, admitted)?,
             false => Place {
                 class,
@@ -386,10 +396,11 @@ impl Queues {
                     retries: BTreeMap::new(),
                     heads: vec![0; self.classes.len()],
                     is_throttled: false,
+                    was_limited: false,
                     turn: self.turn,
                     arrival: self.arrivals,
                     last_kind: Kind::First,
-                    clock: ClassClock::default(),
+                    clock: ClassClock::staggered(&self.classes),
                     queue: BTreeMap::new(),
                 })
             }
@@ -402,6 +413,7 @@ impl Queues {
         self.tenants_held_by_rate -= u64::from(tenant.is_held_by_rate());
         self.tenants_with_heads -= u64::from(tenant.has_heads());
         let result = change(tenant);
+        tenant.was_limited |= tenant.is_throttled || tenant.in_flight >= self.tenant_cap;
         self.tenants_with_heads += u64::from(tenant.has_heads());
         self.tenants_held_by_rate += u64::from(tenant.is_held_by_rate());
         self.tenants_held_by_retries += u64::from(tenant.is_held_by_retries(retry_cap));

@@ -121,3 +121,23 @@ fn a_server_that_ignores_backlogs_in_a_backup_skips_no_message() {
     rest.sort_unstable();
     assert_eq!(rest, Vec::from_iter(21..=101));
 }
+
+#[test]
+fn many_new_tenants_keep_the_weights_whether_or_not_their_limit_binds() {
+    for limit in LIMITS.into_iter().chain(["max-in-flight-per-tenant=100"]) {
+        let mut rig = Rig::new(config(&format!(
+            "fair-by=1; priorities=*.urgent=100; {limit}"
+        )));
+        for class in ["urgent", "bulk"] {
+            rig.publish((0..150).map(|it| format!("t{}.{class}", it % 30)));
+        }
+        let mut bulk = 0;
+        for _ in 0..90 {
+            rig.now_ns += 10 * SECOND;
+            let received = rig.fetch(1);
+            bulk += usize::from(received[0].subject.ends_with("bulk"));
+            rig.finish(&received);
+        }
+        assert!(bulk <= 2, "{limit}: {bulk}");
+    }
+}
