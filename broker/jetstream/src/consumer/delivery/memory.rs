@@ -5,11 +5,14 @@ use budget::Pressure;
 
 use super::Delivery;
 use crate::consumer::action::Action;
+use crate::consumer::progress::Hold;
 use crate::consumer::scheduler::{LaneMemory, Shortage};
 
 /// How many unacknowledged messages a consumer may add once its account is overdrawn. The fixed memory estimate of a
 /// consumer already covers this many.
 const PENDING_GROWTH_WHEN_OVERDRAWN: usize = 16;
+/// How many retries may wait without a slot once the account may add no state. No setting has asked for their memory.
+const DELAYED_WHEN_EXHAUSTED: usize = 1000;
 
 /// Exists while the account's memory is overdrawn.
 pub(super) struct Overdraft {
@@ -21,6 +24,7 @@ pub(super) struct Overdraft {
 
 impl Delivery {
     pub fn set_memory_pressure(&mut self, pressure: Pressure) {
+        self.is_memory_exhausted = pressure >= Pressure::Exhausted;
         let overdraft = self.overdraft.take().unwrap_or(Overdraft {
             pending_max: self.unsettled() + PENDING_GROWTH_WHEN_OVERDRAWN,
             reported_seq: None,
@@ -48,10 +52,15 @@ impl Delivery {
             .is_some_and(|it| self.unsettled() >= it.pending_max)
     }
 
+    pub(super) fn lacks_memory_for_retries(&self) -> bool {
+        self.is_memory_exhausted && self.state.hold_count(Hold::Delayed) >= DELAYED_WHEN_EXHAUSTED
+    }
+
     /// Whether a lack of memory delays a message that the settings would allow.
     pub(super) fn is_held_by_memory(&self) -> bool {
         let shortage = self.scheduler.lanes().and_then(|lanes| lanes.shortage());
         shortage == Some(Shortage::Memory)
+            || (self.lacks_memory_for_retries() && !self.has_slot())
             || (self.lacks_memory_for_pending()
                 && self.has_slot()
                 && self.scheduler.num_pending() > 0)

@@ -51,7 +51,10 @@ impl Delivery {
             if gives_up && self.is_exhausted(stream_seq) {
                 self.give_up(now_ns, stream_seq, out);
             } else {
-                self.free_slot(stream_seq);
+                // With only a rate, `max_ack_pending` still bounds what unresponsive workers are sent.
+                if self.scheduler.lanes().is_some() {
+                    self.free_slot(stream_seq);
+                }
                 self.redelivery.queue(stream_seq);
             }
         }
@@ -69,7 +72,7 @@ impl Delivery {
                 .is_none_or(|max| (delayed as u64) < max),
             None => self.frees_slots_for_rate() && delayed < MAX_DELAYED,
         };
-        if has_room && self.state.hold(stream_seq).is_none() {
+        if has_room && !self.lacks_memory_for_retries() && self.state.hold(stream_seq).is_none() {
             self.redelivery.take(stream_seq);
             let hold = Some(Hold::Delayed);
             self.record(Fact::Held { stream_seq, hold });

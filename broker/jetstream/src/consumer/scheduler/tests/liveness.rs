@@ -80,7 +80,6 @@ fn a_tenant_with_too_many_retries_waits_alone_and_is_reported() {
         max_ack_pending: 500,
         ..config("fair-by=1")
     });
-    rig.with(|delivery, _| delivery.set_memory_pressure(Pressure::Exhausted));
     for _ in 0..=limit / 500 {
         rig.publish(std::iter::repeat_n("down", 500));
     }
@@ -99,4 +98,18 @@ fn a_window_that_is_full_of_retries_is_reported() {
     rig.publish(["a", "b", "c", "d"]);
     assert_eq!(fail_all(&mut rig), 3);
     assert!(rig.info().error.unwrap().contains("wait for a retry"));
+}
+
+#[test]
+fn retries_keep_their_slots_before_they_overdraw_the_account() {
+    let mut rig = Rig::new(ConsumerConfig {
+        max_ack_pending: 500,
+        ..config("fair-by=1")
+    });
+    rig.with(|delivery, _| delivery.set_memory_pressure(Pressure::Exhausted));
+    for _ in 0..5 {
+        rig.publish(std::iter::repeat_n("down", 500));
+    }
+    assert_eq!(fail_all(&mut rig), 1500);
+    assert!(rig.info().error.unwrap().contains("memory"));
 }
