@@ -142,7 +142,7 @@ struct Consumer {
     /// The delivery's share of the server's memory budget for state.
     memory: Holding,
     /// The consumer's part of its account's lanes, once it has run with scheduling settings.
-    lane_memory: Option<Holding>,
+    lane_memory: Option<lane_memory::LaneCharges>,
     deadline_ns: Option<i64>,
     /// The consumer's entry in `inactivity_checks`.
     inactivity_check_ns: Option<i64>,
