@@ -61,6 +61,8 @@ reasons! {
         "raise max_file, max_mem, max_file_store or max_memory_store, or lower max_bytes";
     DiskFull "disk_full" "the broker's disk is full"
         "enlarge the volume, or delete messages";
+    DiskFailing "disk_failing" "the broker cannot write to its disk"
+        "check the volume and the file descriptor limit; the broker's log has the error";
     MessageIds "message_ids" "a stream has too many message ids in its duplicate window"
         "shorten its duplicate_window";
     MessageSize "message_size" "a message is too large to be stored"

@@ -20,6 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use replicas::executions::{Executions, Recorder};
 use replicas::level::Level;
 use replicas::meta::{Assignment, MetaCommand, MetaEvent, MetaState, ServerFacts, StreamKey};
+use storage::failure::is_shortage;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -242,10 +243,11 @@ impl MetaGroup {
         let mut bytes = BytesMut::with_capacity(body.len() + 4);
         bytes.put_u32_le(crc32fast::hash(&body));
         bytes.put_slice(&body);
-        self.replace(&bytes).map_err(|error| match error.kind() {
-            std::io::ErrorKind::StorageFull => MachineError::passing(error),
-            _ => MachineError::new(error),
-        })?;
+        self.replace(&bytes)
+            .map_err(|error| match is_shortage(&error) {
+                true => MachineError::passing(error),
+                false => MachineError::new(error),
+            })?;
         *self.seal.lock() = Some(Bytes::copy_from_slice(seal));
         *self.stored_level.lock() = held.state.level();
         Ok(())

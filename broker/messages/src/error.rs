@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use storage::failure::Cause;
 use storage::format::NewerFormat;
 
 use crate::cold::{ColdRead, DiskRead};
@@ -15,6 +16,10 @@ pub enum Error {
     /// copy.
     #[error("message {seq} is corrupt on disk; restore it from a replica or delete it")]
     Damaged { seq: u64 },
+    /// The disk cannot read this message. It is repaired like a corrupt one, but never given up or overwritten without
+    /// a copy, because the next read may succeed.
+    #[error("cannot read message {seq} from disk: {error}")]
+    Unreadable { seq: u64, error: io::Error },
     /// The message's content is not on this disk, although its metadata is.
     /// [`Archival::download`](crate::Archival::download) returns the segment to download.
     #[error("message {seq} is archived and must be fetched first; retry the request")]
@@ -64,6 +69,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// The message that another replica should supply.
+    pub fn seq_to_repair(&self) -> Option<u64> {
+        match self {
+            Error::Damaged { seq } | Error::Unreadable { seq, .. } => Some(*seq),
+            _ => None,
+        }
+    }
+
     pub(crate) fn cold(read: Arc<dyn DiskRead>) -> Error {
         Error::Cold(Box::new(ColdRead::new(read)))
     }
@@ -71,8 +84,8 @@ impl Error {
 
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Error::Full,
+        match Cause::of(&error) {
+            Cause::NoSpace => Error::Full,
             _ => NewerFormat::of(&error).map_or(Error::Io(error), Error::Newer),
         }
     }

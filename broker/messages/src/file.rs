@@ -38,6 +38,7 @@ use reader::Reader;
 use segment::{Segment, SegmentName};
 use tables::Tables;
 use tail::Tail;
+use unreadable::{Unreadable, needs_repair};
 
 mod archive;
 mod backlog;
@@ -63,6 +64,7 @@ mod sidecar;
 mod tables;
 mod tail;
 mod times;
+mod unreadable;
 
 #[cfg(test)]
 mod tests;
@@ -154,6 +156,7 @@ pub struct FileRecords {
     /// The size of the segments' live runs in a manifest, as last measured.
     live_runs_bytes: u64,
     damaged: Mutex<BTreeSet<u64>>,
+    unreadable: Unreadable,
     /// The corrupt messages of which no replica has an intact copy.
     given_up: Mutex<BTreeSet<u64>>,
     /// Per segment, the total size of the corrupt messages whose own sizes are unknown. It keeps
@@ -223,6 +226,7 @@ impl FileRecords {
             lacks_checkpoint_space: false,
             sync_failed: false,
             damaged: Mutex::default(),
+            unreadable: Unreadable::default(),
             given_up: Mutex::default(),
             assumed_bytes: BTreeMap::new(),
             repaired: BTreeMap::new(),
@@ -419,6 +423,10 @@ impl Records for FileRecords {
         }
         let bytes = match self.raw_record(index, found) {
             Err(Error::Io(error)) if segment::means_missing(&error) => Bytes::new(),
+            Err(Error::Io(error)) if needs_repair(&error) => match block.data.archived {
+                Some(_) => return Err(Error::Archived { seq }),
+                None => return Err(self.unreadable.insert(seq, error)),
+            },
             bytes => bytes?,
         };
         let is_intact = in_tail || record::is_intact(&bytes);
@@ -460,6 +468,7 @@ impl Records for FileRecords {
         block.data.live_runs = None;
         self.damaged.get_mut().remove(&found.seq);
         self.given_up.get_mut().remove(&found.seq);
+        self.unreadable.remove(found.seq..=found.seq);
         self.repaired.remove(&found.seq);
         self.assumed_bytes.remove(&found.seq);
         if erase == Erase::Yes && block.data.place() == Place::SharedObjects {
@@ -506,6 +515,7 @@ impl Records for FileRecords {
         self.given_up.get_mut().retain(|seq| !seqs.contains(seq));
         self.repaired.retain(|seq, _| !seqs.contains(seq));
         self.assumed_bytes.retain(|seq, _| !seqs.contains(seq));
+        self.unreadable.remove(seqs);
         self.reader.forget(block.id);
         self.reader.forget_table(block.id);
         if block.data.written < block.end_offset {
@@ -550,7 +560,7 @@ impl Records for FileRecords {
     }
 
     fn damaged(&self) -> Vec<u64> {
-        self.damaged.lock().iter().copied().collect()
+        self.unreadable.union(&self.damaged.lock())
     }
 
     fn give_up(&self, seq: u64) {
@@ -566,6 +576,7 @@ impl Records for FileRecords {
         self.damaged.get_mut().remove(&found.seq);
         self.given_up.get_mut().remove(&found.seq);
         self.assumed_bytes.remove(&found.seq);
+        self.unreadable.remove(found.seq..=found.seq);
         self.repaired.insert(found.seq, record);
         Ok(())
     }

@@ -48,7 +48,7 @@ pub trait MessageStore: Archival + Send + Sync {
     /// The memory that collecting them takes. It is not part of [`memory_bytes`](Self::memory_bytes).
     fn buffer_bytes(&self) -> usize;
 
-    /// The queued writes, if there are enough to be worth a system call.
+    /// The queued writes, if there are enough to be worth a system call or they have failed.
     fn backlog(&self) -> Option<&Arc<Backlog>>;
 
     /// Appends another store's metadata for a corrupt message, which is then corrupt here too. Memory stores refuse it.
@@ -217,7 +217,7 @@ pub trait MessageStore: Archival + Send + Sync {
     /// succeeds.
     fn is_full(&self) -> bool;
 
-    /// Sequences known to be corrupt, ascending.
+    /// Sequences known to be corrupt or unreadable, ascending.
     fn damaged(&self) -> Vec<u64>;
 
     /// What is known of a message that cannot be read; `None` if there is none.

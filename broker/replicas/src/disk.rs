@@ -129,6 +129,12 @@ impl Disk {
         self.problem.lock().clone()
     }
 
+    /// The error of a failing disk. Unlike [`Disk::problem`], it is known at once.
+    pub fn error(&self) -> Option<String> {
+        let (age, text) = self.watch.symptoms().error?;
+        (age < PROBE_INTERVAL).then_some(text)
+    }
+
     /// Returns once the disk is hung. The watch is read directly, so this also works while the engine stops.
     pub fn hung(&self) -> impl Future<Output = ()> + use<> {
         let watch = self.watch.clone();

@@ -358,7 +358,7 @@ impl Replica {
         self.owner.repair(message)
     }
 
-    /// Whether new publishes must be refused because the device is full.
+    /// Whether new publishes must be refused because the disk is full, or for a [`Replica::write_error`].
     pub fn is_full(&self) -> bool {
         self.env.wal.is_full() || self.read(|machine| machine.store().is_full())
     }

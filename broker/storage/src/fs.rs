@@ -64,6 +64,9 @@ pub struct Inode {
 /// Held while an advisory lock is held; dropping it releases the lock.
 pub type LockGuard = Box<dyn Send + Sync>;
 
+/// Syncs the directory that it keeps open.
+pub type DirSync = Box<dyn Fn() -> io::Result<()> + Send + Sync>;
+
 /// A disk, real or simulated. Every path is taken as given; relative ones are the caller's risk.
 pub trait FileSystem: Send + Sync + 'static {
     /// Opens a file. The new directory entry of a created file is durable only after
@@ -86,6 +89,8 @@ pub trait FileSystem: Send + Sync + 'static {
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
     /// Makes creations, renames and removals in this directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
+    /// Opens a directory, for a caller whose syncs must not fail for lack of a file descriptor.
+    fn open_dir(&self, path: &Path) -> io::Result<DirSync>;
     /// Whether a file or directory is there.
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Room on the volume that holds `path`, which must exist.

@@ -13,6 +13,7 @@
 //! Start with [`fs::FileSystem`], then [`wal::Wal`] and [`wal::Log`].
 
 pub mod encryption;
+pub mod failure;
 pub mod format;
 pub mod fs;
 pub mod key_file;

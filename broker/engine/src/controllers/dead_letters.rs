@@ -161,7 +161,7 @@ impl Copier<'_> {
             Some(messages::Error::Archived { seq }) => (self.local.replica.bring_back(seq).await)
                 .map_err(|error| format!("cannot fetch message {seq} from the archive: {error}")),
             Some(error) => {
-                if let messages::Error::Damaged { seq } = error {
+                if let Some(seq) = error.seq_to_repair() {
                     replicas::replica::repair::request(&self.local.replica, seq);
                 }
                 Err(format!("cannot read the original: {error}"))

@@ -59,6 +59,7 @@ pub(crate) struct Reconciler {
     audited: u64,
     is_confirming: bool,
     has_deleted_orphans: bool,
+    had_disk_fault: bool,
     /// The results of background work. Holds at most one entry for each recovery, and one for the read index.
     finished: (
         mpsc::UnboundedSender<Finished>,
@@ -105,6 +106,7 @@ impl Reconciler {
             audited: 0,
             is_confirming: false,
             has_deleted_orphans: false,
+            had_disk_fault: false,
             finished: mpsc::unbounded_channel(),
         };
         reconciler.resync().await;
@@ -237,6 +239,11 @@ impl Reconciler {
         for key in keys {
             self.reconcile(&key, Meta::MayLag).await;
             tokio::task::consume_budget().await;
+        }
+        let has_disk_fault = self.cluster.env.disk.problem().is_some();
+        if std::mem::replace(&mut self.had_disk_fault, has_disk_fault) && !has_disk_fault {
+            // Deletions may have failed meanwhile.
+            self.has_deleted_orphans = false;
         }
         if !self.has_deleted_orphans || !self.cluster.env.wal.damaged().is_empty() {
             self.confirm_meta();

@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use storage::failure::Cause;
 use storage::fs::{File, FileSystem, OpenMode, read_exact_at};
 
 use super::read_only::Source;
@@ -23,6 +24,8 @@ pub struct Backlog {
     segments: Mutex<VecDeque<Arc<SegmentWriter>>>,
     bytes: AtomicUsize,
     has_failed: AtomicBool,
+    /// The error of the last write, unless that only lacked space.
+    error: Mutex<Option<String>>,
     /// Held during a write, so that only one runs at a time.
     turn: Mutex<()>,
 }
@@ -60,19 +63,25 @@ impl Backlog {
     pub fn write(&self) -> Result<(), Error> {
         let _turn = self.turn.lock();
         let segments = self.segments.lock().clone();
-        let written = segments.iter().try_for_each(|segment| {
+        let written: io::Result<()> = segments.iter().try_for_each(|segment| {
             self.bytes.fetch_sub(segment.write()?, Relaxed);
             Ok(())
         });
         self.segments
             .lock()
             .retain(|segment| !segment.queue.lock().parts.is_empty());
-        let had_failed = self.has_failed.swap(written.is_err(), Relaxed);
-        written.inspect_err(|error| {
-            if !had_failed && let Some(segment) = self.segments.lock().front() {
-                tracing::warn!(%error, file = %segment.path.display(), "cannot write messages");
-            }
-        })
+        let error = written
+            .as_ref()
+            .err()
+            .filter(|it| Cause::of(it) != Cause::NoSpace);
+        *self.error.lock() = error.map(io::Error::to_string);
+        self.has_failed.store(written.is_err(), Relaxed);
+        Ok(written?)
+    }
+
+    /// Why the queue cannot be written, if the cause is not a full disk.
+    pub fn error(&self) -> Option<String> {
+        self.has_failed().then(|| self.error.lock().clone())?
     }
 
     pub(super) fn has_failed(&self) -> bool {

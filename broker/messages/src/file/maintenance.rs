@@ -62,7 +62,8 @@ pub trait Maintenance: Records {
 
 impl Maintenance for FileRecords {
     fn backlog(&self) -> Option<&Arc<Backlog>> {
-        (self.backlog.bytes() >= self.write_size_bytes()).then_some(&self.backlog)
+        let is_due = self.backlog.bytes() >= self.write_size_bytes();
+        (is_due || self.backlog.has_failed()).then_some(&self.backlog)
     }
 
     fn plan_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {

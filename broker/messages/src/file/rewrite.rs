@@ -20,8 +20,11 @@ use super::frames::{self, Frames};
 use super::reader::Reader;
 use super::segment::{Segment, SegmentName, means_missing};
 use super::times::{self, Times};
+use super::unreadable::{Unreadable, needs_repair};
 use super::{Erasure, FileRecords, record};
 
+/// The unreadable messages that one rewrite lists for repair. A failed read can be slow.
+const FAILED_READS_MAX: usize = 128;
 /// Bytes copied per checkpoint, so that a checkpoint stays short. One segment may exceed it.
 const REWRITE_BYTES_MAX: u64 = 16 << 20;
 
@@ -76,6 +79,7 @@ pub struct Rewrite {
     sources: Vec<Source>,
     /// Where the frames end, if the store is encrypted.
     cuts: Vec<u32>,
+    unreadable: Unreadable,
 }
 
 /// A [`Rewrite`] whose file is written, for [`MessageStore::rewritten`](crate::MessageStore::rewritten).
@@ -136,9 +140,11 @@ impl Rewrite {
         Ok(frames)
     }
 
-    /// Corrupt records are copied as they are, or as zeros where there is nothing, and stay corrupt.
+    /// Corrupt records are copied as they are, or as zeros where there is nothing, and stay corrupt. Unreadable ones
+    /// fail the rewrite until they are repaired.
     fn read(&mut self) -> Result<Vec<u8>, Error> {
         let (reader, mut all) = (Reader::new(self.fs.clone()), Vec::new());
+        let mut failures = Vec::new();
         for Source { block, records } in &mut self.sources {
             let block = &*block;
             for live in records {
@@ -150,13 +156,19 @@ impl Rewrite {
                     Err(Error::Io(error)) if means_missing(&error) => {
                         vec![0; live.range.len()].into()
                     }
+                    Err(Error::Io(error))
+                        if needs_repair(&error) && failures.len() < FAILED_READS_MAX =>
+                    {
+                        failures.push(self.unreadable.insert(live.seq, error));
+                        continue;
+                    }
                     bytes => bytes?,
                 };
                 live.time_ns = record::time_ns(&bytes).filter(|_| record::is_intact(&bytes));
                 all.extend_from_slice(&bytes);
             }
         }
-        Ok(all)
+        failures.pop().map_or(Ok(all), Err)
     }
 }
 
@@ -305,6 +317,7 @@ impl FileRecords {
             Some(*end)
         });
         Ok(Rewrite {
+            unreadable: self.unreadable.clone(),
             fs: self.fs.clone(),
             dir: self.dir.clone(),
             name,

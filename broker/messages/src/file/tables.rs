@@ -22,6 +22,7 @@ use super::reader::{PagePlace, Reader};
 use super::segment::{Segment, SegmentName, TableId, means_missing};
 use super::sidecar::{self, SIDECAR_SIZE_BYTES_MAX, Sidecar};
 use super::times::Times;
+use super::unreadable::needs_repair;
 use crate::Error;
 use crate::index::Block;
 use crate::index::table::{self, DIRECTORY_PAGE, Pager, Row};
@@ -91,9 +92,26 @@ impl Tables {
 
     /// What the table of a paged block was built from.
     pub(super) fn source_of(&self, block: &Block<Segment>) -> Result<Remains, Error> {
-        let source = self.read_source(TableSource::of(block))?;
+        let source = match self.read_source(TableSource::of(block)) {
+            Err(Error::Io(error)) if needs_repair(&error) => {
+                return Err(self.fail(block, &format!("unreadable: {error}")));
+            }
+            source => source?,
+        };
         let source = source.filter(|it| it.index.checksum() == block.data.table.source_crc);
         source.ok_or_else(|| self.inconsistent(block))
+    }
+
+    /// Stops the store, so that its index is rebuilt from the segments when it is reopened.
+    fn fail(&self, block: &Block<Segment>, state: &str) -> Error {
+        // If the marker file cannot be created, the next opening meets the same failure and tries again.
+        self.fs
+            .open(&self.dir.join(REBUILD_FILE), OpenMode::Write)
+            .ok();
+        let path = self.dir.join(SegmentName::of(block).segment_file());
+        let reason = format!("the index files of {} are {state}", path.display());
+        self.failure.get_or_init(|| reason.clone());
+        Error::Index { reason }
     }
 
     /// Builds a table and writes it. `None` if its sidecar is missing or corrupt.
@@ -217,14 +235,7 @@ impl Pager<Segment> for Tables {
     }
 
     fn inconsistent(&self, block: &Block<Segment>) -> Error {
-        // If the marker file cannot be created, the next opening meets the same failure and tries again.
-        self.fs
-            .open(&self.dir.join(REBUILD_FILE), OpenMode::Write)
-            .ok();
-        let path = self.dir.join(SegmentName::of(block).segment_file());
-        let reason = format!("the index files of {} are corrupt", path.display());
-        self.failure.get_or_init(|| reason.clone());
-        Error::Index { reason }
+        self.fail(block, "corrupt")
     }
 }
 

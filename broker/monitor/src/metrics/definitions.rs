@@ -342,6 +342,8 @@ definitions! {
         "WAL appends rejected because the disk or the write queue was full.";
     DISK_FAULT: GAUGE "weir_disk_fault" ["fault"]
         "1 while the disk is hung, full or failing, else 0.";
+    DISK_ERRORS: COUNTER "weir_disk_errors_total" ["cause"]
+        "Failed file operations: no_space, no_descriptors, read_only, device, panic or other.";
     DISK_STALLED: GAUGE "weir_disk_oldest_operation_seconds" []
         "How long the oldest unfinished disk operation has been running.";
     DISK_FREE: GAUGE "weir_disk_free_bytes" []

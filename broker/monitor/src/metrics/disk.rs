@@ -2,6 +2,7 @@
 
 use engine::disk::DiskFault;
 use engine::env::Env;
+use storage::failure::Cause;
 
 use super::definitions::*;
 use super::sheet::Sheet;
@@ -18,6 +19,13 @@ pub(super) fn fill(env: &Env, sheet: &mut Sheet) {
     let present = disk.problem().map(|problem| problem.fault);
     for (fault, label) in FAULTS {
         sheet.count(&DISK_FAULT, &[label], u64::from(present == Some(fault)));
+    }
+    for cause in Cause::ALL {
+        sheet.count(
+            &DISK_ERRORS,
+            &[cause.label()],
+            disk.watch.error_count(cause),
+        );
     }
     if let Some(space) = *disk.space.lock() {
         sheet.count(&DISK_FREE, &[], space.free);

@@ -1,6 +1,7 @@
 //! Why a replica cannot be opened, and whether rebuilding it is allowed.
 
 use jetstream::codec::{Cause, Damaged};
+use storage::failure::is_shortage;
 use storage::format::NewerFormat;
 
 /// A replica's files cannot be used.
@@ -60,10 +61,24 @@ impl From<Damaged> for OpenError {
     }
 }
 
-/// Converts a store error. A full volume is a temporary error, because space may be freed.
+/// Converts a store error. A shortage of space or file descriptors is temporary.
 pub(super) fn store_error(error: impl Into<messages::Error>) -> consensus::MachineError {
     match error.into() {
         error @ messages::Error::Full => consensus::MachineError::passing(error),
+        messages::Error::Io(error) if is_shortage(&error) => {
+            consensus::MachineError::passing(error)
+        }
         error => consensus::MachineError::new(error),
+    }
+}
+
+/// Fails with the true cause if a store cannot write.
+pub(super) fn check_writable(
+    store: &dyn messages::MessageStore,
+) -> Result<(), consensus::MachineError> {
+    match store.backlog().and_then(|it| it.error()) {
+        Some(error) => Err(consensus::MachineError::passing(error)),
+        None if store.is_full() => Err(store_error(messages::Error::Full)),
+        None => Ok(()),
     }
 }

@@ -183,6 +183,12 @@ impl Replica {
     /// Records that a limit has refused `count` messages, and returns the error for their publishers.
     #[cold]
     pub fn refusal(&self, reason: Reason, count: usize) -> ApiError {
+        if reason == Reason::DiskFull
+            && let Some(error) = self.write_error()
+        {
+            self.memory_share().refuse(Reason::DiskFailing, count);
+            return ApiError::stream_store_failed(error);
+        }
         (self.memory_share()).refuse_at(&self.key().1, reason, count);
         let error = memory::error_for(reason);
         match reason {

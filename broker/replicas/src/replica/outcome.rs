@@ -111,7 +111,10 @@ impl Observer for Outcome<'_> {
                     (messages::Error::Archived { .. }, Some(archive)) => {
                         archive.keep_home(replica.assignment.read().group);
                     }
-                    (messages::Error::Damaged { seq }, _) => {
+                    (
+                        messages::Error::Damaged { seq } | messages::Error::Unreadable { seq, .. },
+                        _,
+                    ) => {
                         replica.reopening.lock().missing_seq = Some(*seq);
                     }
                     _ => {}

@@ -131,7 +131,7 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
 pub async fn restore(replica: &Arc<Replica>, seq: u64) -> Result<bool, MachineError> {
     // Corruption shows only when the message is read.
     match replica.message_in_background(seq).await {
-        Err(messages::Error::Damaged { .. }) => {}
+        Err(error) if error.seq_to_repair().is_some() => {}
         _ => return Ok(true),
     }
     if !repair(replica, seq).await {
@@ -163,8 +163,8 @@ fn message(copy: MessageCopy) -> StoredMessage {
 }
 
 pub fn repair_if_corrupt(replica: &Replica, error: &messages::Error) {
-    if let messages::Error::Damaged { seq } = error {
-        crate::replica::repair::request(replica, *seq);
+    if let Some(seq) = error.seq_to_repair() {
+        request(replica, seq);
     } else {
         let (account, stream) = replica.key();
         tracing::error!(account, stream, %error, "cannot read the message store");

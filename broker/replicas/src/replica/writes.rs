@@ -3,10 +3,15 @@
 use std::sync::atomic::Ordering;
 
 use jetstream::StreamMachine;
+use storage::failure::catch_panic;
 
 use super::Replica;
 use crate::activity::Duty;
 use crate::blocking;
+
+/// A follower stops when a failing disk has left this much unwritten. It cannot refuse messages, which would
+/// otherwise fill its memory. They remain in the log.
+const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 
 impl Replica {
     /// Starts a background write, unless one is running. Each write takes a thread, so if many already wait for the
@@ -44,11 +49,26 @@ impl Replica {
     }
 
     fn write_queued(&self) -> bool {
-        let backlog = self.read(|machine| machine.store().backlog().cloned());
-        let has_failed = backlog.is_some_and(|backlog| backlog.write().is_err());
-        if has_failed {
-            self.activity.revisit(Duty::RetryFull);
+        let Some(backlog) = self.read(|machine| machine.store().backlog().cloned()) else {
+            return true;
+        };
+        let fatal = match catch_panic(|| backlog.write()) {
+            Ok(Ok(())) => return true,
+            Ok(Err(_)) => backlog
+                .error()
+                .filter(|_| backlog.bytes() > UNWRITTEN_BYTES_MAX && !self.is_leader()),
+            Err(panic) => Some(panic.to_string()),
+        };
+        match fatal {
+            Some(error) => self.take_out_of_service(format!("cannot write messages: {error}")),
+            None => self.activity.revisit(Duty::RetryFull),
         }
-        !has_failed
+        false
+    }
+
+    /// Why messages cannot be written, if the cause is not a full disk.
+    pub fn write_error(&self) -> Option<String> {
+        let of_store = self.read(|machine| machine.store().backlog()?.error());
+        of_store.or_else(|| self.env.disk.error())
     }
 }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use rustix::fs::{FallocateFlags, SeekFrom};
 use rustix::io::Errno;
 
-use super::{DirEntry, File, FileSystem, Inode, LockGuard, OpenMode, Space, blocking, parent};
+use super::{
+    DirEntry, DirSync, File, FileSystem, Inode, LockGuard, OpenMode, Space, blocking, parent,
+};
 
 mod read;
 
@@ -97,6 +99,11 @@ impl FileSystem for DiskFs {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         blocking(|| fs::File::open(path)?.sync_all())
+    }
+
+    fn open_dir(&self, path: &Path) -> io::Result<DirSync> {
+        let dir = blocking(|| fs::File::open(path))?;
+        Ok(Box::new(move || blocking(|| dir.sync_all())))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{DirEntry, File, FileSystem, LockGuard, OpenMode, Space};
+use super::{DirEntry, DirSync, File, FileSystem, LockGuard, OpenMode, Space};
 use crate::encryption::Keys;
 
 /// Wraps a file system and supplies the keys for its content.
@@ -57,6 +57,10 @@ impl FileSystem for EncryptedFs {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.inner.sync_dir(path)
+    }
+
+    fn open_dir(&self, path: &Path) -> io::Result<DirSync> {
+        self.inner.open_dir(path)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

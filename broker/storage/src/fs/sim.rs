@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{DirEntry, File, FileSystem, LockGuard, OpenMode, Space};
+use super::{DirEntry, DirSync, File, FileSystem, LockGuard, OpenMode, Space};
 use file::SimFile;
 use names::{Names, Node};
 
@@ -279,6 +279,11 @@ impl FileSystem for SimFs {
         drop(disk);
         hook(path);
         synced
+    }
+
+    fn open_dir(&self, path: &Path) -> io::Result<DirSync> {
+        let (fs, path) = (self.clone(), path.to_owned());
+        Ok(Box::new(move || fs.sync_dir(&path)))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

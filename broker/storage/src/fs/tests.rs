@@ -185,3 +185,11 @@ fn a_file_written_twice_survives_any_flipped_bit_and_a_lost_half() {
         Some(io::ErrorKind::InvalidData)
     );
 }
+
+#[test]
+fn the_second_copy_replaces_an_unreadable_first_one() {
+    let (fs, path) = (SimFs::new(1), Path::new("/file"));
+    write_file_twice(&fs, path, b"content").unwrap();
+    fs.fail_next(SimOp::Read);
+    assert_eq!(read_either_copy(&fs, path, 100).unwrap(), b"content");
+}

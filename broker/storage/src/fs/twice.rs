@@ -17,6 +17,7 @@ use super::{
     ENCRYPTED, FileSystem, OpenMode, decrypted, encryption_room, parent, read_exact_at, read_plain,
     replace_file, too_long,
 };
+use crate::failure::{Access, Remedy, classify};
 use crate::format::Format;
 
 const FORMAT: Format = Format::new("redundant file", 1);
@@ -63,7 +64,12 @@ fn replace_with_parts(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::
 pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> io::Result<Vec<u8>> {
     let copy_bytes = limit_bytes.saturating_add(encryption_room(fs));
     let room_bytes = copy_bytes.saturating_add(HEAD_BYTES as u64);
-    if let Some(content) = read_first_copy(fs, path, room_bytes)? {
+    let copy =
+        read_copy(fs, path, 0, room_bytes).or_else(|error| match classify(Access::Read, &error) {
+            Some(Remedy::Repair) => read_copy(fs, path, 1, room_bytes)?.map(Some).ok_or(error),
+            _ => Err(error),
+        });
+    if let Some(content) = copy? {
         return Ok(decrypted(fs, content));
     }
     let mut bytes = read_plain(fs, path, room_bytes.saturating_mul(2))?;
@@ -83,11 +89,12 @@ pub fn read_either_copy(fs: &dyn FileSystem, path: &Path, limit_bytes: u64) -> i
     }
 }
 
-/// The fast path, which needs half the memory: reads the first half of the file, if that is an intact copy of at most
+/// The fast path, which needs half the memory: reads half 0 or half 1 of the file, if that is an intact copy of at most
 /// `room_bytes`.
-fn read_first_copy(
+fn read_copy(
     fs: &dyn FileSystem,
     path: &Path,
+    number: u64,
     room_bytes: u64,
 ) -> io::Result<Option<Vec<u8>>> {
     let file = fs.open(path, OpenMode::Read)?;
@@ -96,7 +103,7 @@ fn read_first_copy(
         return Ok(None);
     }
     let mut bytes = vec![0; half as usize];
-    read_exact_at(&*file, &mut bytes, 0)?;
+    read_exact_at(&*file, &mut bytes, number * half)?;
     Ok(copy_at(&bytes, 0).map(|content| {
         bytes.truncate(content.end);
         bytes.drain(..content.start);

@@ -1,16 +1,25 @@
-//! A file system that records how long its operations have been running, and how they ended.
+//! A file system that records how long its operations have been running, and logs and counts their errors.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::{DirEntry, File, FileSystem, Inode, LockGuard, OpenMode, Space};
+use super::{DirEntry, DirSync, File, FileSystem, Inode, LockGuard, OpenMode, Space};
 use crate::Now;
 use crate::encryption::Keys;
+use crate::failure::{Access, Cause, Remedy, catch_panic, classify};
+
+/// Errors with the same cause are logged once in this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// A disk is failing while this many separate places have been unreadable within [`BAD_PLACE_LIFETIME`].
+const BAD_PLACES_MAX: usize = 8;
+const BAD_PLACE_LIFETIME: Duration = Duration::from_secs(15);
+const BLOCK_BYTES: u64 = 4096;
+const WHOLE_FILE: Range<u64> = 0..u64::MAX;
 
 /// The observed health of one disk.
 pub struct DiskWatch {
@@ -26,6 +35,40 @@ struct Record {
     last_sync: Option<(Duration, Duration)>,
     last_full: Option<Duration>,
     last_error: Option<(Duration, String)>,
+    /// The number of errors, and when one was last logged. Indexed by [`Cause`].
+    errors: [(u64, Option<Duration>); Cause::ALL.len()],
+    /// The latest places that could not be read, oldest first.
+    bad_places: Vec<BadPlace>,
+}
+
+/// Blocks of a file of which at least one is unreadable.
+struct BadPlace {
+    path: PathBuf,
+    blocks: Range<u64>,
+    seen: Duration,
+}
+
+impl Record {
+    /// Records a failed read. Reads that overlap count as one place, so that a single bad sector is no disk fault.
+    fn add_bad_place(&mut self, now: Duration, path: &Path, bytes: Range<u64>) {
+        let mut blocks = bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES);
+        self.bad_places.retain(|place| {
+            let shared = place.blocks.start.max(blocks.start)..place.blocks.end.min(blocks.end);
+            let is_same = place.path == path && !shared.is_empty();
+            if is_same {
+                blocks = shared;
+            }
+            !is_same && now.saturating_sub(place.seen) < BAD_PLACE_LIFETIME
+        });
+        if self.bad_places.len() == BAD_PLACES_MAX {
+            self.bad_places.remove(0);
+        }
+        self.bad_places.push(BadPlace {
+            path: path.to_owned(),
+            blocks,
+            seen: now,
+        });
+    }
 }
 
 /// The state of a disk at one moment. Events are given by their age.
@@ -37,7 +80,7 @@ pub struct Symptoms {
     pub synced: Option<(Duration, Duration)>,
     /// The last write that found no space.
     pub full: Option<Duration>,
-    /// The last write that failed for another reason.
+    /// The last error of another kind that affects the whole disk.
     pub error: Option<(Duration, String)>,
 }
 
@@ -76,40 +119,61 @@ impl DiskWatch {
         }
     }
 
-    fn time<T>(&self, call: impl FnOnce() -> T) -> T {
+    /// How many operations have failed for this cause.
+    pub fn error_count(&self, cause: Cause) -> u64 {
+        self.record.lock().errors[cause as usize].0
+    }
+
+    /// Times an operation, and records its error.
+    fn run<T>(
+        &self,
+        access: Access,
+        path: &Path,
+        call: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
         let _running = self.begin();
-        call()
+        self.check(access, path, WHOLE_FILE, call)
     }
 
-    /// Times an operation that changes a directory entry. Most of its errors do not indicate a disk fault.
-    fn change<T>(&self, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        self.time(call).inspect_err(|error| {
-            let is_of_device = error.kind() == io::ErrorKind::ReadOnlyFilesystem
-                || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
-            if is_of_device || lacks_space(error) {
-                self.note(error);
+    /// Records the error of an operation on these bytes of a file.
+    fn check<T>(
+        &self,
+        access: Access,
+        path: &Path,
+        bytes: Range<u64>,
+        call: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let outcome = catch_panic(call).flatten();
+        outcome.inspect_err(|error| self.note(access, path, bytes, error))
+    }
+
+    fn note(&self, access: Access, path: &Path, bytes: Range<u64>, error: &io::Error) {
+        let Some(remedy) = classify(access, error) else {
+            return;
+        };
+        let (cause, now, mut record) = (Cause::of(error), (self.now)(), self.record.lock());
+        let is_failing = match remedy {
+            Remedy::Retry => cause == Cause::NoDescriptors,
+            Remedy::Repair => {
+                record.add_bad_place(now, path, bytes);
+                record.bad_places.len() == BAD_PLACES_MAX
             }
-        })
-    }
-
-    fn write(&self, call: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        self.time(call).inspect_err(|error| self.note(error))
-    }
-
-    fn note(&self, error: &io::Error) {
-        let (now, mut record) = ((self.now)(), self.record.lock());
-        match lacks_space(error) {
-            true => record.last_full = Some(now),
-            false => record.last_error = Some((now, error.to_string())),
+            Remedy::StepDown | Remedy::Stop => true,
+        };
+        if cause == Cause::NoSpace {
+            record.last_full = Some(now);
+        } else if is_failing {
+            record.last_error = Some((now, error.to_string()));
+        }
+        let (count, logged) = &mut record.errors[cause as usize];
+        *count += 1;
+        if logged.is_none_or(|at| now >= at + LOG_INTERVAL) {
+            *logged = Some(now);
+            drop(record);
+            let (cause, path) = (cause.label(), path.display());
+            tracing::warn!(%error, cause, ?access, ?remedy, %path, "file operation failed");
         }
     }
-}
-
-fn lacks_space(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
 }
 
 impl Drop for Operation<'_> {
@@ -129,6 +193,7 @@ pub struct WatchedFs {
 
 struct WatchedFile {
     inner: Arc<dyn File>,
+    path: PathBuf,
     watch: Arc<DiskWatch>,
 }
 
@@ -140,50 +205,76 @@ impl WatchedFs {
 
 impl FileSystem for WatchedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let inner = self.watch.change(|| self.inner.open(path, mode))?;
-        let watch = self.watch.clone();
-        Ok(Arc::new(WatchedFile { inner, watch }))
+        let access = match mode {
+            OpenMode::Read => Access::Read,
+            _ => Access::Metadata,
+        };
+        let inner = self
+            .watch
+            .run(access, path, || self.inner.open(path, mode))?;
+        let (path, watch) = (path.to_owned(), self.watch.clone());
+        Ok(Arc::new(WatchedFile { inner, path, watch }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.watch.change(|| self.inner.rename(from, to))
+        self.watch
+            .run(Access::Metadata, to, || self.inner.rename(from, to))
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.watch.change(|| self.inner.hard_link(from, to))
+        self.watch
+            .run(Access::Metadata, to, || self.inner.hard_link(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.watch.change(|| self.inner.remove_file(path))
+        self.watch
+            .run(Access::Metadata, path, || self.inner.remove_file(path))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.watch.change(|| self.inner.create_dir_all(path))
+        self.watch
+            .run(Access::Metadata, path, || self.inner.create_dir_all(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        self.watch.change(|| self.inner.create_dir(path))
+        self.watch
+            .run(Access::Metadata, path, || self.inner.create_dir(path))
     }
 
-    /// Not watched, like [`FileSystem::read_dir`]: for a large stream it takes long on any disk.
+    /// Not timed, like [`FileSystem::read_dir`]: for a large stream it takes long on any disk.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.inner.remove_dir_all(path)
+        self.watch.check(Access::Metadata, path, WHOLE_FILE, || {
+            self.inner.remove_dir_all(path)
+        })
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.inner.read_dir(path)
+        self.watch.check(Access::Metadata, path, WHOLE_FILE, || {
+            self.inner.read_dir(path)
+        })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.watch.change(|| self.inner.sync_dir(path))
+        self.watch
+            .run(Access::Metadata, path, || self.inner.sync_dir(path))
+    }
+
+    fn open_dir(&self, path: &Path) -> io::Result<DirSync> {
+        let sync = self
+            .watch
+            .run(Access::Metadata, path, || self.inner.open_dir(path))?;
+        let (path, watch) = (path.to_owned(), self.watch.clone());
+        Ok(Box::new(move || watch.run(Access::Sync, &path, &sync)))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.watch.time(|| self.inner.exists(path))
+        self.watch
+            .run(Access::Metadata, path, || self.inner.exists(path))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.watch.time(|| self.inner.space(path))
+        self.watch
+            .run(Access::Metadata, path, || self.inner.space(path))
     }
 
     fn lock(&self, path: &Path) -> io::Result<LockGuard> {
@@ -196,9 +287,14 @@ impl FileSystem for WatchedFs {
 }
 
 impl File for WatchedFile {
-    /// A failed read counts as local corruption, which replicas repair, and not as a disk fault.
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.watch.time(|| self.inner.read_at(buf, offset))
+        let (_running, bytes) = (
+            self.watch.begin(),
+            offset..offset.saturating_add(buf.len() as u64),
+        );
+        self.watch.check(Access::Read, &self.path, bytes, || {
+            self.inner.read_at(buf, offset)
+        })
     }
 
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
@@ -206,43 +302,86 @@ impl File for WatchedFile {
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
-        self.watch.write(|| self.inner.write_all_at(buf, offset))
+        self.watch.run(Access::Write, &self.path, || {
+            self.inner.write_all_at(buf, offset)
+        })
     }
 
     fn write_all_vectored_at(&self, bufs: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.watch
-            .write(|| self.inner.write_all_vectored_at(bufs, offset))
+        self.watch.run(Access::Write, &self.path, || {
+            self.inner.write_all_vectored_at(bufs, offset)
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let began = (self.watch.now)();
-        self.watch.write(|| self.inner.sync_data())?;
+        self.watch
+            .run(Access::Sync, &self.path, || self.inner.sync_data())?;
         let now = (self.watch.now)();
         self.watch.record.lock().last_sync = Some((now, now.saturating_sub(began)));
         Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.watch.write(|| self.inner.set_len(len))
+        self.watch
+            .run(Access::Write, &self.path, || self.inner.set_len(len))
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        self.watch.write(|| self.inner.allocate(len))
+        self.watch
+            .run(Access::Write, &self.path, || self.inner.allocate(len))
     }
 
     fn data_end(&self) -> io::Result<u64> {
-        self.inner.data_end()
+        self.watch.check(Access::Read, &self.path, WHOLE_FILE, || {
+            self.inner.data_end()
+        })
     }
 
     fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
-        self.watch.time(|| self.inner.punch_hole(range))
+        self.watch.run(Access::Metadata, &self.path, || {
+            self.inner.punch_hole(range)
+        })
     }
 
     fn inode(&self) -> io::Result<Inode> {
-        self.inner.inode()
+        self.watch
+            .check(Access::Read, &self.path, WHOLE_FILE, || self.inner.inode())
     }
 
     fn len(&self) -> io::Result<u64> {
-        self.inner.len()
+        self.watch
+            .check(Access::Read, &self.path, WHOLE_FILE, || self.inner.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn one_bad_sector_is_no_disk_fault_but_many_are() {
+        let watch = DiskWatch::new(Arc::new(|| Duration::ZERO));
+        let fail = |bytes| watch.note(Access::Read, Path::new("a"), bytes, &Errno::IO.into());
+        // A reader approaches the sector, and each of its read-aheads includes it.
+        (0..64).for_each(|block| fail(block * BLOCK_BYTES..(block + 64) * BLOCK_BYTES));
+        (0..64).for_each(|at| fail(63 * BLOCK_BYTES + at..63 * BLOCK_BYTES + at + 1));
+        assert_eq!(watch.symptoms().error, None);
+        assert_eq!(watch.error_count(Cause::Device), 128);
+        (1..BAD_PLACES_MAX as u64)
+            .for_each(|block| fail(block * BLOCK_BYTES..block * BLOCK_BYTES + 1));
+        assert!(watch.symptoms().error.is_some());
+    }
+
+    #[test]
+    fn the_absence_or_the_permissions_of_a_file_are_no_disk_fault() {
+        let watch = DiskWatch::new(Arc::new(|| Duration::ZERO));
+        for errno in [Errno::NOENT, Errno::EXIST, Errno::ACCESS] {
+            watch.note(Access::Metadata, Path::new("a"), WHOLE_FILE, &errno.into());
+        }
+        assert_eq!(watch.symptoms(), Symptoms::default());
+        assert_eq!(watch.error_count(Cause::Other), 1);
     }
 }

@@ -13,6 +13,7 @@ use super::sync::SyncTurn;
 use super::upkeep::{RETRY_INTERVAL, Upkeep};
 use super::writer::{Core, Writer, answer};
 use super::{Error, SyncPolicy};
+use crate::failure::catch_panic;
 
 /// Above this, copying to the operating system is worth waking another thread for.
 const WRITE_AT_ONCE_BYTES: u64 = 32 << 10;
@@ -34,10 +35,15 @@ impl Core {
     ) -> bool {
         let is_intact = self.shared.lock().failed.is_none();
         is_intact
-            && step(&mut writer).unwrap_or_else(|error| {
+            && self.contain(|| step(&mut writer)).unwrap_or_else(|error| {
                 self.fail(&mut writer, error);
                 false
             })
+    }
+
+    /// Reports a panic as an error, which fails the log.
+    fn contain(&self, step: impl FnOnce() -> Result<bool, Error>) -> Result<bool, Error> {
+        catch_panic(step).map_err(|panic| Error::io("write", &self.store.dir, panic))?
     }
 
     /// Takes the sync lock, unless the log is closed.
@@ -91,10 +97,12 @@ impl Core {
         // Files that are deleted after a failure could leave a gap that a restart takes for corruption.
         let is_intact = self.shared.lock().failed.is_none();
         is_intact
-            && self.maintain(upkeep).unwrap_or_else(|error| {
-                self.fail(&mut self.writer.lock(), error);
-                false
-            })
+            && self
+                .contain(|| self.maintain(upkeep))
+                .unwrap_or_else(|error| {
+                    self.fail(&mut self.writer.lock(), error);
+                    false
+                })
     }
 
     /// Writes out everything, durably, and refuses what comes after.

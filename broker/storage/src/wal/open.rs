@@ -42,6 +42,7 @@ pub(super) fn open(
     fs.create_dir_all(dir).map_err(at("create", dir))?;
     let lock = take_lock(&*fs, dir)?;
     let mut store = Store {
+        dir_sync: fs.open_dir(dir).map_err(at("open", dir))?,
         fs,
         dir: dir.to_owned(),
         store_id: options.store_id,

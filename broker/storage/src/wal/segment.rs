@@ -13,8 +13,9 @@ use std::sync::Arc;
 use super::Error;
 use super::record::{self, Ending, Seed, u32_at, u64_at};
 use crate::encryption::Keys;
+use crate::failure::is_shortage;
 use crate::format::Format;
-use crate::fs::{File, FileSystem, OpenMode};
+use crate::fs::{DirSync, File, FileSystem, OpenMode};
 
 /// Records start here: the header has the first block for itself, so no later write touches it.
 pub(super) const FIRST_RECORD: u32 = 4096;
@@ -38,6 +39,7 @@ pub(super) const PROVISIONAL: &str = ".next";
 pub(super) struct Store {
     pub fs: Arc<dyn FileSystem>,
     pub dir: PathBuf,
+    pub dir_sync: DirSync,
     pub store_id: u64,
     pub segment_size: u32,
 }
@@ -168,7 +170,7 @@ impl Store {
         move |source| Error::io(operation, &self.path(number), source)
     }
 
-    /// A file of this size to become the next segment; `None` when the disk is full.
+    /// A file of this size to become the next segment; `None` while there is no space or no file descriptor for it.
     pub(super) fn make_spare(&self, size: u32) -> Result<Option<Arc<dyn File>>, Error> {
         // ZFS reserves nothing and reports success.
         self.resize_spare(size, |growth| self.free_bytes() >= growth)
@@ -207,7 +209,7 @@ impl Store {
         };
         match resize() {
             Ok(file) => Ok(Some(file)),
-            Err(error) if is_full(&error) => Ok(None),
+            Err(error) if is_shortage(&error) => Ok(None),
             Err(error) => Err(Error::io("allocate", &path, error)),
         }
     }
@@ -334,7 +336,7 @@ impl Store {
     }
 
     pub(super) fn sync_dir(&self) -> Result<(), Error> {
-        self.fs.sync_dir(&self.dir).map_err(io("sync", &self.dir))
+        (self.dir_sync)().map_err(io("sync", &self.dir))
     }
 }
 
@@ -380,14 +382,6 @@ impl Segments {
     pub(super) fn size(&self) -> u64 {
         self.0.values().map(|segment| segment.size).sum()
     }
-}
-
-/// Whether an error means that the disk is full, which is transient, as opposed to a broken disk.
-fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
 }
 
 fn ignore_missing(error: io::Error) -> io::Result<()> {

@@ -248,7 +248,7 @@ impl Core {
             (shared.spare, shared.full) = (Spare::Missing, true);
             self.publish_limits(&shared);
         }
-        tracing::warn!(full = true, "WAL disk-full state changed");
+        tracing::warn!("WAL released its spare segment to free disk space");
         upkeep.next_try = (self.options.now)() + SPARE_GIVEN_UP;
         // The thread has to set its timer.
         self.wake_upkeep.notify_one();
@@ -261,7 +261,7 @@ impl Core {
         let full = !matches!(spare, Spare::Ready(_, size) if size >= self.store.segment_size);
         let mut shared = self.shared.lock();
         if shared.full != full {
-            tracing::warn!(full, "WAL disk-full state changed");
+            tracing::warn!(has_spare = !full, "WAL spare segment state changed");
             self.wake_upkeep.notify_one();
         }
         (shared.spare, shared.full) = (spare, full);

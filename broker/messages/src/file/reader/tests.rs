@@ -182,7 +182,7 @@ fn a_search_by_time_fails_while_the_disk_does() {
     fs.before_read(move || failing.fail_next(SimOp::Read));
     assert!(matches!(
         store.seq_at_time(2_000_000_000),
-        Err(Error::Io(_))
+        Err(Error::Unreadable { .. })
     ));
     assert_eq!(store.first_time_ns(), 0);
     fs.before_read(|| {});
@@ -241,4 +241,24 @@ fn the_recent_chunks_of_all_stores_have_one_limit() {
     assert_eq!(budget.used_bytes(), 8 << 20);
     drop(stores);
     assert_eq!(budget.used_bytes(), 0);
+}
+
+#[test]
+fn an_unreadable_message_can_be_repaired_and_is_not_lost_otherwise() {
+    let fs = SimFs::new(1);
+    let copy = filled(open(&SimFs::new(1))).get(5).unwrap().unwrap();
+    let (mut store, failing) = (filled(open(&fs)), fs.clone());
+    fs.before_read(move || failing.fail_next(SimOp::Read));
+    for seq in [5, 6] {
+        assert_eq!(store.get(seq).unwrap_err().seq_to_repair(), Some(seq));
+    }
+    store.repair(copy).unwrap();
+    assert!(store.get(5).unwrap().is_some());
+    assert_eq!(store.damaged(), [6]);
+    // The repair makes these try to rewrite the segment.
+    (0..3).for_each(|_| store.checkpoint(b"").unwrap());
+    fs.before_read(|| {});
+    assert!(store.get(6).unwrap().is_some());
+    drop(store);
+    assert!(open(&fs).get(6).unwrap().is_some());
 }

@@ -197,9 +197,8 @@ impl Consumers {
             Some(Err(Error::Cold(read))) => self.begin_load(replica, id, *read, had_turn),
             Some(Err(error)) => {
                 match error {
-                    Error::Damaged { seq } => crate::replica::repair::request(replica, seq),
                     Error::Archived { seq } => crate::replica::archive::request(replica, seq),
-                    _ => {}
+                    _ => crate::replica::repair::repair_if_corrupt(replica, &error),
                 }
                 due_ns = Some(now_ns + READ_RETRY_NS);
             }

@@ -19,7 +19,7 @@ use super::references;
 use crate::activity::Duty;
 use crate::replica::Replica;
 use crate::replica::directory::Sealed;
-use crate::replica::error::store_error;
+use crate::replica::error::{check_writable, store_error};
 
 /// Messages merged or removed under one lock.
 const BATCH: ReadLimits = ReadLimits {
@@ -460,11 +460,8 @@ impl Complete {
         };
         merged?;
         replica.write_backlog_of_snapshot();
-        if replica.read(|machine| machine.store().is_full()) {
-            Err(store_error(messages::Error::Full))
-        } else {
-            Ok(true)
-        }
+        replica.read(|machine| check_writable(machine.store()))?;
+        Ok(true)
     }
 }
 
@@ -552,9 +549,9 @@ impl SnapshotWriter for Writer {
             staged.used = Instant::now();
             staged.bound_and_charge_memory();
             // Messages that cannot be written would pile up in memory.
-            if staged.store.is_full() {
+            if let Err(error) = check_writable(&*staged.store) {
                 staging.discard(&replica);
-                return Err(store_error(messages::Error::Full));
+                return Err(error);
             }
             if replica.read(|machine| staged.has_outgrown(machine.store())) {
                 staging.discard(&replica);

@@ -551,3 +551,14 @@ fn a_value_that_is_superseded_in_the_queue_stays_until_its_successor_is_durable(
     fs.crash();
     assert_eq!(open(&fs).log(GroupId(1)).state(0).unwrap(), "first");
 }
+
+#[test]
+fn a_panic_during_a_commit_fails_the_log() {
+    let fs = SimFs::new(1);
+    let wal = open(&fs);
+    fs.during_sync(|_| panic!("planted"));
+    append(&wal.log(GroupId(0)), 0, 1, 200);
+    wal.commit_pending();
+    let error = wal.close().unwrap_err().to_string();
+    assert!(error.contains("panic: planted"), "{error}");
+}
