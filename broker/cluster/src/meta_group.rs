@@ -20,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use replicas::executions::{Executions, Recorder};
 use replicas::level::Level;
 use replicas::meta::{Assignment, MetaCommand, MetaEvent, MetaState, ServerFacts, StreamKey};
-use storage::failure::is_shortage;
+use storage::failure::{Cause, is_shortage};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -51,6 +51,8 @@ pub struct MetaGroup {
     has_failed: AtomicBool,
     /// This replica was corrupt, and has been released from the group to join it again.
     pub is_rejoining: AtomicBool,
+    /// A checkpoint or a received snapshot found no disk space. Whoever frees some clears this.
+    pub lacks_space: AtomicBool,
     /// Locked before `held`.
     underway: Mutex<Underway>,
     /// Commands that were proposed and will never be applied.
@@ -96,6 +98,7 @@ impl MetaGroup {
             held: RwLock::new(held),
             has_failed: AtomicBool::new(false),
             is_rejoining: AtomicBool::new(false),
+            lacks_space: AtomicBool::new(false),
             underway: Mutex::default(),
             refused: Mutex::default(),
             seal: Mutex::new(seal),
@@ -243,11 +246,15 @@ impl MetaGroup {
         let mut bytes = BytesMut::with_capacity(body.len() + 4);
         bytes.put_u32_le(crc32fast::hash(&body));
         bytes.put_slice(&body);
-        self.replace(&bytes)
-            .map_err(|error| match is_shortage(&error) {
-                true => MachineError::passing(error),
-                false => MachineError::new(error),
-            })?;
+        let replaced = self.replace(&bytes);
+        let lacks_space = replaced
+            .as_ref()
+            .is_err_and(|it| Cause::of(it) == Cause::NoSpace);
+        self.lacks_space.store(lacks_space, Ordering::Relaxed);
+        replaced.map_err(|error| match is_shortage(&error) {
+            true => MachineError::passing(error),
+            false => MachineError::new(error),
+        })?;
         *self.seal.lock() = Some(Bytes::copy_from_slice(seal));
         *self.stored_level.lock() = held.state.level();
         Ok(())
@@ -389,6 +396,10 @@ impl Machine for MetaGroup {
             MetaCommand::decode(command),
             Ok(MetaCommand::AddStream { .. })
         )
+    }
+
+    fn is_followed_when_full(&self) -> bool {
+        true
     }
 
     fn role(&self, role: Role) {

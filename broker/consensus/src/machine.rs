@@ -47,6 +47,11 @@ pub trait Machine: Send + Sync + 'static {
         true
     }
 
+    /// Whether a follower with a full disk appends every command, because later ones free the space of other groups.
+    fn is_followed_when_full(&self) -> bool {
+        false
+    }
+
     /// Whether followers may apply commands a few milliseconds later, which saves a busy group half of its messages.
     fn may_lag_on_followers(&self) -> bool {
         false

@@ -12,7 +12,7 @@ mod changes;
 mod consumer_info;
 mod consumers;
 mod dead_letters;
-mod deletion;
+pub(crate) mod deletion;
 mod departures;
 mod federated;
 mod leaders;

@@ -169,6 +169,10 @@ impl Disk {
         reports.extend(fault.map(|fault| (peer, (fault, Instant::now()))));
     }
 
+    pub fn fault_of(&self, peer: NodeId) -> Option<DiskFault> {
+        self.reports.lock().get(&peer).map(|(fault, _)| *fault)
+    }
+
     /// The peers that report a fault, and those whose report has expired since the last call.
     pub fn faulty_peers(&self) -> (Vec<NodeId>, Vec<NodeId>) {
         let mut reports = self.reports.lock();

@@ -193,6 +193,15 @@ impl Env {
             .map_or(u64::MAX, |it| it.free)
     }
 
+    /// Returns the WAL's preallocated space to the volume, for a checkpoint or an index that needs it. Returns false if
+    /// there is none.
+    pub async fn release_log_spare(&self) -> bool {
+        let wal = self.wal.clone();
+        let give_up = move || wal.give_up_spare().map_err(consensus::MachineError::new);
+        let request = self.disk.request(self.consensus.blocking(give_up));
+        matches!(request.await, Ok(Ok(true)))
+    }
+
     pub fn is_disk_full(&self) -> bool {
         crate::disk::is_full(&self.disk.watch.symptoms(), self.wal.is_full())
     }

@@ -1,4 +1,4 @@
-//! Deletes streams, provided that enough of their replicas are reachable.
+//! Deletes streams, provided that enough of their replicas follow the meta log.
 //!
 //! Otherwise a quorum of replicas that is cut off from the meta leader would keep acknowledging publishes to the
 //! deleted stream.
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster::meta_group::MetaGroup;
-use consensus::NodeId;
+use consensus::{DiskFault, NodeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;
@@ -15,10 +15,14 @@ use jetstream::api::{ApiRequest, Initiated, Verb};
 use replicas::env::Env;
 use replicas::meta::{Assignment, MetaCommand};
 use replicas::peer::rpc;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Job, Outcome, changes};
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the response to a deletion waits for the replicas to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Streams that an account purge removes at a time.
 const PURGE_BATCH: usize = 64;
 
@@ -80,12 +84,69 @@ pub async fn purge_account(env: &Env, meta: &MetaGroup, request: &ApiRequest<'_>
     Outcome::respond(Verb::AccountPurge, &Initiated { initiated: true })
 }
 
-/// Fails if the unreachable replicas of any of the streams could form a quorum. Replicas on removed servers do not count.
+/// Fails if those replicas of any of the streams that would miss its deletion could form a quorum.
 pub(super) async fn check_reach(
     env: &Env,
     meta: &MetaGroup,
     streams: &[Assignment],
 ) -> Result<(), ApiError> {
+    let index = meta.applied_index();
+    let is_behind = move |node| {
+        let replicas = meta.group().map(|it| it.replicas()).unwrap_or_default();
+        replicas
+            .iter()
+            .any(|it| it.node == node && it.matched < index)
+    };
+    let follows = |node| async move {
+        if !env.peers.is_online(node) {
+            return None;
+        }
+        // A route can look open for seconds after a partition has begun.
+        rpc::call(
+            &*env.peers,
+            node,
+            &rpc::IsUnreachable { node },
+            PING_TIMEOUT,
+        )
+        .await?;
+        while is_behind(node) || env.disk.fault_of(node) == Some(DiskFault::Hung) {
+            sleep(POLL_INTERVAL).await;
+        }
+        Some(node)
+    };
+    match find_unconfirmed(env, meta, streams, PING_TIMEOUT, follows).await {
+        Some(stream) => Err(out_of_reach(stream)),
+        None => Ok(()),
+    }
+}
+
+/// Waits until too few replicas of a removed stream are left to serve it. False if that takes too long.
+pub(crate) async fn until_stopped(env: &Env, meta: &MetaGroup, stream: &Assignment) -> bool {
+    let group = stream.group;
+    let has_stopped = |node| async move {
+        // Every release replies to this request with `None` if it has no replica.
+        let (request, mut pause) = (rpc::AwaitsBackup { group }, POLL_INTERVAL);
+        while rpc::call(&*env.peers, node, &request, PING_TIMEOUT).await != Some(None) {
+            sleep(pause).await;
+            pause += pause / 2;
+        }
+        Some(node)
+    };
+    let streams = std::slice::from_ref(stream);
+    find_unconfirmed(env, meta, streams, STOP_TIMEOUT, has_stopped)
+        .await
+        .is_none()
+}
+
+/// A stream that has a quorum among the servers for which `confirm` does not succeed in time. This server and removed
+/// ones need no confirmation.
+async fn find_unconfirmed<'a, F: Future<Output = Option<NodeId>>>(
+    env: &Env,
+    meta: &MetaGroup,
+    streams: &'a [Assignment],
+    time_limit: Duration,
+    confirm: impl Fn(NodeId) -> F,
+) -> Option<&'a Assignment> {
     let mut silent: BTreeSet<NodeId> = streams.iter().flat_map(Assignment::holders).collect();
     meta.read(|meta| {
         silent.retain(|node| {
@@ -95,25 +156,15 @@ pub(super) async fn check_reach(
         })
     });
     silent.retain(|node| *node != env.node() && env.is_clustered());
-    // A route can look open for seconds after a partition has begun.
-    let ping = |&node: &NodeId| {
-        let call = rpc::call(
-            &*env.peers,
-            node,
-            &rpc::IsUnreachable { node },
-            PING_TIMEOUT,
-        );
-        async move { call.await.map(|_| node) }
-    };
-    let online = silent.iter().filter(|node| env.peers.is_online(**node));
-    let mut pings: FuturesUnordered<_> = online.map(ping).collect();
+    let deadline = Instant::now() + time_limit;
+    let mut calls: FuturesUnordered<_> = silent.iter().copied().map(confirm).collect();
     while let Some(stream) = streams.iter().find(|it| has_quorum_among(it, &silent)) {
-        match pings.next().await {
-            Some(replied) => silent.retain(|node| Some(*node) != replied),
-            None => return Err(out_of_reach(stream)),
+        match timeout_at(deadline, calls.next()).await {
+            Ok(Some(confirmed)) => silent.retain(|node| Some(*node) != confirmed),
+            Ok(None) | Err(_) => return Some(stream),
         }
     }
-    Ok(())
+    None
 }
 
 /// During a move, the former replicas may still be the voters.
@@ -126,7 +177,7 @@ fn has_quorum_among(stream: &Assignment, nodes: &BTreeSet<NodeId>) -> bool {
 
 fn out_of_reach(stream: &Assignment) -> ApiError {
     ApiError::stream_delete(format!(
-        "most replicas of stream {:?} are unreachable and may still accept messages; bring their servers back, or remove those from the cluster",
+        "most replicas of stream {:?} are unreachable and may still accept messages; bring their servers and disks back, or remove those from the cluster",
         stream.config.name
     ))
 }

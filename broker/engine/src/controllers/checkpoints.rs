@@ -4,6 +4,7 @@ mod quiet;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster::meta_group::MetaGroup;
@@ -137,6 +138,9 @@ impl Checkpointer {
                 .map(|group| (group, wal.log(group).first_index()))
                 .collect();
             self.checkpoint_all(firsts.keys().copied().collect()).await;
+            if self.meta.lacks_space.swap(false, Ordering::Relaxed) {
+                self.env.release_log_spare().await;
+            }
             if wal.is_full() {
                 sync_purges(&self.env).await;
             }

@@ -330,13 +330,7 @@ impl Reconciler {
             MetaEvent::ServerRemoved(node) => self.cluster.member.keep_out(*node),
             _ => {}
         }
-        responses::respond_to(
-            &self.cluster.env,
-            &self.cluster.meta,
-            &self.cluster.registry,
-            &self.api.router,
-            event,
-        );
+        responses::respond_to(&self.cluster, &self.api.router, event);
     }
 
     /// Opens a replica, or adopts the staged one under the live key. A staged replica is not reopened, because a memory

@@ -1,6 +1,8 @@
 //! Responds to API requests whose meta command has been applied or refused.
 
-use cluster::Registry;
+use std::sync::Arc;
+
+use cluster::Cluster;
 use cluster::meta_group::MetaGroup;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
@@ -9,11 +11,11 @@ use replicas::env::Env;
 use replicas::meta::{Assignment, MetaCommand, MetaEvent, ReplyTo};
 use replicas::replica::advisory;
 
-use crate::api::answer;
+use crate::api::{answer, deletion};
 use crate::router::Router;
 
 /// Passes a request whose command the log refused to the next meta leader.
-pub(super) fn forward(router: &std::sync::Arc<Router>, command: &[u8]) {
+pub(super) fn forward(router: &Arc<Router>, command: &[u8]) {
     let command = MetaCommand::decode(command).ok();
     let reply = command.as_ref().and_then(MetaCommand::reply);
     if let Some(job) = reply.and_then(|to| router.proposed.take(&to.account, &to.subject)) {
@@ -59,13 +61,8 @@ fn refuse_creation(env: &Env, stream: &Assignment, reply: Option<ReplyTo>, error
 
 /// Responds to the request behind a meta event. Call it after the event's stream has been reconciled. Successful
 /// creations and updates are left to the stream's leader.
-pub(super) fn respond_to(
-    env: &Env,
-    meta: &MetaGroup,
-    registry: &Registry,
-    router: &Router,
-    event: MetaEvent,
-) {
+pub(super) fn respond_to(cluster: &Cluster, router: &Router, event: MetaEvent) {
+    let (env, meta, registry) = (&cluster.env, &cluster.meta, &cluster.registry);
     // The proposer responds even if it has just stepped down.
     let is_responder = |reply: &Option<ReplyTo>| {
         let take = |to: &ReplyTo| router.proposed.take(&to.account, &to.subject);
@@ -81,9 +78,12 @@ pub(super) fn respond_to(
         MetaEvent::Removed { stream, reply }
             if is_deletion(&stream, &reply) && is_responder(&reply) =>
         {
-            answer(env, reply, respond("stream_delete_response", &SUCCESS));
             let (account, name) = stream.key();
             advisory::stream_action(env, &account, &name, ActionKind::Delete);
+            if reply.is_some() {
+                let confirm = confirm_deletion(env.clone(), meta.clone(), *stream, reply);
+                cluster.tasks.spawn(confirm);
+            }
         }
         MetaEvent::AddRefused { reply, .. } if is_responder(&reply) => {
             let refusal = refuse("stream_create_response", &ApiError::STREAM_NAME_EXIST);
@@ -94,5 +94,25 @@ pub(super) fn respond_to(
             answer(env, reply, refusal);
         }
         _ => {}
+    }
+}
+
+/// Reports success once the stream cannot serve any more. Otherwise the request times out, because an error would
+/// suggest that the stream remains.
+async fn confirm_deletion(
+    env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    stream: Assignment,
+    reply: Option<ReplyTo>,
+) {
+    if deletion::until_stopped(&env, &meta, &stream).await {
+        answer(&env, reply, respond("stream_delete_response", &SUCCESS));
+    } else {
+        let (account, stream) = stream.key();
+        tracing::warn!(
+            account,
+            stream,
+            "most replicas of a deleted stream have not stopped yet; check their servers"
+        );
     }
 }

@@ -54,7 +54,7 @@ impl Replica {
             .await;
         let mut done = group.checkpoint().await;
         let is_store_full = || self.read(|machine| machine.store().is_full());
-        if done.is_err() && is_store_full() && self.release_log_spare().await {
+        if done.is_err() && is_store_full() && self.env.release_log_spare().await {
             done = group.checkpoint().await;
         }
         if let Err(error) = &done {
@@ -62,15 +62,6 @@ impl Replica {
             tracing::warn!(account, stream, %error, "checkpoint failed; will retry");
         }
         done.is_ok()
-    }
-
-    /// Returns the WAL's preallocated space to the volume, for a checkpoint or an index that needs it. Returns false if
-    /// there is none.
-    pub(super) async fn release_log_spare(&self) -> bool {
-        let wal = self.env.wal.clone();
-        let give_up = move || wal.give_up_spare().map_err(MachineError::new);
-        let request = self.env.disk.request(self.env.consensus.blocking(give_up));
-        matches!(request.await, Ok(Ok(true)))
     }
 
     /// Estimates the memory of its next checkpoint.

@@ -54,3 +54,33 @@ fn a_deletion_waits_for_most_replicas_also_before_a_partition_is_noticed() {
         });
     }
 }
+
+#[test]
+fn a_deletion_succeeds_only_after_a_hung_replica_has_stopped() {
+    play_plan(&Plan::administration_of(1, 3), async |cluster| {
+        cluster.heal().await;
+        until_ready(cluster).await;
+        let (mut client, mut name) = (client(cluster, "user"), String::new());
+        while name.is_empty() || cluster.leader_of(&name) == cluster.meta_leader(0) {
+            name.push('S');
+            perform(
+                &mut client,
+                &format!("STREAM.CREATE.{name}"),
+                &json!({ "name": name }),
+            )
+            .await;
+        }
+        let holder = &cluster.brokers[&cluster.leader_of(&name).unwrap()];
+        let delete = format!("STREAM.DELETE.{name}");
+        holder.pace.hang();
+        let deletion = async {
+            perform(&mut client, &delete, &Value::Null).await;
+            assert!(holder.engine().unwrap().replica(ACCOUNT, &name).is_none());
+        };
+        let recovery = async {
+            tokio::time::sleep(sim::scenario::PATIENCE / 2).await;
+            holder.pace.set_longest(sim::disk::QUICK);
+        };
+        tokio::join!(deletion, recovery);
+    });
+}

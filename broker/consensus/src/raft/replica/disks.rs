@@ -60,6 +60,7 @@ impl Replica {
             let is_needed =
                 || Some(entry.log_id) > rpc.leader_commit && self.depends_on_full_disk();
             if entry.log_id.index >= self.log.next_index()
+                && !machine.is_followed_when_full()
                 && machine.takes_space(&command.bytes)
                 && !is_needed()
             {

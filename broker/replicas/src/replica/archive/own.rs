@@ -45,7 +45,7 @@ impl Pass<'_> {
             let stored = self.archive.put(folder, &object, work.content()).await?;
             // The segment's index has to be written before its file can be deleted.
             if replica.env.free_bytes() < stored.len() as u64 / INDEX_PARTS {
-                replica.release_log_spare().await;
+                replica.env.release_log_spare().await;
             }
             let done = with_files(replica, move || work.confirm(&stored)).await?;
             Ok(self.note_archived(done.ok_or_else(|| ArchiveError::Damaged(object.clone()))?))
