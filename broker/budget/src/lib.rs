@@ -8,12 +8,14 @@
 //!
 //! Nothing here reads a clock or waits. Callers refuse, or pause, as their protocol allows.
 
+mod descriptors;
 mod pool;
 mod queue;
 mod rate;
 mod refusal;
 mod slots;
 
+pub use descriptors::reserved_descriptors;
 pub use pool::{
     Attribution, Evictable, Holding, Pool, Pressure, Priority, Purpose, Registration, Share,
     SharedCharge,

@@ -85,6 +85,8 @@ reasons! {
         "raise the limits in the mqtt block, or the broker's memory limit";
     MaxConnections "max_connections" "the broker has as many clients as it may"
         "raise max_connections";
+    FileDescriptors "file_descriptors" "the broker's remaining file descriptors are reserved for its store"
+        "close leaked connections, or raise the limit (ulimit -n, LimitNOFILE)";
     ConnectionRate "connection_rate" "TLS connections are arriving too quickly"
         "raise connection_rate_limit in the tls block";
     AccountConnections "account_connections" "the account has as many clients or leafnodes as it may"

@@ -1,13 +1,15 @@
 //! Code common to all listeners: the accept loop, the TLS handshake, and client connection setup.
 
-use budget::{Holding, Purpose};
+use budget::{Holding, Purpose, Reason, reserved_descriptors};
 use routing::{
     connection::{Connection, NewConnection, traits},
     delivery::OriginKind,
 };
+use rustix::process::{Resource, getrlimit};
 use std::{
     io::ErrorKind,
     net::SocketAddr,
+    os::fd::AsRawFd,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
@@ -105,6 +107,16 @@ pub(crate) fn record_bound_port(port: &AtomicU64, listener: &TcpListener) {
     }
 }
 
+/// Whether a connection has taken a reserved descriptor. The system assigns the lowest free number, so refusing the
+/// highest numbers keeps them free without counting anything. Other servers may use a quarter of the reserve.
+fn takes_reserve(stream: &TcpStream, is_server: bool) -> bool {
+    getrlimit(Resource::Nofile).current.is_some_and(|limit| {
+        let reserve = reserved_descriptors(limit);
+        let lent = if is_server { reserve / 4 } else { 0 };
+        stream.as_raw_fd() as u64 >= limit - reserve + lent
+    })
+}
+
 impl Shared {
     /// Calls `on_accept` with every accepted connection until the hub reaches `end`.
     pub(crate) async fn accept_until(
@@ -114,12 +126,18 @@ impl Shared {
         on_accept: impl Fn(TcpStream, SocketAddr),
     ) {
         let mut pause = ACCEPT_PAUSE_MIN;
+        // Only routes and gateways are accepted in lame duck mode.
+        let is_server = end == Phase::Stopped;
         loop {
             let accepted = tokio::select! {
                 accepted = listener.accept() => accepted,
                 () = self.reached(end) => return,
             };
             match accepted {
+                // It is closed at once, because a graceful refusal would hold the descriptor.
+                Ok((stream, _)) if takes_reserve(&stream, is_server) => {
+                    self.server_share.refuse(Reason::FileDescriptors, 1);
+                }
                 Ok((stream, peer)) => {
                     pause = ACCEPT_PAUSE_MIN;
                     // A dual-stack listener reports IPv4 addresses in their IPv4-mapped form.

@@ -18,6 +18,13 @@ const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// The time allowed for a response, which may be a CPU profile, and between requests.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Monitoring takes at most a quarter of the file descriptors that clients leave free.
+fn connections_max() -> usize {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    let share = budget::reserved_descriptors(limit.unwrap_or(u64::MAX)) / 4;
+    share.min(CONNECTIONS_MAX as u64) as usize
+}
+
 pub(crate) struct LimitedListener<L> {
     inner: L,
     /// Oldest first. Dropping one closes its connection.
@@ -38,7 +45,7 @@ impl<L: Listener> Listener for LimitedListener<L> {
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
         let (io, address) = self.inner.accept().await;
         self.open.retain(|sender| !sender.is_closed());
-        if self.open.len() >= CONNECTIONS_MAX {
+        if self.open.len() >= connections_max() {
             self.open.pop_front();
         }
         let (sender, evicted) = oneshot::channel();
@@ -180,7 +187,7 @@ mod tests {
     async fn one_connection_too_many_closes_the_oldest() {
         let (mut listener, begun) = (LimitedListener::new(Pipes::default()), Instant::now());
         let mut open = Vec::new();
-        for _ in 0..=CONNECTIONS_MAX {
+        for _ in 0..=connections_max() {
             open.push(listener.accept().await.0);
         }
         open[0].read_u8().await.unwrap_err();

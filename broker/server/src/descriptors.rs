@@ -2,8 +2,6 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors that are not client connections: logs, segments, routes, listeners.
-const RESERVE: u64 = 512;
 /// The soft limit to ask for under an unlimited hard limit. macOS may refuse more than its `OPEN_MAX`.
 const UNLIMITED_SOFT_MAX: Option<u64> = if cfg!(target_os = "macos") {
     Some(10_240)
@@ -38,7 +36,7 @@ pub fn raise_limit(max_connections: u64) {
 }
 
 fn is_short(descriptors: u64, max_connections: u64) -> bool {
-    descriptors < max_connections.saturating_add(RESERVE)
+    descriptors < max_connections.saturating_add(budget::reserved_descriptors(descriptors))
 }
 
 #[cfg(test)]

@@ -150,3 +150,41 @@ async fn a_replica_is_reopened_after_its_segment_failed_to_sync() {
     until_stored(&ledger, &context).await;
     ledger.check(&read_stream(&context, "KEPT").await);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn leaked_connections_leave_the_store_its_file_descriptors() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
+
+    const LIMIT: u64 = 400;
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let broker = Broker::start(e2e::Setup::alone("solo", files.path())).await;
+    let (context, ledger) = (broker.jetstream().await, Ledger::default());
+    let limit = Rlimit {
+        current: Some(LIMIT),
+        maximum: Some(LIMIT),
+    };
+    prlimit(Pid::from_raw(broker.pid() as i32), Resource::Nofile, limit)
+        .expect("it can be lowered");
+    let (address, mut leaked) = (broker.setup.url().replace("nats://", ""), Vec::new());
+    for _ in 0..LIMIT {
+        let mut socket = TcpStream::connect(&address).await.expect("it listens");
+        let greeting = tokio::time::timeout(e2e::DEADLINE, socket.read_u8()).await;
+        if greeting.expect("it is greeted or closed").is_ok() {
+            socket
+                .write_all(b"CONNECT {}\r\n")
+                .await
+                .expect("it is open");
+            leaked.push(socket);
+        }
+    }
+    assert!((250..300).contains(&leaked.len()), "{}", leaked.len());
+    broker.logs("file descriptors are reserved").await;
+    create_stream(&context, &stream_config("KEPT", 1)).await;
+    ledger.publish_all(&context, "kept", 2000).await;
+    ledger.check(&read_stream(&context, "KEPT").await);
+    let errors = broker.metric(r#"weir_disk_errors_total{cause="no_descriptors"}"#);
+    assert_eq!(errors.await, Some(0));
+}
