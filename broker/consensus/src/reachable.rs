@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use crate::NodeId;
 
-/// Why a server that is running cannot store entries.
+/// Why a server that is running cannot store entries, or not in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskFault {
@@ -18,8 +18,21 @@ pub enum DiskFault {
     Hung,
     /// Only the reserve for votes and deletions is left.
     Full,
-    /// Writes return errors.
+    /// Writes, or many reads, return errors.
     Failing,
+    /// It works, but far more slowly than most others. Only from feature level 5.
+    Slow,
+}
+
+impl DiskFault {
+    /// Whether the server cannot even store votes and deletions.
+    pub fn is_stuck(self) -> bool {
+        matches!(self, DiskFault::Hung | DiskFault::Failing)
+    }
+
+    pub fn prevents_storing(self) -> bool {
+        self != DiskFault::Slow
+    }
 }
 
 /// Servers that are gone or about to stop, or whose disks do not work; shared by all groups of this server.

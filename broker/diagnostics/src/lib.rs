@@ -83,7 +83,7 @@ pub struct Member {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Disk {
-    /// `hung`, `full` or `failing`.
+    /// `hung`, `full`, `failing` or `slow`.
     pub fault: Option<String>,
     pub problem: String,
     pub free_bytes: Option<u64>,

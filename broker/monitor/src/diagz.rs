@@ -110,6 +110,7 @@ fn disk(engine: &Engine) -> Disk {
         DiskFault::Hung => "hung",
         DiskFault::Full => "full",
         DiskFault::Failing => "failing",
+        DiskFault::Slow => "slow",
     });
     Disk {
         fault: fault.map(str::to_owned),

@@ -216,7 +216,8 @@ fn invalid_operators(operators: &[Value], now_s: i64) -> Option<String> {
 }
 
 fn look_at_disk(engine: &Engine, is_readiness: bool, found: &mut Found) {
-    let Some(problem) = engine.env().disk.problem() else {
+    let problem = engine.env().disk.problem();
+    let Some(problem) = problem.filter(|it| it.fault.prevents_storing()) else {
         return;
     };
     // Without a quorum of healthy servers, clients still have to reach some server: for core NATS, and to delete streams.

@@ -1,5 +1,7 @@
 //! Whether this server's disk works, and what its peers report about theirs.
 
+mod delays;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::{fmt, io};
 
 pub use consensus::DiskFault;
 use consensus::NodeId;
+pub use delays::Delays;
 use parking_lot::Mutex;
 use storage::fs::{DiskWatch, Space, Symptoms};
 use tokio::time::Instant;
@@ -34,10 +37,18 @@ pub struct DiskProblem {
     error: String,
 }
 
+impl DiskProblem {
+    pub const SLOW: DiskProblem = DiskProblem {
+        fault: DiskFault::Slow,
+        error: String::new(),
+    };
+}
+
 impl fmt::Display for DiskProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.fault {
             DiskFault::Hung => write!(f, "the disk is hung: an operation took over {HUNG_AFTER:?}"),
+            DiskFault::Slow => write!(f, "the disk is far slower than those of the other servers"),
             DiskFault::Full => write!(f, "the disk is full"),
             DiskFault::Failing => write!(f, "the disk is failing: {}", self.error),
         }
@@ -110,6 +121,7 @@ pub struct Disk {
     /// The disk space at the last probe, so that monitoring need not access the disk. `None` if the file system does not
     /// report it.
     pub space: Mutex<Option<Space>>,
+    pub delays: Mutex<Delays>,
     problem: Mutex<Option<DiskProblem>>,
     /// The faults of peers, and when each was last reported.
     reports: Mutex<BTreeMap<NodeId, (DiskFault, Instant)>>,
@@ -120,6 +132,7 @@ impl Disk {
         Disk {
             watch,
             space: Mutex::default(),
+            delays: Mutex::default(),
             problem: Mutex::default(),
             reports: Mutex::default(),
         }

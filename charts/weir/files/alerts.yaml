@@ -90,7 +90,7 @@ groups:
           description: The broker cannot acknowledge writes. Expand its PVC; writes resume automatically.
           runbook_url: docs/on-call/troubleshooting.md#weirdiskfull
       - alert: WeirDiskNotWorking
-        expr: weir_disk_fault{fault!="full"} == 1
+        expr: weir_disk_fault{fault=~"hung|failing"} == 1
         labels: {severity: critical}
         annotations:
           summary: The disk of broker {{ $labels.pod }} is {{ $labels.fault }}

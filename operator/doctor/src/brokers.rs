@@ -288,6 +288,7 @@ fn disk(sample: &Sample) -> Option<Finding> {
                 free.unwrap_or_else(|| disk.problem.clone()),
             );
         }
+        Some("slow") => return finding(Check::DiskSlow, "disk slow", disk.problem.clone()),
         Some(fault) => {
             return finding(
                 Check::DiskNotWorking,

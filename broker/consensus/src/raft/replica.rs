@@ -310,7 +310,7 @@ impl Replica {
 
     pub(crate) fn leader(&self) -> Option<NodeId> {
         // See `follow_without_disk`.
-        if self.is_hung()
+        if self.waits_for_disk()
             && let Role::Follower {
                 leader: Some(leader),
             } = self.role()
@@ -374,10 +374,7 @@ impl Replica {
                     (None, None) => next.saturating_sub(first_index).max(1),
                     _ => next.saturating_sub(matched_next),
                 };
-                let is_stuck = self
-                    .reachable
-                    .fault(*node)
-                    .is_some_and(|it| it != DiskFault::Full);
+                let is_stuck = self.reachable.fault(*node).is_some_and(DiskFault::is_stuck);
                 let answers = lately && !is_stuck && !self.is_stalled(*node, lag);
                 ReplicaStatus {
                     node: *node,
@@ -405,8 +402,11 @@ impl Replica {
         // Full servers still vote and delete, and may need a restart to get more space.
         let is_full = |node| self.reachable.fault(node) == Some(DiskFault::Full);
         carrying.retain(|other| {
-            *other != node
-                && (self.reachable.fault(*other).is_none() || is_full(*other) && is_full(node))
+            let stores = !self
+                .reachable
+                .fault(*other)
+                .is_some_and(DiskFault::prevents_storing);
+            *other != node && (stores || is_full(*other) && is_full(node))
         });
         self.least_support(&carrying)
     }

@@ -5,11 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use consensus::NodeId;
 use replicas::blocking;
-use replicas::disk::{Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working};
+use replicas::disk::{
+    Delays, Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working,
+};
 use replicas::env::Env;
 use replicas::level::Level;
 use replicas::peer::rpc;
@@ -20,11 +23,46 @@ use tokio::time::{Instant, sleep};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const REFUSAL_PAUSE: Duration = Duration::from_secs(15);
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+/// A disk counts as slow for this long after it was last found to be, because it has less to do once it leads nothing.
+const SLOW_HOLD: Duration = Duration::from_secs(60);
 /// The file in the store directory that the probe writes. Its content is irrelevant.
 const PROBE_FILE: &str = "disk-probe";
 
 pub(crate) async fn run(env: Arc<Env>) {
-    futures::join!(check(&env), probe(&env), measure_space(&env));
+    let is_slow = AtomicBool::new(false);
+    futures::join!(
+        check(&env, &is_slow),
+        compare(&env, &is_slow),
+        probe(&env),
+        measure_space(&env)
+    );
+}
+
+/// Compares this disk with those of the peers, while it is mostly waited for.
+async fn compare(env: &Env, is_slow: &AtomicBool) {
+    let mut slow_until = Instant::now();
+    loop {
+        sleep(COMPARE_INTERVAL).await;
+        let delays = env.disk.delays.lock().clone();
+        if delays.is_mostly_waiting() && env.level.get() >= Level::V5 {
+            let request = |peer| rpc::call(&*env.peers, peer, &rpc::DiskDelay {}, REPORT_TIMEOUT);
+            let calls = Vec::from_iter(env.peers.online().into_iter().map(request));
+            let replies = futures::future::join_all(calls).await;
+            if delays.is_slower_than(&Vec::from_iter(replies.into_iter().map(Option::flatten))) {
+                slow_until = Instant::now() + SLOW_HOLD;
+            }
+        }
+        if env
+            .disk
+            .problem()
+            .is_some_and(|it| it.fault == DiskFault::Hung)
+        {
+            // A hang is a fault of its own, which must not outlast the disk's recovery.
+            slow_until = Instant::now();
+        }
+        is_slow.store(Instant::now() < slow_until, Ordering::Relaxed);
+    }
 }
 
 async fn measure_space(env: &Env) {
@@ -36,13 +74,18 @@ async fn measure_space(env: &Env) {
     }
 }
 
-async fn check(env: &Env) {
+async fn check(env: &Env, is_slow: &AtomicBool) {
     let (mut diagnosis, mut reporter) = (Diagnosis::default(), Reporter::default());
     let mut stuck_at = None;
     loop {
         let (now, symptoms) = (Instant::now(), env.disk.watch.symptoms());
         let problem = diagnosis.update(now, &symptoms, env.wal.is_full());
+        let problem = problem.or(is_slow.load(Ordering::Relaxed).then_some(DiskProblem::SLOW));
         let fault = problem.as_ref().map(|it| it.fault);
+        match fault {
+            Some(DiskFault::Hung) => *env.disk.delays.lock() = Delays::default(),
+            _ => env.disk.delays.lock().push(symptoms.stalled),
+        }
         if record(env, problem) || fault.is_some() {
             reporter.send(env, fault);
         }
@@ -51,7 +94,7 @@ async fn check(env: &Env) {
             env.consensus.set_disk_fault(peer, None);
         }
         // A full disk does not count as stuck, so this server may still take over from a peer with a hung disk.
-        if fault.is_some_and(|it| it != DiskFault::Full) {
+        if fault.is_some_and(DiskFault::is_stuck) {
             stuck_at = Some(now);
         }
         // Wait after this disk recovers before replacing other leaders, because disks that stalled together recover a

@@ -68,6 +68,7 @@ impl Engine {
                 env.consensus.set_disk_fault(from, rpc.fault);
                 rpc.reply(())
             }
+            Request::DiskDelay(rpc) => rpc.reply(env.disk.delays.lock().peak()),
             Request::ReportSpace(rpc) => {
                 rpc.reply(usage::space(&cluster.env, &cluster.registry, &rpc.groups))
             }

@@ -341,7 +341,7 @@ definitions! {
     WAL_REFUSED: COUNTER "weir_wal_refused_appends_total" ["reason"]
         "WAL appends rejected because the disk or the write queue was full.";
     DISK_FAULT: GAUGE "weir_disk_fault" ["fault"]
-        "1 while the disk is hung, full or failing, else 0.";
+        "1 while the disk is hung, full, failing or slow, else 0.";
     DISK_ERRORS: COUNTER "weir_disk_errors_total" ["cause"]
         "Failed file operations: no_space, no_descriptors, read_only, device, panic or other.";
     DISK_STALLED: GAUGE "weir_disk_oldest_operation_seconds" []

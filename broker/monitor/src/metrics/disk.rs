@@ -7,10 +7,11 @@ use storage::failure::Cause;
 use super::definitions::*;
 use super::sheet::Sheet;
 
-const FAULTS: [(DiskFault, &str); 3] = [
+const FAULTS: [(DiskFault, &str); 4] = [
     (DiskFault::Hung, "hung"),
     (DiskFault::Full, "full"),
     (DiskFault::Failing, "failing"),
+    (DiskFault::Slow, "slow"),
 ];
 
 pub(super) fn fill(env: &Env, sheet: &mut Sheet) {

@@ -156,6 +156,8 @@ rpcs! {
     "pressure": ReportPressure { accounts: PressureReport } -> ();
     /// Reports the fault of the caller's disk. It is repeated while it lasts.
     "disk": ReportDisk { fault: Option<DiskFault> } -> ();
+    /// The recent peak delay of the callee's disk, if that is known. Only from feature level 5.
+    "disk_delay": DiskDelay {} -> Option<Duration>;
     /// The callee's free space, and the size of its replicas of these groups. Only from feature level 3.
     "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Checks a stream's existing consumers against new limits.

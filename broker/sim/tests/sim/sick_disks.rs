@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::disk::QUICK;
 use sim::plan::Plan;
 use sim::scenario::{client, perform, play_plan, publish, until, until_ready, until_serving};
 use sim::topology;
@@ -133,18 +132,37 @@ fn a_broker_with_a_faulty_disk_leads_nothing_until_that_works_again() {
 }
 
 #[test]
-fn disks_that_are_slow_or_all_hung_cause_no_election() {
+fn a_leader_that_is_far_slower_than_its_followers_hands_over() {
     with_stream(async |cluster, client| {
-        let (before, leader) = (terms(cluster), cluster.leader_of("S").unwrap());
-        cluster.brokers[&leader]
+        let slow = cluster.leader_of("S").unwrap();
+        cluster.brokers[&slow]
             .pace
             .set_longest(Duration::from_secs(4));
-        let end = Instant::now() + 3 * FAILOVER_MAX;
+        let end = Instant::now() + 2 * FAILOVER_MAX;
         while Instant::now() < end {
             until_stored(client).await;
             sleep(ATTEMPT_TIMEOUT).await;
         }
-        cluster.brokers[&leader].pace.set_longest(QUICK);
+        assert_eq!(fault(cluster, slow), Some(DiskFault::Slow));
+        assert_ne!(cluster.leader_of("S"), Some(slow));
+        cluster.heal().await;
+        sleep(8 * FAILOVER_MAX).await;
+        assert_eq!(fault(cluster, slow), None);
+    });
+}
+
+#[test]
+fn disks_that_are_all_slow_or_all_hung_cause_no_election() {
+    with_stream(async |cluster, client| {
+        let before = terms(cluster);
+        for broker in cluster.brokers.values() {
+            broker.pace.set_longest(Duration::from_secs(2));
+        }
+        let end = Instant::now() + 3 * FAILOVER_MAX;
+        while Instant::now() < end {
+            publish(client).await;
+        }
+        cluster.heal().await;
         sleep(FAILOVER_MAX).await;
         cluster.brokers.values().for_each(|it| it.pace.hang());
         try_publish(client).await;

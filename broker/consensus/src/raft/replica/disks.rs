@@ -1,4 +1,4 @@
-//! What a group does when the disks of its members are hung, full or failing.
+//! What a group does when the disks of its members are hung, full, failing or slow.
 //!
 //! A member with a faulty disk does not lead while the others have a healthy quorum. Without one, another leader would do
 //! no better, so the present one stays.
@@ -21,13 +21,17 @@ impl Replica {
         match self.reachable.fault(node) {
             None => true,
             // With a quorum of full disks, a group can still delete.
-            Some(DiskFault::Full) => !self.has_quorum_without(|_| true),
-            Some(_) => !self.has_quorum_without(|fault| fault != DiskFault::Full),
+            Some(DiskFault::Full) => !self.has_quorum_without(DiskFault::prevents_storing),
+            Some(DiskFault::Slow) => !self.has_quorum_without(|_| true),
+            Some(_) => !self.has_quorum_without(DiskFault::is_stuck),
         }
     }
 
-    pub(super) fn is_hung(&self) -> bool {
-        self.reachable.fault(self.options.node) == Some(DiskFault::Hung)
+    pub(super) fn waits_for_disk(&self) -> bool {
+        matches!(
+            self.reachable.fault(self.options.node),
+            Some(DiskFault::Hung | DiskFault::Slow)
+        )
     }
 
     /// Whether entries can be committed only with the help of a full disk.
@@ -35,7 +39,7 @@ impl Replica {
         let is_full = |node: &NodeId| self.reachable.fault(*node) == Some(DiskFault::Full);
         self.reachable.has_faults()
             && self.members().voters.iter().any(is_full)
-            && !self.has_quorum_without(|_| true)
+            && !self.has_quorum_without(DiskFault::prevents_storing)
     }
 
     pub(super) fn has_space_to_propose(&self, machine: &dyn Machine, command: &Bytes) -> bool {
@@ -87,7 +91,7 @@ impl Replica {
     /// answers.
     pub(super) fn follow_without_disk(&self, vote: &Vote) {
         let (term, leader) = (vote.leader_id.term, vote.leader_id.voted_for);
-        if self.is_hung()
+        if self.waits_for_disk()
             && term > self.term()
             && let Some(machine) = self.machine()
         {
