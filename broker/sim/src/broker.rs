@@ -35,6 +35,7 @@ use crate::bus::Switch;
 use crate::clock::SimClock;
 use crate::dice::Dice;
 use crate::disk::{self, Pace};
+use crate::file_faults::FileFaults;
 use crate::network::Network;
 use crate::topology;
 use crate::trace::Trace;
@@ -107,6 +108,7 @@ pub struct Broker {
     world: World,
     pub fs: SimFs,
     pub pace: Pace,
+    pub faults: FileFaults,
     pub clock: SimClock,
     /// The feature level at which it is pinned from its next start.
     pub max_feature_level: Level,
@@ -140,10 +142,12 @@ impl Broker {
             true => SimArchive::new(Dice::of(seed, "archive")),
             false => world.archive.clone(),
         };
+        let pace = Pace::new(Dice::of(seed, "disk"));
         Broker {
             world,
             fs,
-            pace: Pace::new(Dice::of(seed, "disk")),
+            faults: FileFaults::new(pace.clone()),
+            pace,
             clock: SimClock::new(0),
             max_feature_level: Level::NEWEST,
             archive,
@@ -229,7 +233,8 @@ impl Broker {
         self.fs.create_dir_all(store)?;
         let started = Instant::now();
         let watch = DiskWatch::new(Arc::new(move || started.elapsed()));
-        let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(self.file_system()?, watch.clone()));
+        let fs = self.file_system()?;
+        let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(self.faults.wrap(fs), watch.clone()));
         if self.setup.is_founded && !fs.exists(&store.join("identity"))? {
             let identity = self.ready_made_identity();
             write_file_atomic(&*fs, &store.join("identity"), &identity.encode())?;

@@ -199,6 +199,7 @@ impl Cluster {
         self.bury_broken().await;
         for broker in self.brokers.values_mut() {
             broker.fs.set_capacity_bytes(None);
+            broker.faults.set(None);
             broker.archive.heal();
             broker.pace.set_longest(disk::QUICK);
         }
