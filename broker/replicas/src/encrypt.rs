@@ -17,7 +17,8 @@ pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<(
     let mut count = 0;
     let mut dirs = vec![store_dir.to_owned()];
     while let Some(dir) = dirs.pop() {
-        for entry in fs.read_dir(&dir)? {
+        // In reverse, so that a temporary file is removed before the rewrite of its original reuses the name.
+        for entry in fs.read_dir(&dir)?.into_iter().rev() {
             let path = dir.join(&entry.name);
             if entry.is_dir {
                 let is_log = dir == store_dir && entry.name == "wal";
