@@ -57,7 +57,7 @@ impl Candidates {
             // return first, and would get the replicas that were placed on the new one.
             let is_contested =
                 |node| !standing.is_voter(node) && meta.namesakes(node).next().is_some();
-            let has_disk = |node| group.as_ref().is_none_or(|group| group.may_lead(node));
+            let has_disk = |node| group.as_ref().is_none_or(|group| group.may_host(node));
             survey(meta, &loads, |node| {
                 servers.is_online(node) && !is_contested(node) && has_disk(node)
             })

@@ -124,6 +124,14 @@ impl Group {
         }
     }
 
+    /// Like [`Group::may_lead`], but a slow disk can still take replicas.
+    pub fn may_host(&self, node: NodeId) -> bool {
+        match &self.driver {
+            Driver::Local(_) => true,
+            Driver::Replicated(replica) => replica.may_host(node),
+        }
+    }
+
     /// Whether a majority answered lately, without which nothing is committed. `None` unless this
     /// replica leads.
     pub fn hears_majority(&self) -> Option<bool> {

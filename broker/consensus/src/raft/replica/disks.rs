@@ -27,6 +27,10 @@ impl Replica {
         }
     }
 
+    pub(crate) fn may_host(&self, node: NodeId) -> bool {
+        self.reachable.fault(node) == Some(DiskFault::Slow) || self.may_lead(node)
+    }
+
     pub(super) fn waits_for_disk(&self) -> bool {
         matches!(
             self.reachable.fault(self.options.node),
