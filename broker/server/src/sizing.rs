@@ -5,6 +5,7 @@ use std::sync::Arc;
 use budget::Pool;
 use consensus::Limits;
 use engine::memory::{Memory, ReadCache};
+use rustix::process::{Resource, getrlimit};
 use storage::wal;
 
 const MIB: u64 = 1 << 20;
@@ -61,7 +62,10 @@ impl Sizing {
     }
 
     pub fn engine(&self, pool: Arc<Pool>) -> Memory {
-        let read_cache = ReadCache::new((self.memory_bytes / 32).min(1024 * MIB) as usize);
+        let mut read_cache = ReadCache::new((self.memory_bytes / 32).min(1024 * MIB) as usize);
+        if let Some(descriptors) = getrlimit(Resource::Nofile).current {
+            read_cache.limit_files(budget::reserved_descriptors(descriptors) / 2);
+        }
         Memory::new(pool, hub::SERVER_ACCOUNT, read_cache)
     }
 }

@@ -24,6 +24,7 @@ pub struct ReadCache {
     /// Locked before any store's buffers.
     clock: Mutex<Clock>,
     files: FileSlot,
+    files_max: usize,
     /// Read-ahead has a limit of its own, twice as large.
     pub(super) chunks: Arc<ChunkBudget>,
 }
@@ -55,12 +56,18 @@ impl ReadCache {
             limit_bytes,
             clock: Mutex::default(),
             files: FileSlot::default(),
+            files_max: SHARED_FILES_MAX,
             chunks: ChunkBudget::new(limit_bytes.saturating_mul(2)),
         }
     }
 
+    /// Lowers the number of segment files that stay open.
+    pub fn limit_files(&mut self, count: u64) {
+        self.files_max = count.min(SHARED_FILES_MAX as u64) as usize;
+    }
+
     pub(super) fn file_slot(&self) -> Option<FileSlot> {
-        (Arc::strong_count(&self.files) <= SHARED_FILES_MAX).then(|| self.files.clone())
+        (Arc::strong_count(&self.files) <= self.files_max).then(|| self.files.clone())
     }
 
     /// Counts a frame that `owner` has just kept, and evicts frames down to the limit.
