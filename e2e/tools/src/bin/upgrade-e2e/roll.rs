@@ -265,6 +265,10 @@ impl Roll<'_> {
         };
         old.logs(refusal).await;
 
+        // With an archive, the configuration names the store directory too.
+        let [used, empty] =
+            [setup.store_dir.as_path(), empty_dir].map(|it| it.display().to_string());
+        setup.extra = setup.extra.replace(&used, &empty);
         setup.store_dir = empty_dir.to_owned();
         // Clients must not fail over to it.
         setup.client_port = e2e::free_port();
