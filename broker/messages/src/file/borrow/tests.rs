@@ -1,5 +1,6 @@
 //! Two stores and the WAL that they borrow from, on a disk that loses power.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -95,8 +96,16 @@ impl Server {
         let (log, command) = (self.log(group), Bytes::from([&[kind], body].concat()));
         let index = log.next_index();
         log.append(index, vec![command.clone()], drop).unwrap();
-        while self.wal.commit_pending() {}
+        self.flush_wal();
         self.apply(group, index, command);
+    }
+
+    /// The WAL catches the panic that stands for a power failure, so this raises it again.
+    fn flush_wal(&self) {
+        while self.wal.commit_pending() {}
+        if HAS_LOST_POWER.get() {
+            resume_unwind(Box::new(Stopped));
+        }
     }
 
     fn put(&mut self, group: usize, len: usize) {
@@ -111,7 +120,7 @@ impl Server {
         let last = self.log(group).next_index() - 1;
         self.stores[group].checkpoint(&last.to_le_bytes()).unwrap();
         self.log(group).purge_to(last).unwrap();
-        while self.wal.commit_pending() {}
+        self.flush_wal();
         self.wal.trim_lent_segments().unwrap();
     }
 
@@ -347,6 +356,10 @@ impl History {
 
 struct Stopped;
 
+thread_local! {
+    static HAS_LOST_POWER: Cell<bool> = const { Cell::new(false) };
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(48) })]
 
@@ -365,6 +378,7 @@ proptest! {
             let left = AtomicU64::new(syncs);
             fs.during_sync(move |_| {
                 if left.fetch_sub(1, Ordering::Relaxed) == 0 {
+                    HAS_LOST_POWER.set(true);
                     resume_unwind(Box::new(Stopped));
                 }
             });
@@ -380,6 +394,7 @@ proptest! {
                 }
                 (0..2).for_each(|group| histories[group].check(&server, group));
             }));
+            HAS_LOST_POWER.set(false);
             prop_assert!(life.err().is_none_or(|panic| panic.is::<Stopped>()));
             match syncs % 4 {
                 0 => fs.kill(),
