@@ -22,8 +22,10 @@ impl Level {
     pub const V3: Level = Level(3);
     /// Adds archives that belong to their stream.
     pub const V4: Level = Level(4);
+    /// Adds the formats of 0.4.0; see `docs/internals/formats.md`.
+    pub const V5: Level = Level(5);
     /// The highest level that this build supports.
-    pub const NEWEST: Level = Level::V4;
+    pub const NEWEST: Level = Level::V5;
 }
 
 impl Default for Level {

@@ -22,7 +22,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
 /// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
 /// clean stop. Older releases safely refuse the few streams that need these levels.
-const UNRECORDED_MAX: Level = Level::V4;
+const UNRECORDED_MAX: Level = Level::V5;
 
 /// The highest level that this server agrees to.
 pub(crate) fn accepted(env: &Env) -> Level {
