@@ -340,13 +340,16 @@ impl Source {
         Some(copied)
     }
 
-    /// Proposes the waiting batches. Returns false if the source must wait for its next turn.
+    /// Proposes the waiting batches. Returns false if the source must wait for its next turn or the archive.
     fn propose(&mut self, replica: &Replica) -> bool {
         // The log's overhead for the messages must fit into the command too.
         let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
         let (share, now) = (replica.memory_share(), Instant::now());
         let takes_turns = replica.env.contention.affects(share.account(), now);
         while self.in_flight.len() < MAX_IN_FLIGHT && self.may_store(replica) {
+            if self.copier.waiting_bytes() > 0 && replica.delays_copying() {
+                return false;
+            }
             if takes_turns {
                 let Ok(allowance) = self.turns.allowance(now, self.in_flight.is_empty()) else {
                     return false;
