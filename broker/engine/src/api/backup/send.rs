@@ -157,7 +157,7 @@ async fn stream_out(
 async fn next_chunk(replica: &Replica, pages: &mut Pages, bytes: usize) -> Result<Bytes, Failure> {
     loop {
         match pages.next(bytes).await {
-            Err(messages::Error::Archived { seq }) => replica.bring_back(seq).await?,
+            Err(messages::Error::Archived { seq }) => replica.bring_back_for_scan(seq).await?,
             chunk => return Ok(chunk?),
         }
     }

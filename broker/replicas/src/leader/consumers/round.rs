@@ -198,7 +198,10 @@ impl Consumers {
             Some(Err(error)) => {
                 match error {
                     Error::Damaged { seq } => crate::replica::repair::request(replica, seq),
-                    Error::Archived { seq } => crate::replica::archive::request(replica, seq),
+                    Error::Archived { seq } => {
+                        self.loads.archived.push(id);
+                        crate::replica::archive::request(replica, seq);
+                    }
                     _ => {}
                 }
                 due_ns = Some(now_ns + READ_RETRY_NS);
