@@ -19,6 +19,7 @@ pub struct SimArchive(Arc<Mutex<Inner>>);
 struct Inner {
     objects: BTreeMap<String, Bytes>,
     dice: Dice,
+    latency: Duration,
     is_moody: bool,
     stored: usize,
     read: usize,
@@ -41,6 +42,7 @@ impl SimArchive {
         SimArchive(Arc::new(Mutex::new(Inner {
             objects: BTreeMap::new(),
             dice,
+            latency: Duration::ZERO,
             is_moody: true,
             stored: 0,
             read: 0,
@@ -55,6 +57,11 @@ impl SimArchive {
     /// Objects that were ever stored.
     pub fn stored(&self) -> usize {
         self.0.lock().stored
+    }
+
+    /// Adds this time to each further request.
+    pub fn set_latency(&self, latency: Duration) {
+        self.0.lock().latency = latency;
     }
 
     /// Requests that have read an object.
@@ -99,7 +106,7 @@ impl Inner {
             false => dice.between(1, 20),
         };
         Mood {
-            delay: Duration::from_millis(delay_ms),
+            delay: self.latency + Duration::from_millis(delay_ms),
             refuses,
             falls_silent,
             loses,

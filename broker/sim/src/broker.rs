@@ -112,6 +112,10 @@ pub struct Broker {
     pub max_feature_level: Level,
     /// Where old segments go.
     pub archive: SimArchive,
+    /// The sizes of its files from its next start.
+    pub files: FileOptions,
+    /// The limit on a group's proposed bytes from its next start.
+    pub in_flight_bytes_max: usize,
     first_votes: FirstVotes,
     lives: u64,
     /// Lives that began to encrypt with a key of their own.
@@ -147,6 +151,8 @@ impl Broker {
             clock: SimClock::new(0),
             max_feature_level: Level::NEWEST,
             archive,
+            files: FILES,
+            in_flight_bytes_max: Limits::default().in_flight_bytes_max,
             first_votes: FirstVotes::default(),
             lives: 0,
             keys: 0,
@@ -251,6 +257,7 @@ impl Broker {
             timing: self.setup.timing.clone(),
             limits: Limits {
                 command_bytes_max: COMMAND_BYTES_MAX,
+                in_flight_bytes_max: self.in_flight_bytes_max,
                 ..Limits::default()
             },
             blocking: Blocking::Inline,
@@ -414,7 +421,7 @@ impl Broker {
             offers_free_space: true,
             tolerates_unknown_fields: false,
             has_scoped_acks: false,
-            files: FILES,
+            files: self.files,
             start_id: self.dice("start").draw(),
         }
     }
