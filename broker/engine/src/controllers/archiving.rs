@@ -11,7 +11,7 @@ use futures::{FutureExt, StreamExt};
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::env::Env;
 use replicas::replica::{Replica, archive};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::recovery::standalone;
 
@@ -74,7 +74,7 @@ impl Archiver {
         };
         let owners = self.owners();
         tokio::join!(
-            self.watch_space(),
+            self.watch_space(&archive),
             self.run_passes(&archive, owners),
             self.cleanup.run(&archive, owners)
         );
@@ -100,10 +100,12 @@ impl Archiver {
     }
 
     /// Requests passes while the volume is short of space.
-    async fn watch_space(&self) {
+    async fn watch_space(&self, archive: &Archive) {
         let mut next_log = Instant::now();
         loop {
-            sleep(SPACE_INTERVAL).await;
+            timeout(SPACE_INTERVAL, archive.has_grown.notified())
+                .await
+                .ok();
             if archive::spare_bytes(&self.env) > 0 {
                 continue;
             }
