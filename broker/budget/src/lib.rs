@@ -16,10 +16,7 @@ mod refusal;
 mod slots;
 
 pub use descriptors::reserved_descriptors;
-pub use pool::{
-    Attribution, Evictable, Holding, Pool, Pressure, Priority, Purpose, Registration, Share,
-    SharedCharge,
-};
+pub use pool::{Evictable, Holding, Pool, Pressure, Priority, Purpose, Registration, Share};
 pub use queue::{Drain, Queue, Ticket};
 pub use rate::{Cost, Limiter, Rates};
 pub use refusal::Reason;

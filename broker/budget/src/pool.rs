@@ -21,10 +21,8 @@ use serde::{Deserialize, Serialize};
 use crate::refusal::{Reason, Refusals};
 
 mod backlogs;
-mod shared;
 
 pub use backlogs::{Evictable, Registration};
-pub use shared::{Attribution, SharedCharge};
 
 /// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
 pub(crate) const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
@@ -49,6 +47,10 @@ pub enum Purpose {
     Deliveries,
     /// The part of the queues that mirrors and sources have proposed. The pool does not count it again.
     Copies,
+    /// A payload that several backlogs share. The pool counts it once, as a backlog.
+    SharedPayload,
+    /// An account's reference to one. It counts in that account's backlogs, so that none pays for another's delay.
+    PayloadReference,
 }
 
 /// How close an account's state is to its limit. The names are part of the peer protocol.
@@ -229,7 +231,7 @@ pub struct Share {
     pool: Arc<Pool>,
     account: Box<str>,
     /// The bytes in use, indexed by [`Purpose`].
-    used: [AtomicU64; 7],
+    used: [AtomicU64; 8],
     /// The part of its queues that has stalled.
     pub(crate) stalled: AtomicU64,
     /// The sessions and state that it has added since the pool was down to its reserve.
@@ -264,6 +266,13 @@ impl Share {
             purpose,
             amount: AtomicU64::new(0),
         }
+    }
+
+    /// A holding of `amount`, even beyond the limit.
+    pub fn hold(self: &Arc<Self>, purpose: Purpose, amount: u64) -> Holding {
+        let holding = self.holding(purpose);
+        holding.add(amount);
+        holding
     }
 
     // Sessions and state.
@@ -425,13 +434,18 @@ impl Share {
     /// `change` is in two's complement.
     #[inline]
     fn count(&self, purpose: Purpose, change: u64) {
-        self.used[purpose as usize].fetch_add(change, Relaxed);
-        if matches!(purpose, Purpose::Deliveries | Purpose::Copies) {
+        use Purpose::*;
+        let counter = match purpose {
+            PayloadReference => Backlogs,
+            other => other,
+        };
+        self.used[counter as usize].fetch_add(change, Relaxed);
+        if matches!(purpose, Deliveries | Copies | PayloadReference) {
             return;
         }
         let before = self.pool.used.fetch_add(change, Relaxed);
         match purpose {
-            Purpose::Backlogs => _ = self.pool.backlogged.fetch_add(change, Relaxed),
+            Backlogs | SharedPayload => _ = self.pool.backlogged.fetch_add(change, Relaxed),
             Purpose::Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
             Purpose::Sessions | Purpose::State => self.count_overdraft(before, change as i64),
             _ => {}
@@ -510,13 +524,13 @@ impl Holding {
             Purpose::Sessions => share.admits_session(Priority::Ordinary),
             Purpose::State => share.headroom() > 0,
             Purpose::Queues => self.amount() < QUEUE_FLOOR_BYTES || !share.is_flooded(),
-            Purpose::Backlogs | Purpose::Deliveries | Purpose::Copies => true,
             // All caches share a twelfth of the pool. An account may take at most half of what the others leave of
             // that.
             Purpose::Caches => {
                 let left = (pool.limit / 12).saturating_sub(pool.cached.load(Relaxed));
                 share.used(Purpose::Caches) < left && self.amount() < self.ceiling()
             }
+            _ => true,
         };
         if fits {
             self.add(amount);
@@ -530,10 +544,9 @@ impl Holding {
         let (share, pool, own) = (&*self.share, &*self.share.pool, self.amount());
         let others = |used: u64| used.saturating_sub(own);
         let available = match self.purpose {
-            Purpose::Sessions | Purpose::State => own + share.headroom(),
             Purpose::Queues => share.queue_limit().saturating_sub(others(share.queued())),
-            Purpose::Backlogs | Purpose::Deliveries | Purpose::Copies => own + pool.free(),
             Purpose::Caches => pool.state_capacity().saturating_sub(others(pool.used())),
+            _ => own + share.headroom(),
         };
         available / 2
     }
@@ -565,13 +578,6 @@ impl Holding {
         let overdraft = self.share.overdraft.load(Relaxed);
         self.set(amount);
         self.share.overdraft.fetch_min(overdraft, Relaxed);
-    }
-
-    /// Charges it to another account from now on.
-    pub fn move_to(&mut self, share: &Arc<Share>) {
-        let moved = share.holding(self.purpose);
-        moved.set(self.amount());
-        *self = moved;
     }
 }
 

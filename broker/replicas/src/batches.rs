@@ -31,8 +31,8 @@ const FAST_TOTAL: u64 = 50_000;
 #[derive(Debug)]
 pub struct Batches {
     limits: Arc<RwLock<BatchLimits>>,
-    atomic: Arc<Slots>,
-    fast: Arc<Slots>,
+    atomic: Slots,
+    fast: Slots,
 }
 
 impl Default for Batches {
@@ -45,8 +45,8 @@ impl Batches {
     pub fn new(limits: BatchLimits) -> Self {
         Batches {
             limits: Arc::new(RwLock::new(limits)),
-            atomic: Arc::default(),
-            fast: Arc::default(),
+            atomic: Slots::default(),
+            fast: Slots::default(),
         }
     }
 
@@ -73,7 +73,7 @@ impl Batches {
         })
     }
 
-    fn open(&self, all: &Arc<Slots>, account: &str, per_stream: u64, total: u64) -> OpenBatches {
+    fn open(&self, all: &Slots, account: &str, per_stream: u64, total: u64) -> OpenBatches {
         OpenBatches {
             limits: self.limits.clone(),
             own: all.lease(account),

@@ -148,8 +148,8 @@ impl Outbound {
     }
 
     pub fn charge_to(&mut self, share: &Arc<Share>) {
-        self.memory.move_to(share);
-        self.deliveries.move_to(share);
+        self.memory = share.hold(Purpose::Backlogs, self.memory.amount());
+        self.deliveries = share.hold(Purpose::Deliveries, self.deliveries.amount());
     }
 
     pub(crate) fn set_total(&mut self, total: Option<Arc<Tally>>) {

@@ -14,7 +14,7 @@ const SLOT_BYTES: usize = 8 * 1024;
 
 #[derive(Default)]
 pub(super) struct Parking {
-    slots: Arc<Slots>,
+    slots: Slots,
     by_stream: Mutex<HashMap<StreamKey, Lease>>,
 }
 

@@ -111,15 +111,12 @@ impl Replica {
         let (Pressure::Overdrawn, limit) = self.memory_pressure() else {
             return Ok(());
         };
-        let (share, mut added) = (
-            self.memory_share(),
-            self.admission.emergency_consumers.lock(),
-        );
+        let share = self.memory_share();
+        let mut added = self.admission.emergency_consumers.lock();
         if added.len() >= EMERGENCY_CONSUMERS_MAX || !share.admits_session(Priority::Consumer) {
             return Err(limit);
         }
-        let memory = share.holding(Purpose::Sessions);
-        memory.set(EMERGENCY_CONSUMER_BYTES);
+        let memory = share.hold(Purpose::Sessions, EMERGENCY_CONSUMER_BYTES);
         added.push((name.to_owned(), memory));
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, ops::Range, sync::Arc};
 
-use budget::{Attribution, Share, SharedCharge};
+use budget::{Holding, Purpose, Share};
 
 /// Smaller bodies are always copied, because a reference would take nearly as much memory.
 const SHARED_BYTES_MIN: usize = 64;
@@ -20,13 +20,13 @@ const LARGE_BYTES: usize = 64 * 1024;
 /// A message's body with its line end.
 struct SharedCopy {
     bytes: Box<[u8]>,
-    memory: SharedCharge,
+    memory: Holding,
 }
 
 /// One account's reference to a shared body, and its memory charge.
 struct AccountCopy {
     copy: Arc<SharedCopy>,
-    _memory: Attribution,
+    _memory: Holding,
 }
 
 /// One recipient's view of a message: with or without the headers, and with or without the line end.
@@ -132,20 +132,17 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
         let copy = fan_out.copy.get_or_insert_with(|| {
             Arc::new(SharedCopy {
                 bytes: [body, b"\r\n"].concat().into_boxed_slice(),
-                memory: SharedCharge::new(share.pool(), (size + OVERHEAD_BYTES) as u64),
+                memory: share.hold(Purpose::SharedPayload, (size + OVERHEAD_BYTES) as u64),
             })
         });
         let hold = || {
             Arc::new(AccountCopy {
-                _memory: copy.memory.attribute_to(share),
+                _memory: share.hold(Purpose::PayloadReference, copy.memory.amount()),
                 copy: copy.clone(),
             })
         };
-        let held = fan_out
-            .held
-            .entry(Arc::as_ptr(share).addr())
-            .or_insert_with(hold)
-            .clone();
+        let account = fan_out.held.entry(Arc::as_ptr(share).addr());
+        let held = account.or_insert_with(hold).clone();
         let end = held.copy.bytes.len();
         Some(Payload {
             held,

@@ -1,7 +1,5 @@
 //! Limits the backups that this server sends at the same time. Restores are limited by memory instead.
 
-use std::sync::Arc;
-
 use budget::Lease;
 use serde_json::Value;
 
@@ -12,8 +10,8 @@ const RESERVED_PER_ACCOUNT: u64 = 2;
 
 #[derive(Default)]
 pub struct Slots {
-    shared: Arc<budget::Slots>,
-    reserved: Arc<budget::Slots>,
+    shared: budget::Slots,
+    reserved: budget::Slots,
 }
 
 impl Slots {
