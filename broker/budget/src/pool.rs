@@ -18,7 +18,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::refusal::{Reason, Refusals};
+use crate::refusal::{Count, Reason};
 
 mod backlogs;
 
@@ -90,7 +90,7 @@ pub struct Pool {
     emergency: AtomicU64,
     share_count: AtomicU64,
     /// The sum of the intervals passed to [`Pool::tick`].
-    pub(crate) clock_ms: AtomicU64,
+    clock_ms: AtomicU64,
     evictable: backlogs::Registry,
     shares: Mutex<BTreeMap<Box<str>, Weak<Share>>>,
 }
@@ -177,6 +177,10 @@ impl Pool {
         self.retained.load(Relaxed) > self.limit
     }
 
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.clock_ms.load(Relaxed)
+    }
+
     /// Advances the clock by which queues [stall](crate::Queue::is_stalled). Call it several times a second.
     pub fn tick(&self, interval: Duration) {
         (self.clock_ms).fetch_add(interval.as_millis() as u64, Relaxed);
@@ -206,7 +210,7 @@ impl Pool {
             congested_at: AtomicU64::new(u64::MAX),
             state_quota: AtomicU64::new(u64::MAX),
             paused_us: AtomicU64::new(0),
-            refusals: Refusals::default(),
+            refusals: Mutex::default(),
         });
         shares.insert(account.into(), Arc::downgrade(&share));
         self.share_count.store(shares.len() as u64, Relaxed);
@@ -217,11 +221,6 @@ impl Pool {
     pub fn shares(&self) -> Vec<Arc<Share>> {
         let shares = self.shares.lock();
         shares.values().filter_map(Weak::upgrade).collect()
-    }
-
-    /// Lets each account log one more refusal for each reason. The caller's interval is the log's rate limit.
-    pub fn unmute_refusals(&self) {
-        self.shares().iter().for_each(|it| it.refusals.unmute());
     }
 }
 
@@ -242,7 +241,7 @@ pub struct Share {
     congested_at: AtomicU64,
     state_quota: AtomicU64,
     paused_us: AtomicU64,
-    refusals: Refusals,
+    pub(crate) refusals: Mutex<BTreeMap<Reason, Count>>,
 }
 
 impl Share {
@@ -403,32 +402,6 @@ impl Share {
 
     pub fn paused(&self) -> Duration {
         Duration::from_micros(self.paused_us.load(Relaxed))
-    }
-
-    // Refusals.
-
-    /// Counts and logs operations that were refused, messages that were dropped or connections that were closed because of
-    /// a limit.
-    #[cold]
-    pub fn refuse(&self, reason: Reason, count: usize) {
-        self.refusals.record(&self.account, None, reason, count);
-    }
-
-    /// Like [`Share::refuse`], and names the affected stream in the log.
-    #[cold]
-    pub fn refuse_at(&self, stream: &str, reason: Reason, count: usize) {
-        self.refusals
-            .record(&self.account, Some(stream), reason, count);
-    }
-
-    /// The count for each reason that has occurred.
-    pub fn refusals(&self) -> Vec<(Reason, u64)> {
-        self.refusals.totals()
-    }
-
-    /// How often [`Pool::unmute_refusals`] was called since this reason last occurred.
-    pub fn intervals_since(&self, reason: Reason) -> Option<u32> {
-        self.refusals.quiet_intervals(reason)
     }
 
     /// `change` is in two's complement.

@@ -95,13 +95,13 @@ impl Queue {
 
     pub fn push(&self, bytes: u64) {
         if self.bytes() == 0 {
-            self.moved_ms.store(self.now_ms(), Relaxed);
+            self.moved_ms.store(self.share().pool().now_ms(), Relaxed);
         }
         self.memory.add(bytes);
     }
 
     pub fn pop(&self, bytes: u64) {
-        self.moved_ms.store(self.now_ms(), Relaxed);
+        self.moved_ms.store(self.share().pool().now_ms(), Relaxed);
         self.count_stalled(0);
         self.memory.release(bytes);
         self.drained.fetch_add(bytes, Release);
@@ -120,14 +120,10 @@ impl Queue {
     /// traffic, and does not congest its account.
     #[inline]
     pub fn is_stalled(&self) -> bool {
-        let is_old = self.now_ms() >= self.moved_ms.load(Relaxed) + STALL_MS;
+        let is_old = self.share().pool().now_ms() >= self.moved_ms.load(Relaxed) + STALL_MS;
         let bytes = if is_old { self.bytes() } else { 0 };
         self.count_stalled(bytes);
         bytes > 0
-    }
-
-    fn now_ms(&self) -> u64 {
-        self.share().pool().clock_ms.load(Relaxed)
     }
 
     fn count_stalled(&self, bytes: u64) {

@@ -1,8 +1,11 @@
 //! The limits that can refuse an operation, drop a message or close a connection.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use crate::pool::Share;
+
+/// The least time between two log lines about the same limit and account.
+const LOG_INTERVAL_MS: u64 = 10_000;
 
 macro_rules! reasons {
     ($($variant:ident $label:literal $cause:literal $remedy:literal;)*) => {
@@ -105,63 +108,55 @@ reasons! {
         "check the client and its network, or raise ping_interval and ping_max";
 }
 
-/// The refusals of one account.
+/// The refusals of one account for one reason. Times are those of the pool's clock.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals(Mutex<BTreeMap<Reason, Count>>);
-
-#[derive(Debug, Default)]
-struct Count {
+pub(crate) struct Count {
     total: u64,
+    last_ms: u64,
     /// The total at the last log line.
     logged: u64,
-    is_muted: bool,
-    /// Calls of [`Refusals::unmute`] since the last refusal.
-    quiet_intervals: u32,
+    next_log_ms: u64,
 }
 
-impl Refusals {
-    pub fn record(&self, account: &str, stream: Option<&str>, reason: Reason, count: usize) {
-        if let Some(count) = self.add(reason, count as u64) {
-            let (cause, remedy) = (reason.cause(), reason.remedy());
-            let reason = reason.label();
-            tracing::warn!(
-                account,
-                reason,
-                count,
-                stream,
-                "limit reached: {cause}; {remedy}"
-            );
-        }
-    }
-
+impl Count {
     /// Returns the refusals since the last log line, if another line is due.
-    fn add(&self, reason: Reason, count: u64) -> Option<u64> {
-        if count == 0 {
-            return None;
+    fn add(&mut self, count: usize, now_ms: u64) -> Option<u64> {
+        (self.total, self.last_ms) = (self.total + count as u64, now_ms);
+        (now_ms >= self.next_log_ms).then(|| {
+            self.next_log_ms = now_ms + LOG_INTERVAL_MS;
+            self.total - std::mem::replace(&mut self.logged, self.total)
+        })
+    }
+}
+
+impl Share {
+    /// Counts and logs operations that were refused, messages that were dropped or connections that were closed because of
+    /// a limit.
+    pub fn refuse(&self, reason: Reason, count: usize) {
+        self.refuse_at(None, reason, count);
+    }
+
+    /// Like [`Share::refuse`], and names the affected stream in the log.
+    #[cold]
+    pub fn refuse_at(&self, stream: Option<&str>, reason: Reason, count: usize) {
+        let (account, now_ms) = (self.account(), self.pool().now_ms());
+        let add = || (self.refusals.lock().entry(reason).or_default()).add(count, now_ms);
+        if let Some(count) = (count > 0).then(add).flatten() {
+            let text = format!("limit reached: {}; {}", reason.cause(), reason.remedy());
+            tracing::warn!(account, reason = reason.label(), count, stream, "{text}");
         }
-        let mut all = self.0.lock();
-        let entry = all.entry(reason).or_default();
-        entry.total += count;
-        entry.quiet_intervals = 0;
-        let was_muted = std::mem::replace(&mut entry.is_muted, true);
-        (!was_muted).then(|| entry.total - std::mem::replace(&mut entry.logged, entry.total))
     }
 
-    pub fn unmute(&self) {
-        let mut all = self.0.lock();
-        for count in all.values_mut() {
-            count.is_muted = false;
-            count.quiet_intervals = count.quiet_intervals.saturating_add(1);
-        }
-    }
-
-    pub fn quiet_intervals(&self, reason: Reason) -> Option<u32> {
-        Some(self.0.lock().get(&reason)?.quiet_intervals)
-    }
-
-    pub fn totals(&self) -> Vec<(Reason, u64)> {
-        let all = self.0.lock();
+    /// The count for each reason that has occurred.
+    pub fn refusals(&self) -> Vec<(Reason, u64)> {
+        let all = self.refusals.lock();
         Vec::from_iter(all.iter().map(|(reason, count)| (*reason, count.total)))
+    }
+
+    /// The time since this reason last occurred.
+    pub fn time_since(&self, reason: Reason) -> Option<Duration> {
+        let last_ms = self.refusals.lock().get(&reason)?.last_ms;
+        Some(Duration::from_millis(self.pool().now_ms() - last_ms))
     }
 }
 
@@ -170,13 +165,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_line_is_logged_for_each_reason_and_interval() {
-        let refusals = Refusals::default();
-        assert_eq!(refusals.add(Reason::Memory, 1), Some(1));
-        assert_eq!(refusals.add(Reason::Memory, 5), None);
-        assert_eq!(refusals.add(Reason::DiskFull, 2), Some(2));
-        refusals.unmute();
-        assert_eq!(refusals.add(Reason::Memory, 1), Some(6));
+    fn one_line_is_logged_for_each_interval() {
+        let mut count = Count::default();
+        assert_eq!(count.add(1, 0), Some(1));
+        assert_eq!(count.add(5, LOG_INTERVAL_MS - 1), None);
+        assert_eq!(count.add(1, LOG_INTERVAL_MS), Some(6));
     }
 
     #[test]

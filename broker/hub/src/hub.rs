@@ -23,7 +23,6 @@ use routing::{
 };
 use wire::CloseReason;
 
-pub use self::sweeper::REFUSAL_INTERVAL;
 use crate::{
     auth::Authenticator,
     client::Clients,

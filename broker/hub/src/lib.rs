@@ -39,7 +39,7 @@ pub use auth::{AllowAll, AuthFailure, Authenticator, ConnectRequest};
 pub use client::{Clients, LameDuckError};
 pub use gateway::Gateways;
 pub use hub::{
-    Hub, REFUSAL_INTERVAL,
+    Hub,
     snapshot::{AccountSnapshot, Totals},
 };
 pub use leaf::Leaves;

@@ -32,10 +32,6 @@ const TICK: Duration = Duration::from_millis(250);
 const ACTIVATION_TICKS: u32 = 8;
 /// Ticks between two summaries of rate-limited events.
 const REPORT_TICKS: u32 = 4;
-/// Ticks between two log lines about the same limit and account.
-const REFUSAL_TICKS: u32 = 40;
-/// The unit of [`budget::Share::intervals_since`].
-pub const REFUSAL_INTERVAL: Duration = TICK.saturating_mul(REFUSAL_TICKS);
 /// The first ping comes early: it measures the round trip.
 const FIRST_PING_CLIENT_MS: u64 = 2000;
 const FIRST_PING_LINK_MS: u64 = 1000;
@@ -78,9 +74,6 @@ async fn run(hub: Weak<Hub>) {
             hub.router.check_activations();
         }
         hub.router.memory().tick(TICK);
-        if tick.is_multiple_of(REFUSAL_TICKS) {
-            hub.router.memory().unmute_refusals();
-        }
         if tick.is_multiple_of(REPORT_TICKS) {
             let refused =
                 hub.clients.handshakes.take_refused() + hub.websockets.handshakes.take_refused();

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use budget::Share;
 use diagnostics::{EVENT_SECONDS_MAX, Event, EventKind, Expiry, Load, Report, Subscriber, Usage};
-use hub::{ConnectionSnapshot, REFUSAL_INTERVAL};
+use hub::ConnectionSnapshot;
 use serde_json::Value;
 use wire::CloseReason;
 
@@ -73,7 +73,7 @@ fn events(sources: &Sources, shares: &[Arc<Share>]) -> Vec<Event> {
             account: share.account().to_owned(),
             reason: reason.label().to_owned(),
             count,
-            age: (REFUSAL_INTERVAL * share.intervals_since(reason).unwrap_or(0)).as_secs_f64(),
+            age: share.time_since(reason).unwrap_or_default().as_secs_f64(),
             detail: reason.cause().to_owned(),
             remedy: Some(reason.remedy().to_owned()),
         })

@@ -214,7 +214,7 @@ impl Handler for Publishes {
 
 impl Publishes {
     fn refuse(&self, reason: Reason) -> ApiError {
-        self.share.refuse_at(&self.stream, reason, 1);
+        self.share.refuse_at(Some(&self.stream), reason, 1);
         memory::error_for(reason)
     }
 

@@ -186,7 +186,7 @@ impl Replica {
             self.memory_share().refuse(Reason::DiskFailing, count);
             return ApiError::stream_store_failed(error);
         }
-        (self.memory_share()).refuse_at(&self.key().1, reason, count);
+        (self.memory_share()).refuse_at(Some(&self.key().1), reason, count);
         let error = memory::error_for(reason);
         match reason {
             Reason::AccountStorage => self.admission.storage().prohibition.unwrap_or(error),
