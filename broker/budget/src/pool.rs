@@ -77,9 +77,9 @@ pub enum Priority {
     Ordinary = 8,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Pool {
-    limit: u64,
+    limit: Option<u64>,
     used: AtomicU64,
     /// The parts of `used` that are in caches, in backlogs, and in sessions and state.
     cached: AtomicU64,
@@ -88,36 +88,16 @@ pub struct Pool {
     has_overdrafts: AtomicBool,
     /// The sum of the accounts' emergency memory.
     emergency: AtomicU64,
-    share_count: AtomicU64,
     /// The sum of the intervals passed to [`Pool::tick`].
     clock_ms: AtomicU64,
     evictable: backlogs::Registry,
     shares: Mutex<BTreeMap<Box<str>, Weak<Share>>>,
 }
 
-impl Default for Pool {
-    /// A pool without a limit.
-    fn default() -> Pool {
-        Pool {
-            limit: u64::MAX / 2,
-            used: AtomicU64::new(0),
-            cached: AtomicU64::new(0),
-            backlogged: AtomicU64::new(0),
-            retained: AtomicU64::new(0),
-            has_overdrafts: AtomicBool::new(false),
-            emergency: AtomicU64::new(0),
-            share_count: AtomicU64::new(0),
-            clock_ms: AtomicU64::new(0),
-            evictable: backlogs::Registry::default(),
-            shares: Mutex::default(),
-        }
-    }
-}
-
 impl Pool {
     pub fn new(limit: u64) -> Arc<Pool> {
         Arc::new(Pool {
-            limit,
+            limit: Some(limit),
             ..Pool::default()
         })
     }
@@ -126,8 +106,9 @@ impl Pool {
         Arc::default()
     }
 
+    #[inline]
     pub fn limit(&self) -> u64 {
-        self.limit
+        self.limit.unwrap_or(u64::MAX / 2)
     }
 
     pub fn used(&self) -> u64 {
@@ -135,46 +116,44 @@ impl Pool {
     }
 
     pub fn free(&self) -> u64 {
-        self.limit.saturating_sub(self.used())
+        self.limit().saturating_sub(self.used())
     }
 
-    /// The usage that limits the growth of state, given the `used` and `retained` totals. Queues count only beyond the
-    /// reserve, which exists for them. Backlogs never count, because they are evicted.
-    fn used_for_state(&self, used: u64, retained: u64) -> u64 {
-        let used = used.saturating_sub(self.backlogged.load(Relaxed));
-        let queued = used
-            .saturating_sub(retained)
-            .saturating_sub(self.cached.load(Relaxed));
-        used - queued.min(self.reserve().max(CHECKPOINT_BYTES.min(self.limit / 3)))
+    /// The usage that limits the growth of state. Queues count only beyond the reserve, which exists for them. Backlogs
+    /// never count, because they are evicted.
+    fn used_for_state(&self) -> u64 {
+        let used = self.used().saturating_sub(self.backlogged.load(Relaxed));
+        let queued = used.saturating_sub(self.retained.load(Relaxed) + self.cached.load(Relaxed));
+        used - queued.min(self.reserve().max(CHECKPOINT_BYTES.min(self.limit() / 3)))
     }
 
-    fn free_for_state(&self) -> u64 {
-        let used = self.used_for_state(self.used(), self.retained.load(Relaxed));
-        self.limit.saturating_sub(used)
+    /// How far that usage reaches into the reserve. No account's overdraft is larger.
+    fn shortfall(&self) -> u64 {
+        self.used_for_state().saturating_sub(self.state_capacity())
     }
 
     /// The last part of the pool. It keeps queues moving, and lets other accounts grow after one has been refused.
     pub(crate) fn reserve(&self) -> u64 {
-        self.limit / 16 * 3
+        self.limit() / 16 * 3
     }
 
     /// The memory that each account may add, regardless of the other accounts. Well above the limit, all accounts divide
     /// the floors of sixteen.
     fn floor(&self) -> u64 {
-        match self.used() >= self.limit + self.limit / 8 {
-            true => self.limit / 32 / self.share_count.load(Relaxed).max(16),
-            false => self.limit / 512,
+        match self.used() >= self.limit() + self.limit() / 8 {
+            true => self.limit() / 32 / self.shares.lock().len().max(16) as u64,
+            false => self.limit() / 512,
         }
     }
 
     /// The state that one account can always reach on an empty broker.
     pub fn state_capacity(&self) -> u64 {
-        self.limit - self.reserve()
+        self.limit() - self.reserve()
     }
 
     /// Whether sessions and state alone exceed the pool, as they can after a restart with a lower limit.
     pub fn is_overrun(&self) -> bool {
-        self.retained.load(Relaxed) > self.limit
+        self.retained.load(Relaxed) > self.limit()
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
@@ -186,7 +165,7 @@ impl Pool {
         (self.clock_ms).fetch_add(interval.as_millis() as u64, Relaxed);
         self.reclaim();
         // An idle account must not bring its overdraft into the next shortage.
-        if self.free_for_state() > self.reserve() && self.has_overdrafts.swap(false, Relaxed) {
+        if self.shortfall() == 0 && self.has_overdrafts.swap(false, Relaxed) {
             for share in self.shares() {
                 share.overdraft.store(0, Relaxed);
                 share.count_emergency(i64::MIN);
@@ -213,7 +192,6 @@ impl Pool {
             refusals: Mutex::default(),
         });
         shares.insert(account.into(), Arc::downgrade(&share));
-        self.share_count.store(shares.len() as u64, Relaxed);
         share
     }
 
@@ -285,20 +263,14 @@ impl Share {
     }
 
     fn overdraft(&self) -> u64 {
-        match self.pool.free_for_state() > self.pool.reserve() {
-            true => 0,
-            false => self.overdraft.load(Relaxed),
-        }
+        self.overdraft.load(Relaxed).min(self.pool.shortfall())
     }
 
     /// The growth that the pool allows: everything above the reserve, and then until the overdraft is a quarter of what
     /// remains free.
     fn pool_headroom(&self) -> u64 {
-        let (free, reserve, overdraft) = (
-            self.pool.free_for_state(),
-            self.pool.reserve(),
-            self.overdraft(),
-        );
+        let free = self.pool.limit().saturating_sub(self.pool.used_for_state());
+        let (reserve, overdraft) = (self.pool.reserve(), self.overdraft());
         let of_reserve = free.min(reserve).saturating_sub(4 * overdraft) / 5;
         let of_floor = self.pool.floor().saturating_sub(overdraft);
         free.saturating_sub(reserve) + of_reserve.max(of_floor)
@@ -326,7 +298,7 @@ impl Share {
     /// floor. Queues do not count, so that a burst of one account does not block others.
     fn is_overdrawn(&self) -> bool {
         let pool = &*self.pool;
-        let left = pool.limit.saturating_sub(pool.retained.load(Relaxed));
+        let left = pool.limit().saturating_sub(pool.retained.load(Relaxed));
         self.overdraft() > left.min(pool.reserve() / 2).max(pool.floor())
     }
 
@@ -349,7 +321,7 @@ impl Share {
     /// Whether the account may add a session. Once it is overdrawn, that comes from a sixteenth of the pool that is set
     /// aside for emergencies, of which each account leaves at least half to the next.
     pub fn admits_session(&self, priority: Priority) -> bool {
-        let left = (self.pool.limit / 16).saturating_sub(self.pool.emergency.load(Relaxed));
+        let left = (self.pool.limit() / 16).saturating_sub(self.pool.emergency.load(Relaxed));
         !self.is_overdrawn() || self.emergency.load(Relaxed) * (priority as u64) < left
     }
 
@@ -365,8 +337,8 @@ impl Share {
     #[inline]
     pub fn queue_limit(&self) -> u64 {
         let others = self.pool.used().saturating_sub(self.queued());
-        let free = self.pool.limit.saturating_sub(others);
-        free.max(self.pool.limit / 128)
+        let free = self.pool.limit().saturating_sub(others);
+        free.max(self.pool.limit() / 128)
     }
 
     /// Whether the account's queues hold half of their limit, so that their senders have to wait.
@@ -374,13 +346,10 @@ impl Share {
     pub fn is_congested(&self) -> bool {
         let (used, mark) = (self.queued(), self.congested_at.load(Relaxed));
         let is_congested = used >= self.queue_limit() / 2;
-        let new_mark = if is_congested {
-            mark.min(used)
-        } else {
-            u64::MAX
-        };
-        if new_mark != mark {
-            self.congested_at.store(new_mark, Relaxed);
+        match is_congested {
+            true if used < mark => self.congested_at.store(used, Relaxed),
+            false if mark != u64::MAX => self.congested_at.store(u64::MAX, Relaxed),
+            _ => {}
         }
         is_congested
     }
@@ -416,55 +385,43 @@ impl Share {
         if matches!(purpose, Deliveries | Copies | PayloadReference) {
             return;
         }
-        let before = self.pool.used.fetch_add(change, Relaxed);
+        self.pool.used.fetch_add(change, Relaxed);
         match purpose {
             Backlogs | SharedPayload => _ = self.pool.backlogged.fetch_add(change, Relaxed),
-            Purpose::Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
-            Purpose::Sessions | Purpose::State => self.count_overdraft(before, change as i64),
+            Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
+            Sessions | State => self.count_retained(purpose, change as i64),
             _ => {}
         }
-        if purpose == Purpose::Sessions && ((change as i64) < 0 || self.is_overdrawn()) {
-            self.count_emergency(change as i64);
+    }
+
+    fn count_retained(&self, purpose: Purpose, change: i64) {
+        self.pool.retained.fetch_add(change as u64, Relaxed);
+        if add_clamped(&self.overdraft, change, self.pool.shortfall()) != 0 {
+            self.pool.has_overdrafts.store(true, Relaxed);
+        }
+        if purpose == Purpose::Sessions && (change < 0 || self.is_overdrawn()) {
+            self.count_emergency(change);
         }
     }
 
     fn count_emergency(&self, change: i64) {
-        let add = |old: u64| old.saturating_add_signed(change);
-        let (Ok(old) | Err(old)) = self
-            .emergency
-            .fetch_update(Relaxed, Relaxed, |old| Some(add(old)));
-        self.pool
-            .emergency
-            .fetch_add(add(old).wrapping_sub(old), Relaxed);
+        let added = add_clamped(&self.emergency, change, u64::MAX);
+        self.pool.emergency.fetch_add(added, Relaxed);
     }
+}
 
-    fn count_overdraft(&self, used_before: u64, change: i64) {
-        let retained_before = self.pool.retained.fetch_add(change as u64, Relaxed);
-        let pool_before = self.pool.used_for_state(used_before, retained_before);
-        let line = self.pool.state_capacity();
-        let changed = self.overdraft.fetch_update(Relaxed, Relaxed, |old| {
-            let new = match pool_before < line {
-                true => pool_before
-                    .saturating_add_signed(change)
-                    .saturating_sub(line),
-                false => old.saturating_add_signed(change),
-            };
-            (new != old).then_some(new)
-        });
-        if changed.is_ok() {
-            self.pool.has_overdrafts.store(true, Relaxed);
-        }
-    }
+/// Changes a counter within `0..=max`. Returns the actual change, in two's complement.
+fn add_clamped(counter: &AtomicU64, change: i64, max: u64) -> u64 {
+    let add = |old: u64| old.saturating_add_signed(change).min(max);
+    let update = |old| Some(add(old)).filter(|new| *new != old);
+    (counter.fetch_update(Relaxed, Relaxed, update)).map_or(0, |old| add(old).wrapping_sub(old))
 }
 
 impl Drop for Share {
     fn drop(&mut self) {
         let mut shares = self.pool.shares.lock();
         // The account may have a new share already.
-        if shares
-            .get(&self.account)
-            .is_some_and(|it| it.strong_count() == 0)
-        {
+        if shares.get(&self.account).map(Weak::strong_count) == Some(0) {
             shares.remove(&self.account);
         }
     }
@@ -500,7 +457,7 @@ impl Holding {
             // All caches share a twelfth of the pool. An account may take at most half of what the others leave of
             // that.
             Purpose::Caches => {
-                let left = (pool.limit / 12).saturating_sub(pool.cached.load(Relaxed));
+                let left = (pool.limit() / 12).saturating_sub(pool.cached.load(Relaxed));
                 share.used(Purpose::Caches) < left && self.amount() < self.ceiling()
             }
             _ => true,

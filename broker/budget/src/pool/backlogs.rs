@@ -45,8 +45,8 @@ impl Pool {
     /// grows until the next eviction. Their minimum lets clients consume from a broker that is full.
     fn backlogs_and_limit(&self) -> (u64, u64) {
         let backlogged = self.backlogged.load(Relaxed);
-        let free = (self.limit + backlogged).saturating_sub(self.used());
-        (backlogged, (free / 8 * 7).max(self.limit / 16))
+        let free = (self.limit() + backlogged).saturating_sub(self.used());
+        (backlogged, (free / 8 * 7).max(self.limit() / 16))
     }
 
     /// Whether [`Pool::reclaim`] has something to do.

@@ -98,6 +98,19 @@ fn an_overdraft_ends_when_its_memory_or_that_of_another_is_freed() {
 }
 
 #[test]
+fn an_overdraft_shrinks_as_soon_as_another_account_frees_memory() {
+    let pool = pool();
+    let first = pool.share("first").hold(Purpose::State, 100 * MIB);
+    let second = pool.share("second").hold(Purpose::State, 80 * MIB);
+    let pressures = [0, 10, 10].map(|mib| {
+        first.release(mib * MIB);
+        second.share().pressure()
+    });
+    use Pressure::*;
+    assert_eq!(pressures, [Overdrawn, Exhausted, None]);
+}
+
+#[test]
 fn a_quota_limits_state_and_nothing_else() {
     let pool = pool();
     let state = pool.share("A").holding(Purpose::State);
