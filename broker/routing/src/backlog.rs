@@ -115,14 +115,11 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
     out.report_traffic();
     out.charge();
     target.register_for_eviction(out);
-    if is_critical(out, target) {
+    let lag = lag(out, target);
+    if lag == Lag::Critical {
         target.set_full(target.has_trait(traits::DROPS_WHEN_SLOW));
-        backpressure::note_lag(Lag::Critical);
-    } else if is_behind(out, target) {
-        backpressure::note_lag(Lag::Behind);
-    } else if has_backlog(out, target) {
-        backpressure::note_lag(Lag::Backlog);
     }
+    backpressure::note_lag(lag);
     if pending > target.max_pending {
         out.clear();
         target.close(CloseReason::SlowConsumerPendingBytes);
@@ -159,10 +156,8 @@ impl Evictable for Connection {
     fn lag(&self) -> Option<(Arc<Share>, u64)> {
         let out = self.out.lock();
         // Closing a link that accounts share costs all of them messages, so clients go first.
-        Some((
-            out.share().clone(),
-            out.lag()? * u64::from(!self.is_shared()),
-        ))
+        let lag = out.lag()? * u64::from(!self.is_shared());
+        Some((out.share().clone(), lag))
     }
 
     fn evict(&self) {
@@ -171,14 +166,15 @@ impl Evictable for Connection {
     }
 }
 
-/// A client with a full socket has enough to read during a publisher's pause, so a longer backlog would only take memory.
-fn is_behind(out: &Outbound, target: &Connection) -> bool {
-    out.pending() > target.max_pending / BEHIND_SHARE
-        || out.writer == Writer::Blocked && has_backlog(out, target)
-}
-
-fn has_backlog(out: &Outbound, target: &Connection) -> bool {
-    target.kind == OriginKind::Client && out.pending() > CHUNK_BYTES
+fn lag(out: &Outbound, target: &Connection) -> Lag {
+    match target.kind == OriginKind::Client && out.pending() > CHUNK_BYTES {
+        _ if is_critical(out, target) => Lag::Critical,
+        _ if out.pending() > target.max_pending / BEHIND_SHARE => Lag::Behind,
+        // A client with a full socket has enough to read during a publisher's pause, so more would only take memory.
+        true if out.writer == Writer::Blocked => Lag::Behind,
+        true => Lag::Backlog,
+        false => Lag::None,
+    }
 }
 
 /// Whether the target is about to be closed, so that publishers stall or its messages are dropped.
@@ -210,19 +206,17 @@ impl Connection {
 
     /// Appends control bytes (`+OK`, `PONG`, `-ERR`, `INFO` …) behind the queued data.
     pub fn send(self: &Arc<Connection>, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
-        let mut out = self.out.lock();
-        out.append(size, encode);
-        let must_flush = settle(&mut out, self);
-        drop(out);
-        if must_flush {
-            batch::schedule_flush(self);
-        }
+        self.send_with(|out| out.append(size, encode));
     }
 
     /// Like [`Connection::send`], but ahead of the queued messages. For pings and pongs on a slow link.
     pub fn send_first(self: &Arc<Connection>, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.send_with(|out| out.prepend(encode));
+    }
+
+    fn send_with(self: &Arc<Connection>, add: impl FnOnce(&mut Outbound)) {
         let mut out = self.out.lock();
-        out.prepend(encode);
+        add(&mut out);
         let must_flush = settle(&mut out, self);
         drop(out);
         if must_flush {

@@ -238,7 +238,7 @@ fn to_client<F: MaybeTrace>(
         true => encode::hmsg_line(buf, subject, sid, reply, message.header_len, body.len()),
         false => encode::msg_line(buf, subject, sid, reply, body.len()),
     };
-    out.append_message(line_size(message, sid.len()), line, body);
+    out.append_message(line_size(message, sid.len()), line, body, b"\r\n");
     out.messages += 1;
     out.bytes += body.len() as u64;
     let must_flush = settle(&mut out, target);

@@ -203,7 +203,7 @@ pub(crate) fn encode(
                 route::encode::msg_line(buf, to, header_len, body.len())
             }
         };
-        out.append_message(line_size, line, body);
+        out.append_message(line_size, line, body, b"\r\n");
         queues = match later {
             [_, ..] if link.kind != LinkKind::Route => return warn_unroutable(name, "message"),
             [_too_long, rest @ ..] if now.is_empty() => {

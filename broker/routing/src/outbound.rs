@@ -201,43 +201,26 @@ impl Outbound {
         }
     }
 
-    /// Appends a control line of about `line_size` bytes, a body and its line end.
+    /// Appends a head of about `head_size` bytes and a body. `end` follows it: a line end, or nothing.
     #[inline]
-    pub fn append_message(
-        &mut self,
-        line_size: usize,
-        line: impl FnOnce(&mut Vec<u8>),
-        body: &[u8],
-    ) {
-        let shared = payload::shared(body, self.share(), self.writer == Writer::Blocked);
-        let copied = if shared.is_some() { 0 } else { body.len() + 2 };
-        self.append(line_size + copied, |buf| {
-            line(buf);
-            if shared.is_none() {
-                buf.extend_from_slice(body);
-                buf.extend_from_slice(b"\r\n");
-            }
-        });
-        if let Some(payload) = shared {
-            self.append_shared(payload);
-        }
-    }
-
-    /// Appends a packet's head of about `head_size` bytes, and the payload that ends it.
-    pub fn append_packet(
+    pub fn append_message<const END: usize>(
         &mut self,
         head_size: usize,
         head: impl FnOnce(&mut Vec<u8>),
         body: &[u8],
+        end: &[u8; END],
     ) {
-        let shared = payload::shared(body, self.share(), self.writer == Writer::Blocked);
-        let copied = if shared.is_some() { &[] } else { body };
-        self.append(head_size + copied.len(), |buf| {
+        let shared = payload::shared(body, END, self.share(), self.writer == Writer::Blocked);
+        let copied = shared.as_ref().map_or(body.len() + END, |_| 0);
+        self.append(head_size + copied, |buf| {
             head(buf);
-            buf.extend_from_slice(copied);
+            if shared.is_none() {
+                buf.extend_from_slice(body);
+                buf.extend_from_slice(end);
+            }
         });
         if let Some(payload) = shared {
-            self.append_shared(payload.without_line_end());
+            self.append_shared(payload);
         }
     }
 
@@ -353,13 +336,19 @@ impl Outbound {
         recycle(chunk.bytes);
     }
 
-    /// Hands the oldest waiting bytes to a writer.
-    fn take(&mut self) -> Option<Chunk> {
+    /// Hands the oldest waiting bytes to a writer, and records that writer. An empty queue has none.
+    pub fn take_for(&mut self, writer: Writer) -> Option<Chunk> {
+        self.report_traffic();
         let chunk = match self.full.pop_front() {
             Some(chunk) => chunk,
-            None if self.tail.is_empty() => return None,
-            None => self.replace_tail(Vec::new()),
+            None if !self.tail.is_empty() => self.replace_tail(Vec::new()),
+            None => {
+                (self.writer, self.blocked_since, self.chunk_since) = (Writer::Idle, None, None);
+                self.full.shrink_to_fit();
+                return None;
+            }
         };
+        self.writer = writer;
         Some(match chunk.inserts.is_empty() {
             true => chunk,
             false => self.take_expanded(chunk),
@@ -377,43 +366,19 @@ impl Outbound {
         Chunk::new(expanded)
     }
 
-    /// Accounts for the bytes that a writer wrote of its chunk; the rest, if any, goes back to the front.
-    fn give_back(&mut self, chunk: Chunk, written: usize) {
+    /// Accounts for the bytes that a writer wrote of its chunk, and records the next writer. The rest, if any, goes back
+    /// to the front.
+    pub fn put_back(&mut self, chunk: Chunk, written: usize, writer: Writer) {
         self.pending = self.pending.saturating_sub(written);
         self.sent += written as u64;
         self.next_check = self.next_check.saturating_sub(written);
-        match chunk.rest().is_empty() {
-            true => self.free(chunk),
-            false => self.full.push_front(chunk),
-        }
-    }
-
-    /// [`Outbound::take`], recording the writer. An empty queue has no writer.
-    pub fn take_for(&mut self, writer: Writer) -> Option<Chunk> {
-        self.report_traffic();
-        let chunk = self.take();
-        self.writer = if chunk.is_some() {
-            writer
-        } else {
-            Writer::Idle
-        };
-        if chunk.is_none() {
-            self.blocked_since = None;
-            self.chunk_since = None;
-            self.full.shrink_to_fit();
-        }
-        chunk
-    }
-
-    /// [`Outbound::give_back`], recording the next writer.
-    pub fn put_back(&mut self, chunk: Chunk, written: usize, writer: Writer) {
-        if written > 0 {
-            self.blocked_since = None;
-        }
+        self.blocked_since.take_if(|_| written > 0);
         if chunk.rest().is_empty() {
             self.chunk_since = None;
+            self.free(chunk);
+        } else {
+            self.full.push_front(chunk);
         }
-        self.give_back(chunk, written);
         self.writer = writer;
         if writer == Writer::Blocked {
             self.charge();
@@ -519,7 +484,7 @@ mod tests {
         let mut queues = [(); 50].map(|()| Outbound::new(&pool.share("A")));
         let sharing = SharedBody::of(&body, || 2);
         for out in &mut queues {
-            out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
+            out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body, b"\r\n");
             out.append(4, |buf| buf.extend_from_slice(b"next"));
         }
         drop(sharing);
@@ -541,7 +506,7 @@ mod tests {
         let exported = SharedBody::of(&body, || 50);
         for out in &mut queues {
             let _imported = SharedBody::of(&body, || 1);
-            out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
+            out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body, b"\r\n");
             out.charge();
         }
         drop(exported);
@@ -562,9 +527,9 @@ mod tests {
         let mut queues = [(); 30].map(|()| Outbound::new(&pool.share("A")));
         let sharing = SharedBody::of(&body, || 2);
         for three in queues.chunks_mut(3) {
-            three[0].append_message(1, |buf| buf.push(b'H'), &body);
-            three[1].append_message(1, |buf| buf.push(b'M'), &body[4..]);
-            three[2].append_packet(1, |buf| buf.push(b'P'), &body[4..]);
+            three[0].append_message(1, |buf| buf.push(b'H'), &body, b"\r\n");
+            three[1].append_message(1, |buf| buf.push(b'M'), &body[4..], b"\r\n");
+            three[2].append_message(1, |buf| buf.push(b'P'), &body[4..], b"");
         }
         drop(sharing);
         assert_eq!(
@@ -593,7 +558,7 @@ mod tests {
             let _sharing = SharedBody::of(&body, || queues.len());
             for out in &mut queues {
                 out.writer = Writer::Blocked;
-                out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body);
+                out.append_message(6, |buf| buf.extend_from_slice(b"line\r\n"), &body, b"\r\n");
             }
             expected.extend([b"line\r\n", &body[..], b"\r\n"].concat());
         }

@@ -334,7 +334,7 @@ impl Encoder for FeedEncoder {
         self.feed.render(&routed, |publish, version| {
             let head_size = publish.size(version) - publish.payload.len();
             let head = |buf: &mut Vec<u8>| publish.encode_head(buf, version);
-            out.append_packet(head_size, head, publish.payload);
+            out.append_message(head_size, head, publish.payload, b"");
         })
     }
 }

@@ -39,11 +39,6 @@ impl Payload {
     pub fn bytes(&self) -> &[u8] {
         &self.held.copy.bytes[self.range.start as usize..self.range.end as usize]
     }
-
-    pub fn without_line_end(mut self) -> Payload {
-        self.range.end -= 2;
-        self
-    }
 }
 
 /// The message that this thread is delivering. Its body stays borrowed meanwhile, so an address in it identifies the bytes.
@@ -107,14 +102,14 @@ impl Drop for SharedBody<'_> {
     }
 }
 
-/// The shared copy of the current message's body, with or without its headers. `None` if the caller should copy it, as
-/// the first recipient does, which is usually the only one.
+/// The shared copy of the current message's body, with or without its headers, and `end` bytes of a line end. `None` if
+/// the caller should copy it, as the first recipient does, which is usually the only one.
 #[inline]
-pub(super) fn shared(body: &[u8], share: &Arc<Share>, is_blocked: bool) -> Option<Payload> {
-    is_worth_sharing(body, || is_blocked).then(|| share_current(body, share))?
+pub(super) fn shared(body: &[u8], end: usize, to: &Arc<Share>, blocked: bool) -> Option<Payload> {
+    is_worth_sharing(body, || blocked).then(|| share_current(body, end, to))?
 }
 
-fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
+fn share_current(body: &[u8], end: usize, share: &Arc<Share>) -> Option<Payload> {
     CURRENT.with_borrow_mut(|current| {
         let fan_out = current.as_mut()?;
         let is_shared = fan_out.contains(body)
@@ -143,10 +138,8 @@ fn share_current(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
         };
         let account = fan_out.held.entry(Arc::as_ptr(share).addr());
         let held = account.or_insert_with(hold).clone();
-        let end = held.copy.bytes.len();
-        Some(Payload {
-            held,
-            range: (end - size) as u32..end as u32,
-        })
+        let start = held.copy.bytes.len() - size;
+        let range = start as u32..(start + body.len() + end) as u32;
+        Some(Payload { held, range })
     })
 }
