@@ -496,8 +496,8 @@ impl Holding {
     /// Sets the amount held, even beyond the limit.
     #[inline]
     pub fn set(&self, amount: u64) {
-        let before = self.amount.swap(amount, Relaxed);
-        if amount != before {
+        if amount != self.amount() {
+            let before = self.amount.swap(amount, Relaxed);
             self.share.count(self.purpose, amount.wrapping_sub(before));
         }
     }

@@ -190,7 +190,7 @@ impl<P: Protocol> Driver<P> {
             waiting: None,
             waiter: None,
             paused_subscriptions: None,
-            charges: Charges::new(shared.anonymous_share.clone()),
+            charges: Charges::new(&shared.anonymous_share),
             claim_changes: shared.claim_changes.clone(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
@@ -243,8 +243,10 @@ impl<P: Protocol> Driver<P> {
             if outcome.is_err() {
                 break;
             }
-            if let InboundBudget::Account { account, .. } = self.protocol.inbound_budget() {
-                self.connection.out.lock().charge_to(account.share());
+            if let InboundBudget::Account(share) | InboundBudget::RateLimited(share) =
+                self.protocol.inbound_budget()
+            {
+                self.charges.move_to(share, &self.connection);
             }
         }
     }
@@ -310,12 +312,11 @@ impl<P: Protocol> Driver<P> {
 
     fn charged_turn(&mut self, cx: &mut Context<'_>) -> Poll<Turn> {
         let turn = self.turn(cx);
-        let memory = self.transport.as_ref().map(Transport::memory);
-        let memory = memory
-            .unwrap_or_default()
-            .with_buffered(self.protocol.deferred_bytes());
-        let budget = self.protocol.inbound_budget();
-        self.charges.hold_layers(budget, &self.connection, memory);
+        let is_metered = self.protocol.inbound_budget().is_metered();
+        let transport = self.transport.as_ref().filter(|_| is_metered);
+        let memory = transport.map(Transport::memory).unwrap_or_default();
+        let memory = memory.with_buffered(self.protocol.deferred_bytes());
+        self.charges.hold_layers(&self.connection, memory);
         turn
     }
 

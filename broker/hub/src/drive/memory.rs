@@ -9,7 +9,7 @@ use std::{
 
 use budget::{Holding, Purpose, Share};
 use routing::{account::Account, connection::Connection, ingress::Throttle};
-use tokio::time::{Instant, Sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::SMALL_READ_BYTES;
 use crate::stream::StreamMemory;
@@ -31,33 +31,29 @@ const STARVATION_MAX: Duration = Duration::from_secs(60);
 pub(crate) enum InboundBudget<'a> {
     /// The peer has not logged in.
     Anonymous,
-    Account {
-        account: &'a Account,
-        is_rate_limited: bool,
-    },
+    Account(&'a Arc<Share>),
+    RateLimited(&'a Arc<Share>),
     /// A trusted server, whose connection carries the messages of many clients and is never paused.
     Unmetered,
 }
 
 impl<'a> InboundBudget<'a> {
     pub fn of(account: &'a Account, throttle: &Throttle) -> InboundBudget<'a> {
-        InboundBudget::Account {
-            account,
-            is_rate_limited: throttle.is_limited(),
+        match throttle.is_limited() {
+            true => InboundBudget::RateLimited(account.share()),
+            false => InboundBudget::Account(account.share()),
         }
+    }
+
+    pub(super) fn is_metered(self) -> bool {
+        !matches!(self, InboundBudget::Unmetered)
     }
 
     /// Whether only a little may be read at once.
     pub(super) fn is_tight(self) -> bool {
         match self {
-            InboundBudget::Anonymous => true,
-            InboundBudget::Account {
-                account,
-                is_rate_limited,
-            } => {
-                is_rate_limited || account.share().is_congested() || account.share().is_backlogged()
-            }
-            InboundBudget::Unmetered => false,
+            InboundBudget::Account(share) => share.is_congested() || share.is_backlogged(),
+            other => other.is_metered(),
         }
     }
 
@@ -69,10 +65,7 @@ impl<'a> InboundBudget<'a> {
             // Unauthenticated and rate-limited senders get lower thresholds, because they hold their memory for a long
             // time.
             InboundBudget::Anonymous => [1, 2],
-            InboundBudget::Account {
-                is_rate_limited: true,
-                ..
-            } => [4, 6],
+            InboundBudget::RateLimited(_) => [4, 6],
             _ => [8, 12],
         };
         sixteenths.map(|part| share.queue_limit() / 16 * part)
@@ -89,75 +82,41 @@ pub(super) enum Grant {
 
 pub(super) struct Charges {
     /// For unprocessed input, if that is or will be large.
-    input: Option<Box<Input>>,
+    input: Holding,
+    starved_since: Option<Instant>,
     stall_check: Option<Pin<Box<Sleep>>>,
-    anonymous: Arc<Share>,
     /// For the session state of TLS.
-    transport: Option<Box<Holding>>,
+    transport: Holding,
     /// The buffers that count as part of the connection's backlog.
     buffered: usize,
 }
 
-struct Input {
-    memory: Holding,
-    starved_since: Option<Instant>,
-}
-
 impl Charges {
-    pub fn new(anonymous: Arc<Share>) -> Charges {
+    pub fn new(anonymous: &Arc<Share>) -> Charges {
         Charges {
-            input: None,
+            input: anonymous.holding(Purpose::Queues),
+            starved_since: None,
             stall_check: None,
-            transport: None,
+            transport: anonymous.holding(Purpose::Sessions),
             buffered: 0,
-            anonymous,
         }
     }
 
-    /// `None` if the connection is unmetered.
-    fn share<'a>(anonymous: &'a Arc<Share>, budget: InboundBudget<'a>) -> Option<&'a Arc<Share>> {
-        match budget {
-            InboundBudget::Anonymous => Some(anonymous),
-            InboundBudget::Account { account, .. } => Some(account.share()),
-            InboundBudget::Unmetered => None,
+    /// Moves all charges of the connection to the account that it has logged in to.
+    pub fn move_to(&mut self, share: &Arc<Share>, connection: &Connection) {
+        if !Arc::ptr_eq(self.input.share(), share) {
+            self.input = share.hold(Purpose::Queues, self.input.amount());
+            self.transport = share.hold(Purpose::Sessions, self.transport.amount());
+            connection.out.lock().charge_to(share);
         }
     }
 
     /// Charges what the transport and the protocol hold between two turns.
-    pub fn hold_layers(
-        &mut self,
-        budget: InboundBudget<'_>,
-        connection: &Arc<Connection>,
-        memory: StreamMemory,
-    ) {
-        let Some(share) = Charges::share(&self.anonymous, budget) else {
-            self.transport = None;
-            return self.hold_buffers(connection, 0);
-        };
-        (self.transport).take_if(|it| !Arc::ptr_eq(it.share(), share));
-        if memory.idle > 0 {
-            let new = || Box::new(share.holding(Purpose::Sessions));
-            self.transport
-                .get_or_insert_with(new)
-                .set(memory.idle as u64);
+    pub fn hold_layers(&mut self, connection: &Arc<Connection>, memory: StreamMemory) {
+        self.transport.set(memory.idle as u64);
+        if std::mem::replace(&mut self.buffered, memory.buffered) != memory.buffered {
+            connection.charge_buffers(memory.buffered);
         }
-        self.hold_buffers(connection, memory.buffered);
-    }
-
-    fn hold_buffers(&mut self, connection: &Arc<Connection>, bytes: usize) {
-        if std::mem::replace(&mut self.buffered, bytes) != bytes {
-            connection.charge_buffers(bytes);
-        }
-    }
-
-    fn input(&mut self, budget: InboundBudget<'_>) -> Option<&mut Input> {
-        let share = Charges::share(&self.anonymous, budget)?;
-        Some(self.input.get_or_insert_with(|| {
-            Box::new(Input {
-                memory: share.holding(Purpose::Queues),
-                starved_since: None,
-            })
-        }))
     }
 
     /// Reserves memory to read more of an operation of `needed` bytes, of which `arrived` have been read.
@@ -167,10 +126,10 @@ impl Charges {
         arrived: usize,
         needed: usize,
     ) -> Grant {
-        let Some(input) = self.input(budget) else {
+        if !budget.is_metered() {
             return Grant::Bytes(needed);
-        };
-        let (share, held) = (input.memory.share(), input.memory.amount());
+        }
+        let (share, held) = (self.input.share(), self.input.amount());
         if held as usize > arrived {
             return Grant::Bytes(needed.min(held as usize));
         }
@@ -178,7 +137,7 @@ impl Charges {
         let [gradual, whole] = budget.input_limits(share);
         let step = needed.min(FIRST_STEP_BYTES.max(GROWTH_FACTOR * arrived));
         let is_ordinary = needed <= FIRST_STEP_BYTES
-            && matches!(budget, InboundBudget::Account { .. })
+            && !matches!(budget, InboundBudget::Anonymous)
             && !share.is_congested();
         let granted = if is_ordinary || others + step as u64 <= gradual {
             step
@@ -186,25 +145,21 @@ impl Charges {
             // An account that holds next to nothing else can receive a message of any size.
             needed
         } else {
-            let since = *input.starved_since.get_or_insert_with(Instant::now);
+            let since = *self.starved_since.get_or_insert_with(Instant::now);
             return match held > 0 && since.elapsed() >= STARVATION_MAX {
                 true => Grant::Never,
                 false => Grant::Later,
             };
         };
-        input.starved_since = None;
-        input.memory.set(granted as u64);
+        self.starved_since = None;
+        self.input.set(granted as u64);
         Grant::Bytes(granted)
     }
 
     /// Ends the reservation, and charges the input that has been read and not processed.
     pub fn hold_input(&mut self, budget: InboundBudget<'_>, bytes: usize) {
-        self.input = None;
-        if bytes > SMALL_READ_BYTES
-            && let Some(input) = self.input(budget)
-        {
-            input.memory.set(bytes as u64);
-        }
+        let is_charged = bytes > SMALL_READ_BYTES && budget.is_metered();
+        self.input.set(if is_charged { bytes as u64 } else { 0 });
     }
 
     /// Whether the peer has stopped in the middle of an operation and holds memory that its account is short of.
@@ -215,14 +170,12 @@ impl Charges {
         is_in_operation: bool,
         cx: &mut Context<'_>,
     ) -> bool {
-        let Some(input) = self.input.as_ref().filter(|_| is_in_operation) else {
+        if !is_in_operation || self.input.amount() == 0 {
             self.stall_check = None;
             return false;
-        };
-        let share = input.memory.share();
-        let timer = self
-            .stall_check
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_MAX)));
+        }
+        let share = self.input.share();
+        let timer = (self.stall_check).get_or_insert_with(|| Box::pin(sleep(STALL_MAX)));
         while timer.as_mut().poll(cx).is_ready() {
             let last_in_ms = connection.last_in_ms.load(Ordering::Relaxed);
             let silence = Duration::from_millis(connection.age_ms().saturating_sub(last_in_ms));
