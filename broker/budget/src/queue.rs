@@ -1,14 +1,14 @@
 //! Backpressure: a queue takes what was sent to it, and gives the sender a ticket if it should wait before it sends more.
 
 use std::sync::Arc;
-use std::sync::atomic::{
-    AtomicU64,
-    Ordering::{Acquire, Relaxed, Release},
-};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::time::Duration;
 
 use crate::pool::{Holding, Purpose, QUEUE_FLOOR_BYTES, Share};
 
-/// A [`Queue`] that has not drained at all for this long is stalled.
+/// No sender waits longer than this for a queue that shows no progress.
+pub const STALL: Duration = Duration::from_millis(STALL_MS);
 const STALL_MS: u64 = 2000;
 
 /// The progress of a queue that senders wait for.
@@ -169,8 +169,6 @@ impl Drop for Queue {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::Pool;
 

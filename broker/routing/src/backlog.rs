@@ -3,12 +3,9 @@
 //! As a connection's backlog approaches `max_pending`, consumers wait and publishers are slowed down. Beyond that limit
 //! the connection is closed, as in nats-server. The same happens earlier if all backlogs together use up the free memory.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
-use budget::{Drain, Evictable, Share, Ticket};
+use budget::{Drain, Evictable, STALL, Share, Ticket};
 use subject::Location;
 use wire::CloseReason;
 
@@ -31,8 +28,6 @@ const CHECK_STEP_BYTES: usize = 16 * 1024;
 const BEHIND_SHARE: usize = 32;
 /// A publisher is slowed down heavily when a target's backlog exceeds this fraction of `max_pending`.
 const CRITICAL_SHARE: (usize, usize) = (3, 4);
-/// Publishers do not wait for a link that has accepted nothing for this long.
-const LINK_STALL: Duration = Duration::from_secs(2);
 
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -145,7 +140,7 @@ impl Drain for Connection {
     fn drained(&self) -> u64 {
         let out = self.out.lock();
         let since = out.stuck_since(WriteTimeout::Retry);
-        match self.is_closed() || since.is_some_and(|it| it.elapsed() >= LINK_STALL) {
+        match self.is_closed() || since.is_some_and(|it| it.elapsed() >= STALL) {
             true => u64::MAX,
             false => out.offset() - out.pending() as u64,
         }

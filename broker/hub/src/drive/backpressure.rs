@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use budget::Ticket;
+use budget::{STALL, Ticket};
 use parking_lot::Mutex;
 use routing::{backpressure::Notice, connection::Connection};
 use tokio::time::{Instant, sleep};
@@ -46,7 +46,12 @@ impl PausedSubscriptions {
         let (this, link) = (self.clone(), link.clone());
         task_cpu::spawn("route", async move {
             let waiter = Waiter::new(notice.ticket.clone());
+            let mut renewed = Instant::now();
             while let Some(pause) = waiter.next_pause().filter(|_| !link.is_closed()) {
+                if renewed.elapsed() >= STALL / 4 {
+                    renewed = Instant::now();
+                    notice.send(&link, true);
+                }
                 sleep(pause).await;
             }
             let mut paused = this.0.lock();

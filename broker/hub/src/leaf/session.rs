@@ -242,7 +242,7 @@ impl LinkSession for LeafSession {
                 bound.subscriptions.remove(&interest);
             }
             Op::Pause(interest) | Op::Resume(interest) => {
-                let bound = self.bound.as_ref().ok_or(Error::AuthorizationViolation)?;
+                let bound = self.bound.as_mut().ok_or(Error::AuthorizationViolation)?;
                 (bound.subscriptions).set_paused(&interest, matches!(op, Op::Pause(_)));
             }
             Op::Connect(json) if matches!(self.role, Role::Accepted) && self.bound.is_none() => {

@@ -254,7 +254,7 @@ impl RouteSession {
                 }
             }
             Op::Pause(interest) | Op::Resume(interest) => {
-                if let Some((_, subscriptions)) = &self.link {
+                if let Some((_, subscriptions)) = &mut self.link {
                     subscriptions.set_paused(&interest, matches!(op, Op::Pause(_)));
                 }
             }

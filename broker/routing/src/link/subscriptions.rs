@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, atomic::Ordering},
+    time::Instant,
 };
 
 use identity::Permissions;
@@ -10,7 +11,7 @@ use wire::{Field, route::Interest};
 
 use crate::model::{
     account::Account,
-    link::{Link, Site},
+    link::{Link, Site, pause::Pause},
     subscription::{NewSub, Remote, Sub, Target},
 };
 
@@ -18,6 +19,9 @@ pub struct RemoteSubscriptions {
     link: Arc<Link>,
     /// By site, account, subject and queue.
     entries: HashMap<Box<[u8]>, Entry>,
+    /// The pauses that the peer has not ended, by the same key. They outlive their interest, so that the publishers of a
+    /// stream wait for its next leader.
+    pauses: HashMap<Box<[u8]>, Arc<Pause>>,
     /// Interest is served only for subjects that these permissions allow subscribing to. Unlike the link's filter, they
     /// can change.
     permissions: Permissions,
@@ -37,6 +41,7 @@ impl RemoteSubscriptions {
         RemoteSubscriptions {
             link,
             entries: HashMap::new(),
+            pauses: HashMap::new(),
             permissions: Permissions::default(),
         }
     }
@@ -114,11 +119,16 @@ impl RemoteSubscriptions {
 
     /// Pauses or resumes the publishers to an interest. Ignored for a leafnode that dialled this server, because any
     /// user with permission to subscribe could be behind it.
-    pub fn set_paused(&self, interest: &Interest<'_>, is_paused: bool) {
-        if let Some(entry) = self.entries.get(&key(interest))
-            && self.link.is_trusted()
-        {
-            entry.account.pauses.set(&entry.sub, is_paused);
+    pub fn set_paused(&mut self, interest: &Interest<'_>, is_paused: bool) {
+        let key = key(interest);
+        let mut pause = self.pauses.remove(&key);
+        if let Some(entry) = self.entries.get(&key).filter(|_| self.link.is_trusted()) {
+            entry.sub.is_paused.store(is_paused, Ordering::Relaxed);
+            pause = Some(entry.account.pauses.of(&entry.sub));
+        }
+        if let Some(pause) = pause {
+            pause.0.lock().set(is_paused, Instant::now());
+            self.pauses.extend(is_paused.then_some((key, pause)));
         }
     }
 

@@ -1,12 +1,10 @@
 //! Holds publishers back while the server at the other end of a link has paused one of its subscriptions.
+//!
+//! A pause lapses unless that server renews it, so that a frozen or unreachable server blocks nobody.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Instant,
-};
+use std::{collections::HashMap, sync::Arc, time::Instant};
 
-use budget::{Drain, Ticket};
+use budget::{Drain, STALL, Ticket};
 use parking_lot::Mutex;
 
 use crate::model::subscription::Sub;
@@ -21,19 +19,12 @@ const RESUMED_BYTES_PER_MS: u64 = 1 << 20;
 pub(crate) struct Pauses(Mutex<HashMap<usize, Arc<Pause>>>);
 
 impl Pauses {
-    pub fn set(&self, sub: &Sub, is_paused: bool) {
-        let mut all = self.0.lock();
-        let pause = all.entry(sub.address()).or_default();
-        pause.0.lock().set(is_paused, Instant::now());
-        sub.is_paused.store(is_paused, Relaxed);
+    pub fn of(&self, sub: &Sub) -> Arc<Pause> {
+        self.0.lock().entry(sub.address()).or_default().clone()
     }
 
-    /// Releases the publishers of a subscription that has ended.
     pub fn remove(&self, sub: &Sub) {
-        sub.is_paused.store(false, Relaxed);
-        if let Some(pause) = self.0.lock().remove(&sub.address()) {
-            pause.0.lock().released = u64::MAX;
-        }
+        self.0.lock().remove(&sub.address());
     }
 
     pub fn is_empty(&self) -> bool {
@@ -54,28 +45,28 @@ impl Pauses {
 }
 
 #[derive(Default)]
-struct Pause(Mutex<Line>);
+pub(crate) struct Pause(pub Mutex<Line>);
 
 /// The queue of waiting publishers. Each is identified by its offset in the bytes sent during pauses.
 #[derive(Default)]
-struct Line {
+pub(crate) struct Line {
     sent: u64,
     /// The position that had been reached at the last pause.
     released: u64,
-    /// `None` during a pause.
-    resumed_at: Option<Instant>,
+    /// When the last pause ended, or when it will lapse.
+    ends_at: Option<Instant>,
 }
 
 impl Line {
-    fn set(&mut self, is_paused: bool, now: Instant) {
+    pub fn set(&mut self, is_paused: bool, now: Instant) {
         self.released = self.released_at(now);
-        self.resumed_at = (!is_paused).then_some(now);
+        self.ends_at = Some(if is_paused { now + STALL } else { now });
     }
 
     fn released_at(&self, now: Instant) -> u64 {
+        let resumed = self.ends_at.and_then(|end| now.checked_duration_since(end));
         // Counted from 1, so that even the shortest resumption releases some bytes.
-        let ms = |since| now.saturating_duration_since(since).as_millis() as u64 + 1;
-        let bytes = self.resumed_at.map_or(0, ms) * RESUMED_BYTES_PER_MS;
+        let bytes = resumed.map_or(0, |it| it.as_millis() as u64 + 1) * RESUMED_BYTES_PER_MS;
         self.released + bytes.min(self.sent.saturating_sub(self.released))
     }
 }
@@ -103,5 +94,18 @@ mod tests {
         assert_eq!(line.released_at(at(200)), 3 * RESUMED_BYTES_PER_MS);
         line.set(false, at(200));
         assert_eq!(line.released_at(at(900)), line.sent);
+    }
+
+    #[test]
+    fn a_pause_lasts_for_as_long_as_it_is_renewed() {
+        let (mut line, start) = (Line::default(), Instant::now());
+        line.sent = 1;
+        for renewal in 0..100 {
+            line.set(true, start + STALL / 2 * renewal);
+        }
+        assert_eq!(
+            [50, 51].map(|it| line.released_at(start + STALL * it)),
+            [0, 1]
+        );
     }
 }
