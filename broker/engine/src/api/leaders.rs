@@ -12,7 +12,6 @@ use jetstream::config::Placement;
 use replicas::leader::LocalStream;
 
 use super::{Job, Outcome};
-use crate::router::publishes;
 
 pub async fn step_down(
     meta: &MetaGroup,
@@ -56,7 +55,7 @@ pub async fn step_down(
     let outcome = respond(transfer, request.verb);
     if matches!(outcome, Outcome::Response(_)) {
         // An elected leader first commits an entry. Until then the client's next request would find no leader.
-        publishes::until_successor_serves(local).await;
+        local.until_successor_serves().await;
     }
     outcome
 }

@@ -62,30 +62,6 @@ pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeI
     }
 }
 
-/// Waits until this replica's successor accepts publishes, or until the wait times out.
-pub async fn until_successor_serves(local: &LocalStream) {
-    let (deadline, group) = (
-        Instant::now() + WAIT_MAX,
-        local.replica.assignment.read().group,
-    );
-    while !local.replica.has_ended() {
-        // Only a leader that serves accepts a batch, even an empty one.
-        let probe = rpc::ForwardPublishes {
-            group,
-            batch: None,
-            messages: Vec::new(),
-        };
-        let serves = match local.replica.group().and_then(|group| group.leader()) {
-            Some(leader) if leader == local.replica.env.node() => local.leadership().is_some(),
-            Some(leader) => offer(&local.replica.env, leader, probe).await == Some(true),
-            None => false,
-        };
-        if serves || !retry(deadline).await {
-            return;
-        }
-    }
-}
-
 /// Queues forwarded publishes as if they came from their publishers, and ignores a duplicate batch. Returns false
 /// unless this replica leads.
 pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {

@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::lookup::stream_leader;
-use super::{Listening, RETRY, Router, offer, publishes, reply};
+use super::{Listening, RETRY, Router, offer, reply};
 
 /// The maximum number of requests that wait for a leader. Further ones are dropped, and their clients repeat them.
 const WAITING_MAX: usize = 10_000;
@@ -110,7 +110,7 @@ impl PullBuffer {
             ids: ids.into(),
         };
         router.cluster.tasks.spawn(async move {
-            publishes::until_successor_serves(&local).await;
+            local.until_successor_serves().await;
             sleep(ACK_LINGER).await;
             drop(listening);
         });

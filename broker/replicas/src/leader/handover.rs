@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use consensus::{ChangeError, NodeId};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Consumers, Leadership, LocalStream};
 use crate::level::Level;
@@ -14,7 +14,10 @@ use crate::peer::{WaitingPulls, rpc};
 
 /// Longest wait for the consumers' progress to commit. The successor repeats the deliveries that were not committed.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait for the successor to accept publishes.
+const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The maximum number of pull requests and tenants in one RPC to another server, unless they are of one consumer.
 const REQUEST_ENTRIES_MAX: usize = 10_000;
 
@@ -47,6 +50,28 @@ impl LocalStream {
         let leader = group.transfer_leader(Some(to)).await?;
         leadership.over().await;
         Ok(leader)
+    }
+
+    /// Waits until this replica's successor accepts publishes, or until the wait times out.
+    pub async fn until_successor_serves(&self) {
+        let (env, deadline) = (&self.replica.env, Instant::now() + SUCCESSOR_WAIT_MAX);
+        // Only a leader that serves accepts a batch, even an empty one.
+        let probe = rpc::ForwardPublishes {
+            group: self.replica.assignment.read().group,
+            batch: None,
+            messages: Vec::new(),
+        };
+        while !self.replica.has_ended() {
+            let serves = match self.replica.group().and_then(|group| group.leader()) {
+                Some(node) if node == env.node() => self.leadership().is_some(),
+                Some(node) => rpc::call(&*env.peers, node, &probe, RPC_TIMEOUT).await == Some(true),
+                None => false,
+            };
+            if serves || Instant::now() >= deadline {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// The other servers with a replica of the stream.
@@ -100,7 +125,7 @@ impl<'a> Suspension<'a> {
         let reports = self.with_consumers(|it| it.final_reports(local, consumer, &mut statuses));
         env.bus.publish(&local.replica.account(), &statuses);
         for request in report_requests(reports) {
-            let send = |node| rpc::call(&*env.peers, node, &request, REPORT_TIMEOUT);
+            let send = |node| rpc::call(&*env.peers, node, &request, RPC_TIMEOUT);
             for node in local.other_replicas() {
                 if node != successor {
                     tokio::spawn(send(node));
