@@ -18,14 +18,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::queue::QUEUE_FLOOR_BYTES;
 use crate::refusal::{Count, Reason};
 
 mod backlogs;
 
 pub use backlogs::{Evictable, Registration};
-
-/// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
-pub(crate) const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 
 /// See [`Pool::used_for_state`]. A checkpoint takes up to a segment's size for a moment.
 const CHECKPOINT_BYTES: u64 = 10 << 20;

@@ -5,8 +5,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
 
-use crate::pool::{Holding, Purpose, QUEUE_FLOOR_BYTES, Share};
+use crate::pool::{Holding, Purpose, Share};
 
+/// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
+pub const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 /// No sender waits longer than this for a queue that shows no progress.
 pub const STALL: Duration = Duration::from_millis(STALL_MS);
 const STALL_MS: u64 = 2000;
@@ -55,6 +57,7 @@ pub struct Queue {
     moved_ms: AtomicU64,
     /// What it has added to the stalled bytes of its account.
     stalled: AtomicU64,
+    held_until_ms: AtomicU64,
 }
 
 impl Queue {
@@ -66,6 +69,7 @@ impl Queue {
             drained: AtomicU64::new(0),
             moved_ms: AtomicU64::new(0),
             stalled: AtomicU64::new(0),
+            held_until_ms: AtomicU64::new(0),
         })
     }
 
@@ -126,6 +130,16 @@ impl Queue {
         bytes > 0
     }
 
+    /// Keeps the senders of more than [`QUEUE_FLOOR_BYTES`] waiting for this long from now, even after the queue drains.
+    pub fn hold_senders(&self, time: Duration) {
+        let until_ms = self.share().pool().now_ms() + time.as_millis() as u64;
+        self.held_until_ms.store(until_ms, Relaxed);
+    }
+
+    fn holds_senders(&self) -> bool {
+        self.share().pool().now_ms() < self.held_until_ms.load(Relaxed)
+    }
+
     fn count_stalled(&self, bytes: u64) {
         if self.stalled.load(Relaxed) != bytes {
             let change = bytes.wrapping_sub(self.stalled.swap(bytes, Relaxed));
@@ -137,7 +151,7 @@ impl Queue {
     #[inline]
     pub fn ticket(self: &Arc<Self>) -> Option<Ticket> {
         let backlog = self.bytes();
-        let is_scarce = || self.is_stalled() || self.share().is_congested();
+        let is_scarce = || self.is_stalled() || self.holds_senders() || self.share().is_congested();
         let window = match backlog > QUEUE_FLOOR_BYTES && is_scarce() {
             true => self.window.min(QUEUE_FLOOR_BYTES),
             false => self.window,
@@ -156,6 +170,7 @@ impl Drain for Queue {
     fn drained(&self) -> u64 {
         match self.is_stalled() {
             true => u64::MAX,
+            false if self.holds_senders() => 0,
             false => self.drained.load(Relaxed),
         }
     }
@@ -190,6 +205,21 @@ mod tests {
             tickets.iter().take_while(|it| it.is_ready()).count()
         });
         assert_eq!(ready, [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_hold_affects_only_bulk_senders_and_ends_by_itself() {
+        let pool = Pool::unlimited();
+        let queue = Queue::new(&pool.share("A"), 4096 * KIB);
+        queue.hold_senders(STALL);
+        queue.push(QUEUE_FLOOR_BYTES);
+        assert!(queue.ticket().is_none());
+        queue.push(1);
+        let ticket = queue.ticket().unwrap();
+        queue.set(0);
+        assert!(!ticket.is_ready());
+        pool.tick(STALL);
+        assert!(ticket.is_ready());
     }
 
     #[test]

@@ -43,6 +43,7 @@ func catalog() []workload {
 	return []workload{
 		ordinary("object-cli", objectCLI, "nats object put and get of 150 or 300 MiB"),
 		ordinary("objects-parallel", objectsParallel, "8 clients put and get an object of 12 MiB each"),
+		ordinary("objects-step-down", objectsAcrossStepDowns, "A client on each broker puts an object while the leader steps down, three times").clustered(),
 		ordinary("backup-cli", backupCLI, "nats backs up and restores a stream of 48 MiB"),
 		ordinary("burst-replies", burstWithReplies, "64 or 100 MiB in messages of 128 KiB, without waiting for acknowledgements"),
 		ordinary("burst-no-replies", burstWithoutReplies, "The same without reply subjects"),

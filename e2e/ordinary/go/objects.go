@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -45,6 +47,49 @@ func objectsParallel() {
 		store, name := must(clients[i].js.ObjectStore(ctx, "FILES")), fmt.Sprint("file", i)
 		expectEqual(name, digest(must(store.Get(ctx, name))), digest(randomBytes(byte(i), size)))
 	})
+}
+
+// interrupted reads its source, and runs an action beside the reader once a number of bytes has been read.
+type interrupted struct {
+	source io.Reader
+	after  int
+	action func()
+}
+
+func (r *interrupted) Read(buffer []byte) (int, error) {
+	n, err := r.source.Read(buffer)
+	if r.after > 0 && r.after <= n {
+		go r.action()
+	}
+	r.after -= n
+	return n, err
+}
+
+func objectsAcrossStepDowns() {
+	const size = 48 * mib
+	admin, clients := connect(0), connectMany(len(urls))
+	must(admin.js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "FILES", Replicas: len(urls)}))
+	admin.awaitSubjects("OBJ_FILES")
+	for round := range 3 {
+		successor, moved := (admin.leaderOf("OBJ_FILES")+1)%len(urls), make(chan struct{})
+		stepDown := sync.OnceFunc(func() {
+			admin.moveLeader("OBJ_FILES", successor)
+			close(moved)
+		})
+		parallel(len(clients), func(i int) {
+			store := must(clients[i].js.ObjectStore(ctx, "FILES"))
+			content := &interrupted{randomBytes(byte(i), size), (1 + 4*round) * mib, stepDown}
+			upload, cancel := context.WithTimeout(ctx, 12*requestTimeout())
+			defer cancel()
+			must(store.Put(upload, jetstream.ObjectMeta{Name: fmt.Sprint("file", i)}, content))
+		})
+		<-moved
+		admin.awaitReplicas("OBJ_FILES")
+		parallel(len(clients), func(i int) {
+			store, name := must(clients[i].js.ObjectStore(ctx, "FILES")), fmt.Sprint("file", i)
+			expectEqual(name, digest(must(store.Get(ctx, name))), digest(randomBytes(byte(i), size)))
+		})
+	}
 }
 
 func backupCLI() {

@@ -1,10 +1,12 @@
-//! Transfers a stream's leadership without disturbing the clients of its consumers.
+//! Transfers a stream's leadership without disturbing its clients.
 //!
 //! The leader suspends its deliveries, commits their progress and reports the waiting pulls and the token buckets to its
-//! successor. Publishes continue meanwhile.
+//! successor. Single publishes continue meanwhile. Bulk publishers are paused until the successor serves, because an
+//! object upload fails if one of its chunks is lost or overtaken.
 
 use std::time::Duration;
 
+use budget::STALL;
 use consensus::{ChangeError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,6 +19,10 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for the successor to accept publishes.
 const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(3);
+/// Longest wait for the backlog of publishes to be stored. The rest is forwarded to the successor.
+const DRAIN_WAIT_MAX: Duration = Duration::from_millis(1500);
+/// After this time without a backlog, the bulk publishers on other servers are assumed to have paused.
+const QUIET: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The maximum number of pull requests and tenants in one RPC to another server, unless they are of one consumer.
 const REQUEST_ENTRIES_MAX: usize = 10_000;
@@ -38,6 +44,14 @@ impl LocalStream {
             return group.transfer_leader(Some(to)).await;
         };
         let _only_transfer = leadership.transfer.lock().await;
+        let (inbox, begun) = (&leadership.inbox, Instant::now());
+        while replica.is_leader() {
+            inbox.hold_bulk_publishers(STALL);
+            if !inbox.had_backlog(QUIET) || begun.elapsed() >= DRAIN_WAIT_MAX {
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
         if !replica.is_leader() {
             // A concurrent transfer came first. Suspending again would end the pulls that it handed over.
             return group.transfer_leader(Some(to)).await;
@@ -47,8 +61,20 @@ impl LocalStream {
             .await
             .ok();
         suspension.report(to, consumer).await;
-        let leader = group.transfer_leader(Some(to)).await?;
+        let transfer = group.transfer_leader(Some(to)).await;
+        let leader = transfer.inspect_err(|_| inbox.hold_bulk_publishers(Duration::ZERO))?;
         leadership.over().await;
+        drop(suspension);
+        if inbox.had_backlog(begun.elapsed() + QUIET) {
+            let handed_over = async {
+                self.until_successor_serves().await;
+                while !replica.log.unproposed.is_empty() {
+                    sleep(POLL_INTERVAL).await;
+                }
+            };
+            timeout(STALL, handed_over).await.ok();
+        }
+        inbox.hold_bulk_publishers(Duration::ZERO);
         Ok(leader)
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use budget::{Queue, Reason, Share, Ticket};
+use budget::{QUEUE_FLOOR_BYTES, Queue, Reason, Share, Ticket};
 use bytes::{Bytes, BytesMut};
 use jetstream::Publish;
 use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
@@ -137,6 +137,8 @@ struct Queues {
     dry_runs: Vec<DryRun>,
     /// The total number of publishes without a reply subject that have arrived.
     unanswered: u64,
+    /// When the last batch arrived that was part of a backlog.
+    last_backlog: Option<Instant>,
 }
 
 struct Lengths {
@@ -176,6 +178,18 @@ impl Inbox {
     /// The backpressure ticket that the sender of the last publish must wait for, if any.
     pub fn publish_ticket(&self) -> Option<Ticket> {
         self.settled.queue.ticket()
+    }
+
+    /// Pauses the publishers that cause a backlog, until this long from now.
+    pub(super) fn hold_bulk_publishers(&self, time: Duration) {
+        self.settled.queue.hold_senders(time);
+    }
+
+    /// Whether the stream is storing a backlog of publishes, or has received one within this time.
+    pub(super) fn had_backlog(&self, within: Duration) -> bool {
+        let (queue, last) = (&self.settled.queue, self.queues.lock().last_backlog);
+        let is_recent = last.is_some_and(|at| at.elapsed() < within);
+        (is_recent || queue.bytes() > QUEUE_FLOOR_BYTES) && !queue.is_stalled()
     }
 
     /// The backpressure ticket that the sender of the last request must wait for, if any.
@@ -338,6 +352,9 @@ impl Inbox {
             queues.full.push_front((available - count, rest, arrived));
         }
         queues.bytes -= bytes;
+        if self.settled.queue.bytes() > QUEUE_FLOOR_BYTES {
+            queues.last_backlog = Some(arrived);
+        }
         let lengths: Vec<Lengths> = queues.publishes.drain(..count).collect();
         if queues.publishes.is_empty() {
             queues.publishes.shrink_to(MAX_BATCH_MESSAGES);
