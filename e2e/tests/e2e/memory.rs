@@ -309,3 +309,71 @@ async fn the_write_buffers_of_busy_streams_are_charged_and_bounded() {
     }
     assert!((1..7 * MIB).contains(&most), "{most}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_memory_stream_grows_and_scales_only_where_it_fits() {
+    let files = TempDir::new().unwrap();
+    let mut setups = Cluster::setups(3, files.path());
+    for setup in &mut setups {
+        setup.extra = accounts("jetstream: on") + "no_auth_user: b\n";
+        setup.memory_bytes = Some(256 * MIB);
+    }
+    let cluster = Cluster::start_with(setups).await;
+    let client = Client::connect(cluster.broker(0).setup.client_port, "a").await;
+    let config = |name: &str, mib: u64, replicas: usize| json!({"name": name, "storage": "memory", "max_bytes": mib * MIB, "num_replicas": replicas});
+    client.create_stream(config("S", 100, 1)).await;
+    client.create_stream(config("T", 60, 1)).await;
+    for (mib, replicas, fits) in [
+        (140, 1, false),
+        (60, 3, false),
+        (125, 1, true),
+        (25, 3, true),
+    ] {
+        let answer = client
+            .try_api("STREAM.UPDATE.T", config("T", mib, replicas))
+            .await;
+        assert_eq!(
+            answer["error"].is_null(),
+            fits,
+            "{mib} {replicas}: {answer}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn an_account_far_above_its_quota_overwrites_in_batches_and_adds_readers() {
+    let files = TempDir::new().unwrap();
+    let (broker, client, _) = start(&files, "jetstream: on", 256 * MIB).await;
+    let mut config = bucket(1);
+    config["allow_atomic"] = json!(true);
+    client.create_stream(config).await;
+    assert_eq!(add_keys(&client, 10).await, None);
+    broker.stop().await;
+    let quota = "jetstream: on, limits { max_state: 1MB }";
+    let (broker, client, _) = start(&files, quota, 256 * MIB).await;
+
+    let value = "v".repeat(100_000);
+    for seq in 1..=10 {
+        let commit = if seq == 10 {
+            "Nats-Batch-Commit: 1\r\n"
+        } else {
+            ""
+        };
+        let headers =
+            format!("NATS/1.0\r\nNats-Batch-Id: b\r\nNats-Batch-Sequence: {seq}\r\n{commit}\r\n");
+        let ack = client
+            .request(&format!("key.{}", seq - 1), &headers, &value)
+            .await;
+        if seq == 10 {
+            assert_eq!(ack.json()["count"], 10, "{}", ack.json());
+        }
+    }
+    for number in 0..32 {
+        client.create_consumer("KEYS", &format!("C{number}")).await;
+    }
+    assert_eq!(refusals(&broker, "A", "state_quota").await, None);
+    let request = json!({"stream_name": "KEYS", "config": {"durable_name": "LAST"}});
+    let answer = client.try_api("CONSUMER.CREATE.KEYS.LAST", request).await;
+    assert_eq!(answer["error"]["err_code"], 10028, "{answer}");
+    assert_eq!(refusals(&broker, "A", "state_quota").await, Some(1));
+}

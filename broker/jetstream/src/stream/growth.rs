@@ -19,7 +19,7 @@ pub enum Growth {
     None,
     /// It marks a deletion, or displaces an older message. That may take a little.
     Turnover,
-    /// It adds an index entry, or replaces a somewhat smaller message.
+    /// It adds an index entry, replaces a somewhat smaller message, or replaces one and adds its id.
     Entry,
     /// It adds a subject, a message id or a payload in memory.
     State,
@@ -37,9 +37,15 @@ struct Replacement {
 
 impl StreamMachine {
     pub fn growth(&self, message: &Publish) -> Growth {
-        if self.has_new_id(&message.headers) {
-            return Growth::State;
+        match self.stored_growth(message) {
+            growth if !self.has_new_id(&message.headers) => growth,
+            Growth::None | Growth::Turnover => Growth::Entry,
+            Growth::Entry | Growth::State => Growth::State,
         }
+    }
+
+    /// The growth apart from the message's id.
+    fn stored_growth(&self, message: &Publish) -> Growth {
         let (size, replacement) = (self.size_of(message), self.replacement(message));
         let is_in_memory = self.config.storage == Storage::Memory;
         let covers = |seq: u64, size: u64| !is_in_memory || self.stored_size(seq) >= size;

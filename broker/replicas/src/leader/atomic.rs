@@ -98,10 +98,12 @@ impl AtomicBatches {
 
     fn stage(&mut self, replica: &Replica, message: Publish) -> Outcome {
         // An open batch is state. A small one may replace messages, so it is checked when it is complete.
-        let is_large = self.staging.bytes() > STAGED_BYTES_WHEN_EXHAUSTED;
+        let is_too_large = self.staging.bytes() > STAGED_BYTES_WHEN_EXHAUSTED
+            || replica.memory_share().has_overrun_pool();
         let checked = match replica.memory_pressure() {
-            (Pressure::Exhausted, limit) if is_large => Err(replica.refusal(limit, 1)),
-            (Pressure::Overdrawn, limit) => Err(replica.refusal(limit, 1)),
+            (Pressure::Exhausted | Pressure::Overdrawn, limit) if is_too_large => {
+                Err(replica.refusal(limit, 1))
+            }
             _ => replica.read(|machine| machine.check_stream(&message)),
         };
         if let Err(error) = checked {

@@ -63,3 +63,17 @@ fn a_stream_at_its_limit_rotates_without_adding_state() {
         assert_eq!(growth(&fixture), [Growth::Turnover, Growth::Entry]);
     }
 }
+
+#[test]
+fn an_id_does_not_turn_an_overwrite_into_new_state() {
+    for (max_msgs_per_subject, expected) in [(1, Growth::Entry), (-1, Growth::State)] {
+        let mut fixture = Fixture::new(StreamConfig {
+            max_msgs_per_subject,
+            storage: Storage::File,
+            ..config()
+        });
+        fixture.put("key");
+        let next = message("key", &[("Nats-Msg-Id", "new")], "");
+        assert_eq!(fixture.machine.growth(&next), expected);
+    }
+}
