@@ -17,7 +17,7 @@ from trial import COUNTED, REFERENCE, WEIR, Result, Workload
 
 MEMORY_MIB, BROKERS, DISKS = (256, 1024), (1, 3), ("fast", "slow")
 # Here Weir has to complete everything, so that a workload that no server can complete does not pass unnoticed.
-EASIEST_CELL = Cell(1024, 1, "fast")
+EASIEST_CELLS = [Cell(1024, brokers, "fast") for brokers in BROKERS]
 MIN_OPEN_FILES = 12_000
 ROW = "{:<30} {:<15} {:<12} {:<8} {:>8} {:>9}  {}"
 
@@ -86,7 +86,7 @@ def judge(workload: Workload, cell: Cell, options: argparse.Namespace) -> str:
     weir = run_and_print(workload, WEIR, cell, options.timeout_factor)
     if workload.group == "ordinary" and (options.reference == "always" or (options.reference == "on-failure" and not weir.completed)):
         reference = run_and_print(workload, REFERENCE, cell, options.timeout_factor)
-        if not (weir.completed or reference.completed or weir.broker_died or cell == EASIEST_CELL):
+        if not (weir.completed or reference.completed or weir.broker_died or cell in EASIEST_CELLS):
             return "excused"
     return "passed" if weir.completed else "failed"
 

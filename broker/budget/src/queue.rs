@@ -1,8 +1,8 @@
 //! Backpressure: a queue takes what was sent to it, and gives the sender a ticket if it should wait before it sends more.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use crate::pool::{Holding, Purpose, Share};
@@ -57,7 +57,7 @@ pub struct Queue {
     moved_ms: AtomicU64,
     /// What it has added to the stalled bytes of its account.
     stalled: AtomicU64,
-    held_until_ms: AtomicU64,
+    holds_senders: AtomicBool,
 }
 
 impl Queue {
@@ -69,7 +69,7 @@ impl Queue {
             drained: AtomicU64::new(0),
             moved_ms: AtomicU64::new(0),
             stalled: AtomicU64::new(0),
-            held_until_ms: AtomicU64::new(0),
+            holds_senders: AtomicBool::new(false),
         })
     }
 
@@ -130,14 +130,9 @@ impl Queue {
         bytes > 0
     }
 
-    /// Keeps the senders of more than [`QUEUE_FLOOR_BYTES`] waiting for this long from now, even after the queue drains.
-    pub fn hold_senders(&self, time: Duration) {
-        let until_ms = self.share().pool().now_ms() + time.as_millis() as u64;
-        self.held_until_ms.store(until_ms, Relaxed);
-    }
-
-    fn holds_senders(&self) -> bool {
-        self.share().pool().now_ms() < self.held_until_ms.load(Relaxed)
+    /// While this is set, a sender that finds more than [`QUEUE_FLOOR_BYTES`] waits even after the queue has drained.
+    pub fn hold_senders(&self, holds: bool) {
+        self.holds_senders.store(holds, Relaxed);
     }
 
     fn count_stalled(&self, bytes: u64) {
@@ -151,7 +146,8 @@ impl Queue {
     #[inline]
     pub fn ticket(self: &Arc<Self>) -> Option<Ticket> {
         let backlog = self.bytes();
-        let is_scarce = || self.is_stalled() || self.holds_senders() || self.share().is_congested();
+        let is_scarce =
+            || self.is_stalled() || self.holds_senders.load(Relaxed) || self.share().is_congested();
         let window = match backlog > QUEUE_FLOOR_BYTES && is_scarce() {
             true => self.window.min(QUEUE_FLOOR_BYTES),
             false => self.window,
@@ -170,7 +166,7 @@ impl Drain for Queue {
     fn drained(&self) -> u64 {
         match self.is_stalled() {
             true => u64::MAX,
-            false if self.holds_senders() => 0,
+            false if self.holds_senders.load(Relaxed) => 0,
             false => self.drained.load(Relaxed),
         }
     }
@@ -208,17 +204,17 @@ mod tests {
     }
 
     #[test]
-    fn a_hold_affects_only_bulk_senders_and_ends_by_itself() {
+    fn a_hold_affects_only_the_senders_of_a_backlog() {
         let pool = Pool::unlimited();
         let queue = Queue::new(&pool.share("A"), 4096 * KIB);
-        queue.hold_senders(STALL);
+        queue.hold_senders(true);
         queue.push(QUEUE_FLOOR_BYTES);
         assert!(queue.ticket().is_none());
         queue.push(1);
         let ticket = queue.ticket().unwrap();
         queue.set(0);
         assert!(!ticket.is_ready());
-        pool.tick(STALL);
+        queue.hold_senders(false);
         assert!(ticket.is_ready());
     }
 

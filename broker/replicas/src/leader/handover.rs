@@ -1,15 +1,15 @@
 //! Transfers a stream's leadership without disturbing its clients.
 //!
 //! The leader suspends its deliveries, commits their progress and reports the waiting pulls and the token buckets to its
-//! successor. Single publishes continue meanwhile. Bulk publishers are paused until the successor serves, because an
-//! object upload fails if one of its chunks is lost or overtaken.
+//! successor. Publishes continue meanwhile, but publishers that meet a backlog are paused until the successor serves:
+//! an object upload fails if one of its chunks is lost or overtaken.
 
 use std::time::Duration;
 
-use budget::STALL;
 use consensus::{ChangeError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::inbox::Inbox;
 use super::{Consumers, Leadership, LocalStream};
 use crate::level::Level;
 use crate::peer::{WaitingPulls, rpc};
@@ -20,7 +20,7 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for the successor to accept publishes.
 const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Longest wait for the backlog of publishes to be stored. The rest is forwarded to the successor.
-const DRAIN_WAIT_MAX: Duration = Duration::from_millis(1500);
+const DRAIN_WAIT_MAX: Duration = Duration::from_secs(3);
 /// After this time without a backlog, the bulk publishers on other servers are assumed to have paused.
 const QUIET: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -45,11 +45,8 @@ impl LocalStream {
         };
         let _only_transfer = leadership.transfer.lock().await;
         let (inbox, begun) = (&leadership.inbox, Instant::now());
-        while replica.is_leader() {
-            inbox.hold_bulk_publishers(STALL);
-            if !inbox.had_backlog(QUIET) || begun.elapsed() >= DRAIN_WAIT_MAX {
-                break;
-            }
+        let _hold = PublisherHold::begin(inbox);
+        while replica.is_leader() && inbox.had_backlog(QUIET) && begun.elapsed() < DRAIN_WAIT_MAX {
             sleep(POLL_INTERVAL).await;
         }
         if !replica.is_leader() {
@@ -61,8 +58,7 @@ impl LocalStream {
             .await
             .ok();
         suspension.report(to, consumer).await;
-        let transfer = group.transfer_leader(Some(to)).await;
-        let leader = transfer.inspect_err(|_| inbox.hold_bulk_publishers(Duration::ZERO))?;
+        let leader = group.transfer_leader(Some(to)).await?;
         leadership.over().await;
         drop(suspension);
         if inbox.had_backlog(begun.elapsed() + QUIET) {
@@ -72,9 +68,8 @@ impl LocalStream {
                     sleep(POLL_INTERVAL).await;
                 }
             };
-            timeout(STALL, handed_over).await.ok();
+            timeout(SUCCESSOR_WAIT_MAX, handed_over).await.ok();
         }
-        inbox.hold_bulk_publishers(Duration::ZERO);
         Ok(leader)
     }
 
@@ -105,6 +100,22 @@ impl LocalStream {
         let here = self.replica.env.node();
         let assignment = self.replica.assignment.read();
         assignment.holders().filter(|node| *node != here).collect()
+    }
+}
+
+/// Keeps the publishers of a backlog paused until it is dropped.
+struct PublisherHold<'a>(&'a Inbox);
+
+impl<'a> PublisherHold<'a> {
+    fn begin(inbox: &'a Inbox) -> Self {
+        inbox.hold_publishers(true);
+        PublisherHold(inbox)
+    }
+}
+
+impl Drop for PublisherHold<'_> {
+    fn drop(&mut self) {
+        self.0.hold_publishers(false);
     }
 }
 

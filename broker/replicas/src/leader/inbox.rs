@@ -180,9 +180,9 @@ impl Inbox {
         self.settled.queue.ticket()
     }
 
-    /// Pauses the publishers that cause a backlog, until this long from now.
-    pub(super) fn hold_bulk_publishers(&self, time: Duration) {
-        self.settled.queue.hold_senders(time);
+    /// Sets whether publishers that meet a backlog stay paused after it has been stored.
+    pub(super) fn hold_publishers(&self, holds: bool) {
+        self.settled.queue.hold_senders(holds);
     }
 
     /// Whether the stream is storing a backlog of publishes, or has received one within this time.
