@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use budget::{Drain, Evictable, STALL, Share, Ticket};
+use budget::{Drain, Evictable, Share, Ticket};
 use subject::Location;
 use wire::CloseReason;
 
@@ -18,7 +18,7 @@ use crate::{
         delivery::OriginKind,
         subscription::{Sub, Target},
     },
-    outbound::{CHUNK_BYTES, CONGESTED_BYTES, NEGLIGIBLE_BYTES, Outbound, WriteTimeout, Writer},
+    outbound::{CHUNK_BYTES, CONGESTED_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
 };
 
 /// A small backlog is checked only each time it grows by this many bytes, so that a single message touches no shared
@@ -139,8 +139,7 @@ pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Tick
 impl Drain for Connection {
     fn drained(&self) -> u64 {
         let out = self.out.lock();
-        let since = out.stuck_since(WriteTimeout::Retry);
-        match self.is_closed() || since.is_some_and(|it| it.elapsed() >= STALL) {
+        match self.is_closed() || out.is_stalled() {
             true => u64::MAX,
             false => out.offset() - out.pending() as u64,
         }

@@ -9,7 +9,7 @@ mod payload;
 
 use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
 
-use budget::{Holding, Purpose, Registration, Share};
+use budget::{Holding, Purpose, Registration, STALL, Share};
 
 pub use self::chunk::Chunk;
 use self::chunk::Insert;
@@ -319,8 +319,9 @@ impl Outbound {
 
     pub(crate) fn charge(&self) {
         if self.consumer_deliveries > 0 {
-            self.deliveries
-                .set(self.capacity.min(CONGESTED_BYTES) as u64);
+            // Consumers must not wait for a connection that has stalled. It is evicted if they need its memory.
+            let bytes = if self.is_stalled() { 0 } else { self.capacity };
+            self.deliveries.set(bytes.min(CONGESTED_BYTES) as u64);
         }
         let chunks = self.full.len() * size_of::<Chunk>();
         self.memory
@@ -399,6 +400,10 @@ impl Outbound {
             WriteTimeout::Close => self.chunk_since,
             WriteTimeout::Retry => self.blocked_since,
         }
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.blocked_since.is_some_and(|it| it.elapsed() >= STALL)
     }
 
     /// How far behind the peer is: its backlog times the age of the oldest part. Size alone would single out a healthy
@@ -586,6 +591,22 @@ mod tests {
             largest_step = largest_step.max((pool.used() - before) * u64::from(was_backlogged));
         }
         assert!((1..pool.used() / 8).contains(&largest_step));
+    }
+
+    #[test]
+    fn consumers_wait_for_slow_readers_but_not_for_stalled_ones() {
+        let share = budget::Pool::new(3 << 20).share("A");
+        let mut out = Outbound::new(&share);
+        out.consumer_deliveries = 1;
+        out.append(2 << 20, |buf| buf.extend(vec![0; 2 << 20]));
+        let defers = [1, 0].map(|written| {
+            out.blocked_since = Some(Instant::now() - STALL);
+            let mut chunk = out.take_for(Writer::Writing).unwrap();
+            chunk.advance(written);
+            out.put_back(chunk, written, Writer::Blocked);
+            share.must_defer_deliveries()
+        });
+        assert_eq!(defers, [true, false]);
     }
 
     #[test]
