@@ -311,32 +311,22 @@ async fn the_write_buffers_of_busy_streams_are_charged_and_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_memory_stream_grows_and_scales_only_where_it_fits() {
+async fn a_clustered_memory_stream_may_reserve_more_than_a_standalone_one() {
     let files = TempDir::new().unwrap();
     let mut setups = Cluster::setups(3, files.path());
     for setup in &mut setups {
         setup.extra = accounts("jetstream: on") + "no_auth_user: b\n";
-        setup.memory_bytes = Some(256 * MIB);
+        setup.memory_bytes = Some(32 * MIB);
     }
     let cluster = Cluster::start_with(setups).await;
     let client = Client::connect(cluster.broker(0).setup.client_port, "a").await;
-    let config = |name: &str, mib: u64, replicas: usize| json!({"name": name, "storage": "memory", "max_bytes": mib * MIB, "num_replicas": replicas});
-    client.create_stream(config("S", 100, 1)).await;
-    client.create_stream(config("T", 60, 1)).await;
-    for (mib, replicas, fits) in [
-        (140, 1, false),
-        (60, 3, false),
-        (125, 1, true),
-        (25, 3, true),
-    ] {
-        let answer = client
-            .try_api("STREAM.UPDATE.T", config("T", mib, replicas))
-            .await;
-        assert_eq!(
-            answer["error"].is_null(),
-            fits,
-            "{mib} {replicas}: {answer}"
-        );
+    let config =
+        json!({"name": "S", "storage": "memory", "max_bytes": 22 * MIB, "num_replicas": 3});
+    client.create_stream(config).await;
+    let payload = "x".repeat(500_000);
+    for seq in 1..=50 {
+        let ack = client.request("S", "", &payload).await.json();
+        assert_eq!(ack["seq"], seq, "{ack}");
     }
 }
 

@@ -87,16 +87,6 @@ impl<'a> Plan<'a> {
         Plan { meta, underway }
     }
 
-    /// What each server offers to memory streams.
-    pub fn memory_offers(&self) -> Vec<(NodeId, u64)> {
-        self.meta.read(|meta| {
-            let servers = meta.servers().iter();
-            servers
-                .map(|(node, it)| (*node, it.max_memory_bytes))
-                .collect()
-        })
-    }
-
     pub fn stream(&self, account: &str, name: &str) -> Option<Assignment> {
         match self.underway.latest(account, name) {
             Some(planned) => planned.clone(),

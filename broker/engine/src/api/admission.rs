@@ -6,7 +6,6 @@ use cluster::assignment::{insufficient, probe};
 use cluster::candidates::required_tags;
 use cluster::meta_group::plan::Plan;
 use cluster::{Cluster, Registry};
-use consensus::NodeId;
 use jetstream::config::{Storage, validate_restore};
 use jetstream::consumer::CreateLimits;
 use jetstream::{ApiError, StreamConfig};
@@ -77,7 +76,7 @@ pub fn check(
         config,
         old,
     )?;
-    if config.storage == Storage::Memory && !is_reachable(env, plan, account, config) {
+    if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
         return Err(insufficient(Storage::Memory));
     }
     let share = env.memory.pool.share(account);
@@ -194,28 +193,19 @@ fn decide(
     Ok(Admitted::Fits)
 }
 
-/// Whether enough servers could fill a memory stream up to its `max_bytes`, beside their other reservations. A stream that
-/// cannot get there would refuse messages instead of discarding old ones.
-fn is_reachable(env: &Env, plan: &Plan<'_>, account: &str, config: &StreamConfig) -> bool {
+/// Whether a memory stream could fill up to its `max_bytes`, beside the other reservations. A stream that cannot get there
+/// would refuse messages instead of discarding old ones. A cluster keeps their payloads on disk.
+fn is_reachable(
+    env: &Env,
+    plan: &Plan<'_>,
+    config: &StreamConfig,
+    old: Option<&StreamConfig>,
+) -> bool {
     // The allocator adds an eighth to each message.
     let capacity = env.memory.pool.state_capacity() / 9 * 8;
-    let old = plan.stream(account, &config.name);
-    let hosted = |node: &NodeId| old.as_ref().filter(|it| it.replicas.contains(node));
-    let is_full = |(node, offered): &&(NodeId, u64)| {
-        let before = hosted(node).map_or(0, |it| max_bytes(&it.config));
-        let added = u128::from(max_bytes(config).saturating_sub(before));
-        let reserved = plan.load(*node).replicas.bytes(Storage::Memory);
-        // Only this server's pool is known, so a server that offers more is assumed to have more.
-        added > 0 && *offered <= env.offer().max_memory_bytes && reserved + added > capacity.into()
-    };
-    let servers = match env.is_clustered() {
-        true => plan.memory_offers(),
-        false => vec![(env.node(), 0)],
-    };
-    let full = Vec::from_iter(servers.iter().filter(is_full));
-    // Placement reports a lack of servers.
-    let spare = servers.len().saturating_sub(replicas_of(config) as usize);
-    full.len() <= spare && full.iter().all(|(node, _)| hosted(node).is_none())
+    let added = max_bytes(config).saturating_sub(old.map_or(0, max_bytes));
+    let reserved = plan.load(env.node()).replicas.bytes(Storage::Memory);
+    env.is_clustered() || added == 0 || reserved + u128::from(added) <= capacity.into()
 }
 
 /// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.

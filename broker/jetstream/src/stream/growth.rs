@@ -5,7 +5,7 @@ use super::headers::PublishHeaders;
 use super::limits::limit;
 use super::publish::Rollup;
 use crate::Publish;
-use crate::config::{Discard, Storage};
+use crate::config::Discard;
 
 /// The headers of the marker that deletes a key fit into this.
 const MARKER_BYTES_MAX: usize = 128;
@@ -36,8 +36,9 @@ struct Replacement {
 }
 
 impl StreamMachine {
-    pub fn growth(&self, message: &Publish) -> Growth {
-        match self.stored_growth(message) {
+    /// `is_in_memory` says whether the store keeps payloads in memory.
+    pub fn growth(&self, message: &Publish, is_in_memory: bool) -> Growth {
+        match self.stored_growth(message, is_in_memory) {
             growth if !self.has_new_id(&message.headers) => growth,
             Growth::None | Growth::Turnover => Growth::Entry,
             Growth::Entry | Growth::State => Growth::State,
@@ -45,9 +46,8 @@ impl StreamMachine {
     }
 
     /// The growth apart from the message's id.
-    fn stored_growth(&self, message: &Publish) -> Growth {
+    fn stored_growth(&self, message: &Publish, is_in_memory: bool) -> Growth {
         let (size, replacement) = (self.size_of(message), self.replacement(message));
-        let is_in_memory = self.config.storage == Storage::Memory;
         let covers = |seq: u64, size: u64| !is_in_memory || self.stored_size(seq) >= size;
         if let Some(replacement) = &replacement {
             let nearly = size.saturating_sub(SMALL_GROWTH_BYTES);

@@ -8,6 +8,7 @@ use jetstream::{ApiError, Publish, StreamMachine};
 use parking_lot::{Mutex, RwLock};
 
 use super::Replica;
+use super::directory::is_volatile;
 use super::quota::Share;
 use crate::batches::OpenBatches;
 use crate::env::Env;
@@ -156,9 +157,10 @@ impl Replica {
     /// Returns the check for the messages of one command, in their order. It admits each by what it adds, less what it
     /// frees.
     pub fn message_check(&self) -> impl FnMut(&Publish) -> Result<(), Reason> {
-        let mut admitted = 0;
+        let (mut admitted, in_memory) = (0, is_volatile(&self.env, &self.assignment.read()));
         move |message: &Publish| {
-            let (mut bytes, growth) = self.read(|it| (it.size_of(message), it.growth(message)));
+            let (mut bytes, growth) =
+                self.read(|it| (it.size_of(message), it.growth(message, in_memory)));
             // The size of a replaced message may have to be read from the disk.
             if self.check_growth(admitted + bytes, growth).is_err() {
                 bytes = self.read(|machine| machine.added_bytes(message));
@@ -171,9 +173,10 @@ impl Replica {
 
     /// [`Replica::check_growth`] for a restore or a move, whose messages are not inspected one by one.
     pub fn check_copying(&self) -> Result<(), Reason> {
-        match self.read(|machine| machine.config().storage) {
-            jetstream::config::Storage::Memory => self.check_growth(1, Growth::State),
-            jetstream::config::Storage::File => self.check_growth(1, Growth::Entry),
+        let in_memory = is_volatile(&self.env, &self.assignment.read());
+        match in_memory {
+            true => self.check_growth(1, Growth::State),
+            false => self.check_growth(1, Growth::Entry),
         }
     }
 

@@ -24,7 +24,7 @@ fn growth_is_never_underestimated_and_deletions_are_always_cheap() {
             ..config()
         });
         assert_eq!(
-            fixture.machine.growth(&message("key", DELETE, "")),
+            fixture.machine.growth(&message("key", DELETE, ""), true),
             Growth::State
         );
         fixture.put("key");
@@ -32,7 +32,7 @@ fn growth_is_never_underestimated_and_deletions_are_always_cheap() {
         for (headers, size) in [operations[pair / count], operations[pair % count]] {
             let payload = "x".repeat(size);
             let (next, machine) = (message("key", headers, &payload), &fixture.machine);
-            let (growth, counted) = (machine.growth(&next), machine.added_bytes(&next));
+            let (growth, counted) = (machine.growth(&next, true), machine.added_bytes(&next));
             let before = machine.store().bytes();
             fixture.publish("key", headers, &payload).unwrap();
             let added = fixture.machine.store().bytes().saturating_sub(before);
@@ -56,7 +56,7 @@ fn a_stream_at_its_limit_rotates_without_adding_state() {
             ..config()
         });
         let next = ["a", "new"].map(|subject| message(subject, &[], "x"));
-        let growth = |fixture: &Fixture| next.each_ref().map(|it| fixture.machine.growth(it));
+        let growth = |fixture: &Fixture| next.each_ref().map(|it| fixture.machine.growth(it, true));
         fixture.put("a");
         assert_eq!(growth(&fixture), [Growth::State; 2]);
         (0..20).for_each(|_| _ = fixture.put("a"));
@@ -74,6 +74,6 @@ fn an_id_does_not_turn_an_overwrite_into_new_state() {
         });
         fixture.put("key");
         let next = message("key", &[("Nats-Msg-Id", "new")], "");
-        assert_eq!(fixture.machine.growth(&next), expected);
+        assert_eq!(fixture.machine.growth(&next, false), expected);
     }
 }
