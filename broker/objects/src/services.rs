@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use object_store::aws::{AmazonS3Builder, Checksum};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::{ObjectStore, RetryConfig};
@@ -60,7 +60,8 @@ fn s3(options: &Options, bucket: &str) -> io::Result<Arc<dyn ObjectStore>> {
         s3 = s3.with_region(region);
     }
     if let Some(endpoint) = &options.endpoint {
-        s3 = s3.with_endpoint(endpoint);
+        // `with_endpoint` would lose against `AWS_ENDPOINT_URL_S3`.
+        s3 = s3.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
     }
     let bundle = options.environment.get("AWS_CA_BUNDLE").map(PathBuf::from);
     let connector = Connector::new(

@@ -113,6 +113,10 @@ impl Store {
             self.objects.put(&path, content.into()).await.map(drop)
         })
         .await
+        .map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => outage(error),
+            _ => error,
+        })
     }
 
     /// A missing object is [`io::ErrorKind::NotFound`], but only if the store itself is there.
@@ -137,16 +141,12 @@ impl Store {
             .as_ref()
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         {
-            self.check_presence(name).await.map_err(|error| {
-                io::Error::other(format!(
-                    "the bucket or directory is missing or unavailable: {error}"
-                ))
-            })?;
+            self.check_presence(name).await.map_err(outage)?;
         }
         found
     }
 
-    /// A read fails with 404 also if the bucket is missing, or a proxy has no route to it. Only then does a listing fail too.
+    /// A request fails with 404 also if the bucket is missing, or a proxy has no route to it. Only then does a listing fail too.
     async fn check_presence(&self, name: &str) -> io::Result<()> {
         if let Some(directory) = &self.directory {
             return tokio::fs::metadata(directory).await.map(drop);
@@ -184,18 +184,17 @@ impl Store {
         .await
     }
 
-    /// Deleting a missing object succeeds.
+    /// Deleting a missing object succeeds, but only if the store itself is there.
     pub async fn delete(&self, name: &str) -> io::Result<()> {
-        in_time(async {
-            for root in self.roots().await? {
-                match self.objects.delete(&below(root, name)).await {
-                    Ok(()) | Err(Error::NotFound { .. }) => {}
-                    Err(error) => return Err(error),
+        for root in in_time(self.roots()).await? {
+            match in_time(self.objects.delete(&below(root, name))).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    self.check_presence(name).await.map_err(outage)?;
                 }
+                deleted => deleted?,
             }
-            Ok(())
-        })
-        .await
+        }
+        Ok(())
     }
 
     /// All objects below a folder, at any depth, sorted by name. `""` lists the whole store.
@@ -227,6 +226,12 @@ impl Store {
         })
         .await
     }
+}
+
+fn outage(error: io::Error) -> io::Error {
+    io::Error::other(format!(
+        "the bucket or directory is missing or unavailable: {error}"
+    ))
 }
 
 /// Percent-encodes what object keys and file names cannot hold.

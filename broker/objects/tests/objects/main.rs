@@ -352,3 +352,40 @@ async fn a_real_server_accepts_every_prefix_and_redirected_requests() {
     let error = put(&wrong).await.unwrap_err();
     assert!(error.contains("SignatureDoesNotMatch"), "{error}");
 }
+
+#[tokio::test]
+async fn a_missing_bucket_fails_every_operation_as_an_outage() {
+    let server = Server::start(None, |_| response("404 Not Found", "")).await;
+    let store = Store::open(&options("p", &server.url())).unwrap();
+    let outcomes = [
+        store.put("a", Bytes::new()).await,
+        store.get("a").await.map(drop),
+        store.exists("a").await.map(drop),
+        store.delete("a").await,
+        store.list("").await.map(drop),
+        store.folders("").await.map(drop),
+    ];
+    assert_eq!(
+        outcomes.map(|it| it.unwrap_err().kind()),
+        [ErrorKind::Other; 6]
+    );
+}
+
+#[tokio::test]
+async fn the_configured_endpoint_wins_over_the_environment() {
+    for variable in ["AWS_ENDPOINT", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"] {
+        let (named, other) = (Bucket::default(), Bucket::default());
+        let servers = (named.start(None).await, other.start(None).await);
+        let options = Options {
+            keys: None,
+            environment: Environment::from_iter([
+                ("AWS_ACCESS_KEY_ID", "testid"),
+                ("AWS_SECRET_ACCESS_KEY", "testsecret"),
+                (variable, &*servers.1.url()),
+            ]),
+            ..options("", &servers.0.url())
+        };
+        put(&options).await.unwrap();
+        assert_eq!((named.keys().len(), other.keys().len()), (1, 0));
+    }
+}
