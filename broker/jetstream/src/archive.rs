@@ -70,6 +70,8 @@ pub enum Step {
     Retire(Vec<u64>),
     /// Forgets the objects that were retired up to this version, which no replica needs any more.
     Forget { version: u64 },
+    /// Removes these messages from the stream, because their object is lost. Needs feature level 5.
+    Abandon(RangeInclusive<u64>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -299,6 +301,8 @@ impl ObjectTable {
             }
             Step::Retire(first_seqs) => first_seqs.iter().for_each(|seq| self.retire(*seq)),
             Step::Forget { version } => self.retired.retain(|_, (_, since)| *since > *version),
+            // The stream removes the messages. The emptied object is then retired like any other.
+            Step::Abandon(_) => {}
         }
         self.version += 1;
         true

@@ -9,6 +9,7 @@ const ADD_KEY: u8 = 1;
 const ADD: u8 = 2;
 const RETIRE: u8 = 3;
 const FORGET: u8 = 4;
+const ABANDON: u8 = 5;
 
 const KEY_BYTES_MAX: usize = 1024;
 
@@ -64,6 +65,11 @@ impl Change {
                 out.u8(FORGET);
                 out.u64(*version);
             }
+            Step::Abandon(seqs) => {
+                out.u8(ABANDON);
+                out.u64(*seqs.start());
+                out.u64(*seqs.end());
+            }
         }
     }
 
@@ -87,6 +93,7 @@ impl Change {
             FORGET => Step::Forget {
                 version: input.u64("archive version")?,
             },
+            ABANDON => Step::Abandon(input.u64("first sequence")?..=input.u64("last sequence")?),
             _ => return Err(input.newer("archive step")),
         };
         Ok(Change { version, step })

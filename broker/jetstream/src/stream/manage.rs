@@ -4,6 +4,7 @@ use messages::{Erase, Filters};
 
 use super::StreamMachine;
 use super::effect::{Answer, Changes, Effect};
+use crate::archive::{Change, Step, first_message};
 use crate::command::{Action, Purge};
 use crate::config::{Retention, Storage, StreamConfig};
 use crate::consumer::progress::MAX_SEQ;
@@ -50,10 +51,7 @@ impl StreamMachine {
                 self.set_ttls(ttls);
                 Ok(Ok(Answer::ConfigUpdated))
             }
-            Action::Archive(change) => Ok(match self.archive.apply(change, &*self.store) {
-                true => Ok(Answer::ConfigUpdated),
-                false => Err(ApiError::BAD_REQUEST),
-            }),
+            Action::Archive(change) => self.change_archive(change, changes),
             Action::StoreDeadLetters(batch) => self.store_dead_letters(batch, changes, effects),
             Action::Restore(part) => self.restore(part, changes),
             Action::PublishBatch(_)
@@ -67,6 +65,28 @@ impl StreamMachine {
                 unreachable!("apply carries these out itself")
             }
         }
+    }
+
+    fn change_archive(
+        &mut self,
+        change: &Change,
+        changes: &mut Changes,
+    ) -> Result<Outcome, messages::Error> {
+        if self.is_frozen() && matches!(change.step, Step::Abandon(_)) {
+            return Ok(Err(ApiError::STREAM_MOVE_IN_PROGRESS));
+        }
+        if !self.archive.apply(change, &*self.store) {
+            return Ok(Err(ApiError::BAD_REQUEST));
+        }
+        // Neither a seal nor `deny_delete` applies, because the messages are already gone.
+        if let Step::Abandon(seqs) = &change.step {
+            let mut from = *seqs.start();
+            while let Some(seq) = first_message(&*self.store, from..=*seqs.end()) {
+                self.remove(seq, Erase::No, changes)?;
+                from = seq + 1;
+            }
+        }
+        Ok(Ok(Answer::ConfigUpdated))
     }
 
     fn delete_msg(
