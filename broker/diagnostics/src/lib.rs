@@ -39,6 +39,8 @@ pub struct Report {
     /// Absent without clustered JetStream.
     pub cluster: Option<Cluster>,
     pub disk: Option<Disk>,
+    /// Present while it may not change its archive.
+    pub archive_suspension: Option<ArchiveSuspension>,
     /// Of `file_store`, `memory_store`, `memory` and `open_files`.
     pub capacities: Vec<Usage>,
     pub links_down: Vec<Link>,
@@ -53,6 +55,8 @@ pub struct Report {
     pub replicas: Vec<Replica>,
     /// The streams that it leads and that are full, or have a replica or an origin that is not current.
     pub streams: Vec<Stream>,
+    /// The streams that it leads and that have lost archived objects.
+    pub archive_losses: Vec<ArchiveLoss>,
     /// The consumers that it leads and that show any sign of trouble.
     pub consumers: Vec<Consumer>,
     /// Entries that the limits on the lists have left out.
@@ -100,6 +104,26 @@ pub struct Usage {
     pub resource: String,
     pub used: u64,
     pub limit: u64,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveSuspension {
+    pub reason: String,
+    /// The broker has no verdict on the archive's owner, as after its start.
+    pub is_undecided: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ArchiveLoss {
+    pub account: String,
+    pub stream: String,
+    pub objects: u64,
+    pub first_seq: u64,
+    pub last_seq: u64,
+    /// The value that gives the messages up.
+    pub approval: String,
 }
 
 /// A leafnode remote or a gateway.

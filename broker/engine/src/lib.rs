@@ -38,7 +38,9 @@ pub use replicas::encrypt::encrypt_files;
 pub use replicas::leader::LocalStream;
 pub use replicas::meta::allowance::{Allowance, QuotaUse};
 pub use replicas::replica::Replica;
-pub use replicas::replica::archive::{inherited_objects, request as fetch_archived};
+pub use replicas::replica::archive::{
+    inherited_objects, lost::report as archive_loss, request as fetch_archived,
+};
 pub use replicas::{
     archive, batches, bus, clock, disk, env, foreign, level, listening, memory, meta, peer, random,
     turns,

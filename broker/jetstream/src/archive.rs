@@ -5,7 +5,7 @@
 //!
 //! Every [`Change`] applies to one version of the table, and increments that version. An object's name contains the
 //! version that it was uploaded for. Once the table has a higher version, an object that is not listed can never be
-//! added, so it is safe to delete.
+//! added.
 
 mod encoding;
 #[cfg(test)]
@@ -151,6 +151,11 @@ impl ObjectTable {
 
     pub fn is_open(&self) -> bool {
         self.version > 0
+    }
+
+    /// Whether a message was erased since the table was opened.
+    pub fn has_erasures(&self) -> bool {
+        self.erased_index > 0
     }
 
     /// The encryption keys, oldest first. New objects use the last key.

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use budget::Purpose;
-use diagnostics::{Cluster, Disk, Expiry, Link, Member, Report, Usage};
+use diagnostics::{ArchiveSuspension, Cluster, Disk, Expiry, Link, Member, Report, Usage};
 use engine::Engine;
+use engine::archive::ownership::Obstacle;
 use engine::disk::DiskFault;
 use serde::Deserialize;
 
@@ -43,6 +44,7 @@ pub fn diagz(sources: &Arc<Sources>, options: &DiagzOptions) -> Report {
         report.problems.extend(engine.cluster_conflicts());
         report.cluster = cluster(sources, &engine);
         report.disk = Some(disk(&engine));
+        report.archive_suspension = archive_suspension(&engine);
     }
     report.metrics = options
         .metrics
@@ -121,6 +123,14 @@ fn disk(engine: &Engine) -> Disk {
         syncs: syncs.count,
         sync_time: syncs.sum as f64 / 1e6,
     }
+}
+
+fn archive_suspension(engine: &Engine) -> Option<ArchiveSuspension> {
+    let obstacle = engine.env().archive.as_ref()?.ownership.obstacle()?;
+    Some(ArchiveSuspension {
+        reason: obstacle.to_string(),
+        is_undecided: obstacle == Obstacle::Unproven,
+    })
 }
 
 fn capacities(sources: &Sources) -> Vec<Usage> {

@@ -3,6 +3,8 @@
 //! `replica::archive` transfers a stream's segments, and `engine::archiving` schedules that.
 
 mod folder;
+pub mod ownership;
+pub mod record;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -16,6 +18,7 @@ pub use folder::{Folder, Owners};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use jetstream::StreamConfig;
 use jetstream::config::Storage;
+use ownership::{Ownership, record_path};
 use parking_lot::{Mutex, RwLock};
 
 /// The metadata key that overrides, for one stream, when segments are archived: a duration such as `1h`, or `never`.
@@ -69,6 +72,7 @@ pub struct Rules {
 
 /// The archive as one server uses it.
 pub struct Archive {
+    pub ownership: Ownership,
     storage: Arc<dyn ObjectStorage>,
     rules: RwLock<Rules>,
     copies: Mutex<Copies>,
@@ -126,13 +130,15 @@ pub enum ArchiveError {
     Refused(jetstream::ApiError),
     #[error("no leader confirms that this server is up to date")]
     NotCurrent,
+    #[error("this server has not proven that it owns the archive")]
+    NotOwner,
     #[error("the stream is closed")]
     Closed,
 }
 
 impl ArchiveError {
     /// Whether the object is missing or corrupt.
-    pub(crate) fn is_loss(&self) -> bool {
+    pub fn is_loss(&self) -> bool {
         match self {
             ArchiveError::Damaged(_) => true,
             ArchiveError::Storage(error) => error.kind() == io::ErrorKind::NotFound,
@@ -144,6 +150,7 @@ impl ArchiveError {
 impl Archive {
     pub fn new(storage: Arc<dyn ObjectStorage>, rules: Rules) -> Archive {
         Archive {
+            ownership: Ownership::default(),
             storage,
             rules: RwLock::new(rules),
             copies: Mutex::default(),
@@ -199,6 +206,34 @@ impl Archive {
         std::mem::take(&mut self.to_check.lock())
     }
 
+    pub async fn read_record(&self, owner: u64) -> Result<Option<Bytes>, ArchiveError> {
+        match self.storage.get(record_path(owner)).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => self.count_failure(read).map(Some),
+        }
+    }
+
+    pub async fn write_record(&self, owner: u64, content: Bytes) -> Result<(), ArchiveError> {
+        self.count_failure(self.storage.put(record_path(owner), content).await)
+    }
+
+    /// Runs work that only the archive's owner may do. It counts as done only if the record is still there afterwards,
+    /// because a directory may have been unmounted since the last proof.
+    pub(crate) async fn as_owner<T>(
+        &self,
+        work: impl Future<Output = Result<T, ArchiveError>>,
+    ) -> Result<T, ArchiveError> {
+        let record = self
+            .ownership
+            .proven_record()
+            .ok_or(ArchiveError::NotOwner)?;
+        let done = work.await?;
+        self.has_any(vec![record])
+            .await?
+            .then_some(done)
+            .ok_or(ArchiveError::NotOwner)
+    }
+
     /// Stores an object, and returns what is read back.
     pub async fn put(
         &self,
@@ -206,8 +241,11 @@ impl Archive {
         object: &str,
         content: Bytes,
     ) -> Result<Bytes, ArchiveError> {
-        let stored = self.storage.put(folder.path(object), content).await;
-        self.count(&self.counts.uploads, stored)?;
+        let upload = async {
+            let stored = self.storage.put(folder.path(object), content).await;
+            self.count(&self.counts.uploads, stored)
+        };
+        self.as_owner(upload).await?;
         self.get(folder, object).await
     }
 
@@ -226,14 +264,14 @@ impl Archive {
     }
 
     pub async fn delete(&self, folder: Folder, objects: Vec<String>) -> Result<(), ArchiveError> {
+        if objects.is_empty() {
+            return Ok(());
+        }
         let deletes =
             futures::stream::iter(objects).map(|it| self.storage.delete(folder.path(&it)));
-        self.count_failure(
-            deletes
-                .buffer_unordered(CONCURRENT_DELETES)
-                .try_collect()
-                .await,
-        )
+        let deletes = deletes.buffer_unordered(CONCURRENT_DELETES).try_collect();
+        self.as_owner(deletes.map(|it| self.count_failure(it)))
+            .await
     }
 
     pub async fn list(&self, folder: Folder) -> Result<Vec<String>, ArchiveError> {

@@ -53,6 +53,9 @@ pub fn env_with_archive() -> Arc<Env> {
         max_cache_bytes: u64::MAX,
     };
     let archive = Archive::new(Arc::new(Objects::default()), rules);
+    let written = archive.write_record(NODE.0, Bytes::new()).now_or_never();
+    assert!(matches!(written, Some(Ok(()))));
+    archive.ownership.set(NODE.0, Ok(()));
     Arc::new(custom_env(
         Arc::new(Unconnected),
         SimFs::new(1),

@@ -10,9 +10,21 @@ use objects::{Keys, Store};
 use settings::options;
 
 /// The archive that the configuration names.
-pub fn open(options: &options::Archive) -> anyhow::Result<Arc<Archive>> {
-    let storage = Arc::new(storage(options)?);
-    Ok(Arc::new(Archive::new(storage, rules(options))))
+pub fn open(options: &options::Archive, routes: &[String]) -> anyhow::Result<Arc<Archive>> {
+    let mut archive = Archive::new(Arc::new(storage(options)?), rules(options));
+    archive.ownership.namespace = namespace(routes).map(str::to_owned);
+    archive.ownership.set_approvals(options.approvals.clone());
+    Ok(Arc::new(archive))
+}
+
+/// The Kubernetes namespace, if all routes name services in the same one.
+fn namespace(routes: &[String]) -> Option<&str> {
+    let mut namespaces = routes.iter().map(|route| {
+        let mut labels = route.rsplit('@').next()?.rsplit(['.', ':']);
+        labels.find(|it| *it == "svc").and(labels.next())
+    });
+    let first = namespaces.next()?;
+    first.filter(|_| namespaces.all(|it| it == first))
 }
 
 /// Validates the options without creating a directory or sending a request.
@@ -79,5 +91,24 @@ impl ObjectStorage for Objects {
             let objects = store.list(&folder).await?;
             Ok(objects.into_iter().map(|object| object.name).collect())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn routes_name_the_namespace() {
+        for (routes, expected) in [
+            (
+                "nats://a-0.a.shop.svc:6222 nats://a-1.a.shop.svc.cluster.local",
+                Some("shop"),
+            ),
+            ("nats://a.shop.svc:6222 nats://a.other.svc:6222", None),
+            ("nats://user:secret.svc.x@10.0.0.1:6222", None),
+            ("", None),
+        ] {
+            let routes = Vec::from_iter(routes.split_whitespace().map(str::to_owned));
+            assert_eq!(super::namespace(&routes), expected);
+        }
     }
 }

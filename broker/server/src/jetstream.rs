@@ -120,7 +120,7 @@ impl JetStream {
             seed: rand::random(),
         });
         let archive = options.jetstream.archive.as_ref();
-        let archive = archive.map(archive::open);
+        let archive = archive.map(|it| archive::open(it, &options.cluster.routes));
         let env = Env {
             options: engine_options(options, hub, store_dir.clone()),
             offer: RwLock::new(first_offer(options, &*fs, &store_dir)),

@@ -335,6 +335,7 @@ impl Reloader {
         engine.env().batches.set_limits(limits);
         if let (Some(archive), Some(new)) = (&engine.env().archive, &after.jetstream.archive) {
             archive.set_rules(archive::rules(new));
+            archive.ownership.set_approvals(new.approvals.clone());
         }
     }
 }

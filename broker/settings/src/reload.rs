@@ -175,6 +175,7 @@ impl Options {
         if let (Some(archive), Some(new)) = (&mut archive, self.jetstream.archive.take()) {
             archive.after = new.after;
             archive.max_cache_bytes = new.max_cache_bytes;
+            archive.approvals = new.approvals;
         }
         self.jetstream = JetStream {
             previous_encryption_key,

@@ -14,7 +14,34 @@ use crate::dice::Dice;
 
 /// A handle: clones mean the same storage.
 #[derive(Clone)]
-pub struct SimArchive(Arc<Mutex<Inner>>);
+pub struct SimArchive {
+    inner: Arc<Mutex<Inner>>,
+    fault: Arc<Mutex<Option<(Operation, Fault)>>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Operation {
+    Put,
+    Get,
+    Delete,
+    List,
+    PutRecord,
+    GetRecord,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// The request fails with this error number, and has no effect.
+    Refused(i32),
+    /// The request takes effect, and fails all the same.
+    Unconfirmed,
+    /// The request takes effect only when the fault ends.
+    Hang,
+}
+
+fn is_record(name: &str) -> bool {
+    name.ends_with("/owner")
+}
 
 struct Inner {
     objects: BTreeMap<String, Bytes>,
@@ -22,6 +49,7 @@ struct Inner {
     is_moody: bool,
     stored: usize,
     read: usize,
+    faulted: usize,
 }
 
 /// What becomes of one request.
@@ -38,47 +66,92 @@ struct Mood {
 
 impl SimArchive {
     pub fn new(dice: Dice) -> Self {
-        SimArchive(Arc::new(Mutex::new(Inner {
+        let inner = Arc::new(Mutex::new(Inner {
             objects: BTreeMap::new(),
             dice,
             is_moody: true,
             stored: 0,
             read: 0,
-        })))
+            faulted: 0,
+        }));
+        SimArchive {
+            inner,
+            fault: Arc::default(),
+        }
+    }
+
+    /// The same storage, with a [fault](SimArchive::set_fault) of its own.
+    pub fn connect(&self) -> Self {
+        SimArchive {
+            inner: self.inner.clone(),
+            fault: Arc::default(),
+        }
+    }
+
+    pub fn set_fault(&self, fault: Option<(Operation, Fault)>) {
+        *self.fault.lock() = fault;
+    }
+
+    /// Requests that have met such a fault.
+    pub fn faulted(&self) -> usize {
+        self.inner.lock().faulted
+    }
+
+    /// Changes the content directly, ownership records included.
+    pub fn edit<T>(&self, edit: impl FnOnce(&mut BTreeMap<String, Bytes>) -> T) -> T {
+        edit(&mut self.inner.lock().objects)
     }
 
     /// From now on everything works.
     pub fn heal(&self) {
-        self.0.lock().is_moody = false;
+        self.inner.lock().is_moody = false;
     }
 
     /// Objects that were ever stored.
     pub fn stored(&self) -> usize {
-        self.0.lock().stored
+        self.inner.lock().stored
     }
 
     /// Requests that have read an object.
     pub fn read(&self) -> usize {
-        self.0.lock().read
+        self.inner.lock().read
     }
 
+    /// Everything but the ownership records, which the counts leave out too.
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
-        self.0.lock().objects.clone()
+        let mut objects = self.inner.lock().objects.clone();
+        objects.retain(|name, _| !is_record(name));
+        objects
     }
 
     fn request<T: Send + 'static>(
         &self,
+        operation: Operation,
         act: impl FnOnce(&mut Inner, &Mood) -> io::Result<T> + Send + 'static,
     ) -> BoxFuture<'static, io::Result<T>> {
         let archive = self.clone();
-        let mood = archive.0.lock().mood();
+        let mood = archive.inner.lock().mood();
         Box::pin(async move {
             tokio::time::sleep(mood.delay).await;
+            let fault = || {
+                archive
+                    .fault
+                    .lock()
+                    .filter(|it| it.0 == operation)
+                    .map(|it| it.1)
+            };
+            archive.inner.lock().faulted += usize::from(fault().is_some());
+            while fault() == Some(Fault::Hang) {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            if let Some(Fault::Refused(number)) = fault() {
+                return Err(io::Error::from_raw_os_error(number));
+            }
             if mood.refuses {
                 return Err(io::Error::other("refused"));
             }
-            let done = act(&mut archive.0.lock(), &mood);
-            match mood.falls_silent {
+            let done = act(&mut archive.inner.lock(), &mood);
+            match mood.falls_silent || fault().is_some() {
                 true => Err(io::ErrorKind::TimedOut.into()),
                 false => done,
             }
@@ -110,16 +183,26 @@ impl Inner {
 
 impl ObjectStorage for SimArchive {
     fn put(&self, name: String, content: Bytes) -> BoxFuture<'static, io::Result<()>> {
-        self.request(move |inner, _| {
+        let operation = if is_record(&name) {
+            Operation::PutRecord
+        } else {
+            Operation::Put
+        };
+        self.request(operation, move |inner, _| {
             inner.objects.insert(name, content);
-            inner.stored += 1;
+            inner.stored += usize::from(operation == Operation::Put);
             Ok(())
         })
     }
 
     fn get(&self, name: String) -> BoxFuture<'static, io::Result<Bytes>> {
-        self.request(move |inner, mood| {
-            inner.read += 1;
+        let operation = if is_record(&name) {
+            Operation::GetRecord
+        } else {
+            Operation::Get
+        };
+        self.request(operation, move |inner, mood| {
+            inner.read += usize::from(operation == Operation::Get);
             let found = inner.objects.get(&name).filter(|_| !mood.loses);
             let content = found.ok_or(io::ErrorKind::NotFound)?;
             if !mood.damages {
@@ -134,14 +217,14 @@ impl ObjectStorage for SimArchive {
     }
 
     fn delete(&self, name: String) -> BoxFuture<'static, io::Result<()>> {
-        self.request(move |inner, _| {
+        self.request(Operation::Delete, move |inner, _| {
             inner.objects.remove(&name);
             Ok(())
         })
     }
 
     fn list(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
-        self.request(move |inner, _| {
+        self.request(Operation::List, move |inner, _| {
             let folder = if folder.is_empty() {
                 folder
             } else {

@@ -37,6 +37,7 @@ use crate::dice::Dice;
 use crate::disk::{self, Pace};
 use crate::file_faults::FileFaults;
 use crate::network::Network;
+use crate::snapshot::Snapshot;
 use crate::topology;
 use crate::trace::Trace;
 
@@ -114,6 +115,8 @@ pub struct Broker {
     pub max_feature_level: Level,
     /// Where old segments go.
     pub archive: SimArchive,
+    /// The Kubernetes namespace of its next start.
+    pub namespace: &'static str,
     first_votes: FirstVotes,
     lives: u64,
     /// Lives that began to encrypt with a key of their own.
@@ -151,6 +154,7 @@ impl Broker {
             clock: SimClock::new(0),
             max_feature_level: Level::NEWEST,
             archive,
+            namespace: "production",
             first_votes: FirstVotes::default(),
             lives: 0,
             keys: 0,
@@ -171,6 +175,16 @@ impl Broker {
             archive: self.archive.clone(),
             ..Broker::new(setup, self.world.clone())
         }
+    }
+
+    /// An atomic snapshot of the volume.
+    pub fn snapshot(&self) -> Snapshot {
+        Snapshot::of(&self.fs, Path::new(STORE), self.keys).expect("the disk works")
+    }
+
+    /// Replaces the volume of a broker that is down.
+    pub fn restore(&mut self, snapshot: Snapshot) {
+        (self.fs, self.keys) = (snapshot.fs, snapshot.keys);
     }
 
     pub fn node(&self) -> NodeId {
@@ -377,8 +391,9 @@ impl Broker {
     }
 
     fn archive(&self) -> Option<Arc<Archive>> {
-        let archive = || Archive::new(Arc::new(self.archive.clone()), ARCHIVING);
-        self.setup.is_archiving.then(|| Arc::new(archive()))
+        let mut archive = Archive::new(Arc::new(self.archive.clone()), ARCHIVING);
+        archive.ownership.namespace = Some(self.namespace.to_owned());
+        self.setup.is_archiving.then(|| Arc::new(archive))
     }
 
     fn open_wal(

@@ -43,6 +43,7 @@ pub mod report;
 pub mod rot;
 pub mod run;
 pub mod scenario;
+pub mod snapshot;
 pub mod states;
 pub mod topology;
 pub mod trace;

@@ -104,6 +104,22 @@ groups:
           summary: Syncs on broker {{ $labels.pod }} take {{ $value | humanizeDuration }} on average
           description: Publishes wait for the disks of a majority of their stream's replicas. Check the volume's IOPS limit and its node.
           runbook_url: docs/on-call/troubleshooting.md#weirdiskslow
+      - alert: WeirArchiveSuspended
+        expr: weir_archive_owned == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.pod }} does not archive
+          description: It cannot reach the archive or prove that it owns it, so its volume fills. weir doctor gives the reason.
+          runbook_url: docs/on-call/troubleshooting.md#weirarchivesuspended
+      - alert: WeirArchiveObjectsLost
+        expr: weir_archive_lost_objects > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.pod }} has lost {{ $value }} archived objects
+          description: Their messages are unreadable, and consumers stop at them. weir doctor names the streams.
+          runbook_url: docs/on-call/troubleshooting.md#weirarchiveobjectslost
       - alert: WeirVolumeNearlyFull
         expr: weir_disk_free_bytes / weir_disk_size_bytes < 0.15 and weir_disk_free_bytes < 10 * 2^30
         for: 5m

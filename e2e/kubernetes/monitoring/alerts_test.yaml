@@ -238,6 +238,19 @@ tests:
         eval_time: 30s
         exp_samples:
           - {labels: '{pod="c-0", fault="hung"}', value: 1}
+  - name: a suspended archive and lost objects alert, but the wait after a restart does not
+    interval: 1m
+    input_series:
+      - {series: 'weir_archive_owned{pod="c-0"}', values: "0x12"}
+      - {series: 'weir_archive_owned{pod="c-1"}', values: "1x8 0x3"}
+      - {series: 'weir_archive_lost_objects{pod="c-0"}', values: "0x12"}
+      - {series: 'weir_archive_lost_objects{pod="c-1"}', values: "2x12"}
+    promql_expr_test:
+      - expr: 'count by (alertname, pod) (ALERTS{alertstate="firing", alertname=~"WeirArchive.*"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WeirArchiveSuspended", pod="c-0"}', value: 1}
+          - {labels: '{alertname="WeirArchiveObjectsLost", pod="c-1"}', value: 1}
   - name: MQTT refusals and drops alert once for each account, until they stop
     interval: 1m
     input_series:

@@ -18,14 +18,23 @@ fn payload(number: usize) -> String {
     line.repeat(PAYLOAD_BYTES / line.len())
 }
 
-/// Files below a directory whose names end this way.
+/// Also true for the temporary file of a record that is being written.
+fn is_record(path: &str) -> bool {
+    path.rsplit('/')
+        .next()
+        .is_some_and(|it| it.starts_with("owner"))
+}
+
+/// Files below a directory whose names end this way, without the ownership record.
 fn count(dir: &Path, end: &str) -> std::io::Result<usize> {
     let mut count = 0;
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
         count += match path.is_dir() {
             true => count_below(&path, end)?,
-            false => usize::from(path.to_string_lossy().ends_with(end)),
+            false => usize::from(
+                path.to_string_lossy().ends_with(end) && !is_record(&path.to_string_lossy()),
+            ),
         };
     }
     Ok(count)
@@ -164,7 +173,12 @@ async fn share_an_archive(archive: Options) {
     let store = Store::open(&archive).expect("valid options");
     let list = async || {
         let objects = store.list("").await.expect("listed");
-        BTreeSet::from_iter(objects.into_iter().map(|object| object.name))
+        BTreeSet::from_iter(
+            objects
+                .into_iter()
+                .map(|object| object.name)
+                .filter(|it| !is_record(it)),
+        )
     };
     let mut options = format!("url: {:?}, after: 1s", archive.url);
     if let (Some(endpoint), Some(Keys { id, secret })) = (&archive.endpoint, &archive.keys) {

@@ -56,6 +56,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
                 .filter(|it| it.check != Check::NoQuorum || !has_meta_leader),
         );
         found.extend(disk(sample));
+        found.extend(archive(&sample.latest));
         found.extend(
             sample
                 .latest
@@ -70,6 +71,21 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
 
 fn broker(name: &str) -> String {
     format!("broker {name}")
+}
+
+fn archive(report: &Report) -> Option<Finding> {
+    /// A broker that has started may take this long to prove that it owns its archive.
+    const PROOF_SECONDS_MAX: f64 = 120.0;
+    let suspension = report.archive_suspension.as_ref()?;
+    let is_expected = suspension.is_undecided && report.uptime < PROOF_SECONDS_MAX;
+    (!is_expected).then(|| {
+        Finding::new(
+            Check::ArchiveSuspended,
+            broker(&report.server),
+            "does not archive",
+            &suspension.reason,
+        )
+    })
 }
 
 fn members(report: &Report) -> impl Iterator<Item = &Member> {

@@ -52,10 +52,12 @@ checks! {
     NoQuorum Critical "weirnoquorum" "Bring back a majority of the replicas with their volumes. Delete no volume.";
     StreamOffline Critical "weirbrokerunhealthy" "Look for I/O errors in the broker's log. A replicated stream is rebuilt; restore any other from a backup.";
     BrokerUnhealthy Critical "weirbrokerunhealthy" "Read the broker's log.";
+    ArchiveObjectsLost Critical "weirarchiveobjectslost" "Put the objects back or restore a backup. Otherwise approve the loss.";
     Expired Critical "weircertificateexpiry" "Renew it.";
     StoreFull Critical "weirstorenearlyfull" "Purge streams or lower their limits, or raise jetstream.fileStore or jetstream.memoryStore.";
     QuotaFull Critical "weirquotanearlyfull" "Free what the account no longer needs, or raise its limit.";
     DiskSlow Warning "weirdiskslow" "Move the broker to a faster volume or node, or reduce the writes.";
+    ArchiveSuspended Warning "weirarchivesuspended" "Do what the evidence says, before the volume fills.";
     GatewayDown Warning "weirgatewaydown" "Check the gateway's addresses, credentials and CA on both sides.";
     LeafnodeRemoteDown Warning "weirleafnoderemotedown" "Check the remote's URL, credentials and CA.";
     LoginsFailing Warning "weirloginsfailing" "Give the client current credentials, and restart it.";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use diagnostics::{Replica, Report, Stream};
+use diagnostics::{ArchiveLoss, Replica, Report, Stream};
 use serde_json::Value;
 
 use crate::text::{bytes, counted, duration, items, number, string};
@@ -31,6 +31,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
             .iter()
             .filter(|it| it.has_leader || !led.contains(&(&*it.account, &*it.stream)));
         found.extend(replicas.filter_map(|it| replica(sample, it)));
+        found.extend(sample.latest.archive_losses.iter().map(archive_loss));
         for stream in &sample.latest.streams {
             let before = |earlier: &Report| {
                 Vec::from_iter(
@@ -85,6 +86,23 @@ fn about(stream: &str, check: Check, title: &str, evidence: String) -> Finding {
         stream: Some(stream.to_owned()),
         ..Finding::new(check, format!("stream {stream}"), title, evidence)
     }
+}
+
+fn archive_loss(loss: &ArchiveLoss) -> Finding {
+    let evidence = format!(
+        "it has lost {} between sequences {} and {}; to go on without those messages, approve {}",
+        counted(loss.objects, "object"),
+        loss.first_seq,
+        loss.last_seq,
+        loss.approval
+    );
+    about(
+        &loss.stream,
+        Check::ArchiveObjectsLost,
+        "archived messages are unreadable",
+        evidence,
+    )
+    .in_account(&loss.account)
 }
 
 fn replica(sample: &Sample, replica: &Replica) -> Option<Finding> {

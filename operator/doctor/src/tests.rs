@@ -231,3 +231,22 @@ fn many_findings_of_one_check_do_not_hide_another() {
     assert_eq!((diagnosis.findings.len(), diagnosis.omitted), (21, 80));
     assert_eq!(checks(&diagnosis).last(), Some(&Check::ExpiresSoon));
 }
+
+#[test]
+fn archive_findings_name_what_to_approve() {
+    let report = json!({
+        "archive_suspension": {"reason": "approve archive-1"},
+        "archive_losses": [{"stream": "S", "objects": 2, "approval": "archive-2"}],
+    });
+    let diagnosis = changing(&report, &report);
+    assert_eq!(
+        checks(&diagnosis),
+        [Check::ArchiveObjectsLost, Check::ArchiveSuspended]
+    );
+    assert!(
+        diagnosis
+            .findings
+            .iter()
+            .all(|it| it.evidence.contains("approve archive-"))
+    );
+}

@@ -1,12 +1,15 @@
 //! Schedules the archive work of this server's replicas, and the cleanup of abandoned folders.
 
+pub(crate) mod claim;
 mod cleanup;
+mod proof;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Cluster, LocalMember, Registry};
+use cluster::meta_group::MetaGroup;
+use cluster::{Cluster, LocalMember, Registry, Servers};
 use futures::StreamExt;
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::env::Env;
@@ -47,6 +50,8 @@ impl Backoff {
 /// Runs the archive passes of this server's replicas.
 pub(crate) struct Archiver {
     env: Arc<Env>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
     member: Arc<LocalMember>,
     registry: Arc<Registry>,
     cleanup: cleanup::Cleanup,
@@ -56,6 +61,8 @@ impl Archiver {
     pub(crate) fn new(cluster: &Cluster) -> Archiver {
         Archiver {
             env: cluster.env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
             member: cluster.member.clone(),
             registry: cluster.registry.clone(),
             cleanup: cleanup::Cleanup::new(cluster),
@@ -69,6 +76,7 @@ impl Archiver {
         };
         let owners = self.owners();
         tokio::join!(
+            proof::Prover::new(&self, &archive, owners).run(),
             self.run_passes(&archive, owners),
             self.cleanup.run(&archive, owners)
         );
@@ -138,7 +146,9 @@ fn interval(archive: &Archive) -> Duration {
 async fn run_pass(replica: &Replica, owners: Owners) -> Option<bool> {
     match archive::maintain(replica, owners).await {
         Ok(has_more) => Some(has_more),
-        Err(ArchiveError::Closed | ArchiveError::NotCurrent) => Some(false),
+        Err(ArchiveError::Closed | ArchiveError::NotCurrent | ArchiveError::NotOwner) => {
+            Some(false)
+        }
         Err(error) => {
             let (account, stream) = replica.key();
             tracing::warn!(account, stream, %error, "cannot archive stream segments; will retry");

@@ -7,7 +7,7 @@ use replicas::peer::{Request, Rpc, UnsupportedRpc};
 use replicas::replica::{archive, repair};
 
 use super::{Engine, formation};
-use crate::controllers::{dead_letters, upgrade, usage};
+use crate::controllers::{archiving, dead_letters, upgrade, usage};
 use crate::health::stop_safety;
 use crate::recovery::replica::ReplicaRecovery;
 use crate::router::{publishes, pulls, waiting_pulls};
@@ -148,6 +148,9 @@ impl Engine {
             }),
             Request::ArchiveSettled(rpc) => {
                 rpc.reply(local(rpc.group).map(|local| archive::settled_version(&local.replica)))
+            }
+            Request::ArchiveClaim(rpc) => {
+                rpc.reply(archiving::claim::exchange(env, &rpc.history).await)
             }
             Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(
                 &cluster.member,

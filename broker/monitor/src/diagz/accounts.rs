@@ -61,6 +61,7 @@ pub(super) fn add_names(sources: &Sources, report: &mut Report) {
         .chain(report.slow_subscribers.iter().map(|it| &it.account))
         .chain(report.replicas.iter().map(|it| &it.account))
         .chain(report.streams.iter().map(|it| &it.account))
+        .chain(report.archive_losses.iter().map(|it| &it.account))
         .chain(report.consumers.iter().map(|it| &it.account));
     let names = accounts.map(|account| (account.clone(), sources.account_name(account)));
     report.account_names = names.filter(|(key, name)| key != name).collect();

@@ -1,6 +1,6 @@
 //! The part of `diagz` about streams and consumers.
 
-use diagnostics::{Consumer, Replica, Report, Stream};
+use diagnostics::{ArchiveLoss, Consumer, Replica, Report, Stream};
 use engine::{ConsumerNumbers, Engine, LocalStream, ReplicaProblem};
 use serde_json::{Value, json};
 
@@ -19,6 +19,19 @@ fn is_held_up(numbers: &ConsumerNumbers) -> bool {
             .dead_letter
             .as_ref()
             .is_some_and(|it| it.error.is_some())
+}
+
+fn archive_loss(local: &LocalStream) -> Option<ArchiveLoss> {
+    let loss = engine::archive_loss(&local.replica)?;
+    let (account, stream) = local.replica.key();
+    Some(ArchiveLoss {
+        account,
+        stream,
+        objects: loss.objects,
+        first_seq: *loss.seqs.start(),
+        last_seq: *loss.seqs.end(),
+        approval: loss.approval,
+    })
 }
 
 pub(super) fn fill(engine: &Engine, only: Option<&str>, report: &mut Report) {
@@ -58,6 +71,8 @@ pub(super) fn fill(engine: &Engine, only: Option<&str>, report: &mut Report) {
         |account| engine.account_replicas(account),
     );
     led.retain(|local| local.replica.is_leader());
+    report.archive_losses = led.iter().filter_map(|it| archive_loss(it)).collect();
+    limit(&mut report.archive_losses, &mut report.omitted);
     let mut consumers = Vec::new();
     for local in &led {
         report.streams.extend(stream(engine, local));

@@ -226,6 +226,10 @@ definitions! {
         "Unused objects of this server's streams that are kept until every replica can do without them.";
     ARCHIVE_INHERITED: GAUGE "weir_archive_inherited_objects" []
         "Objects that this server's streams still need from the cluster that a forced recovery replaced.";
+    ARCHIVE_OWNED: GAUGE "weir_archive_owned" []
+        "1 while this server has proven that the archive is its own. Otherwise it keeps its segments on the disk.";
+    ARCHIVE_LOST: GAUGE "weir_archive_lost_objects" []
+        "Objects of this server's streams that are missing or corrupt.";
     ARCHIVE_UPLOADS: COUNTER "weir_archive_uploads_total" []
         "Segments uploaded to the archive by this server.";
     ARCHIVE_DOWNLOADS: COUNTER "weir_archive_downloads_total" []

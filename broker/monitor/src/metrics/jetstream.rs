@@ -68,6 +68,11 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
             .iter()
             .map(|asset| engine::inherited_objects(&asset.replica));
         sheet.count(&ARCHIVE_INHERITED, &[], inherited.sum());
+        sheet.count(&ARCHIVE_OWNED, &[], archive.ownership.is_proven().into());
+        let losses = assets
+            .iter()
+            .filter_map(|it| engine::archive_loss(&it.replica));
+        sheet.count(&ARCHIVE_LOST, &[], losses.map(|it| it.objects).sum());
         sheet.count(&ARCHIVE_UPLOADS, &[], numbers.uploads);
         sheet.count(&ARCHIVE_DOWNLOADS, &[], numbers.downloads);
         sheet.count(&ARCHIVE_FAILURES, &[], numbers.failures);

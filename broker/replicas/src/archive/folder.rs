@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <cluster>/<group>-shared/   the objects of a stream; a standalone server uses its node id
+//! <cluster>/owner             the ownership record
 //! <node>/<group>/             the own objects of one replica
 //! ```
 
@@ -68,6 +69,11 @@ impl Owners {
     /// use the folders that the server wrote before it joined that cluster.
     pub fn standalone_id(node: NodeId, is_rescued: bool) -> u64 {
         if is_rescued { !node.0 } else { node.0 }
+    }
+
+    /// The owner whose ownership record covers all these folders. A cluster continues that of its founder.
+    pub fn of_record(self) -> u64 {
+        self.founder.map_or(self.current, |node| node.0)
     }
 
     pub fn iter(self) -> impl Iterator<Item = u64> {

@@ -20,6 +20,7 @@ use super::{
     AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
     GroupReports, ImportPage, ImportTopic, LogEnd, MessageCopy, RequestKey, Space, WaitingPulls,
 };
+use crate::archive::record::{History, PeerClaim};
 use crate::env::PeerCalls;
 use crate::level::Level;
 use crate::memory::PressureReport;
@@ -223,6 +224,9 @@ rpcs! {
     "archive_index": ArchiveReadIndex { group: u64 } -> Option<u64>;
     /// The version of the stream's object table up to which the callee needs no retired object. Only from feature level 4.
     "archive_settled": ArchiveSettled { group: u64 } -> Option<u64>;
+    /// Exchanges the renewals of the archive's ownership record. `None` if the callee has no archive. Releases below
+    /// feature level 5 do not support this.
+    "archive_claim": ArchiveClaim { history: History } -> Option<PeerClaim>;
     /// Where the logs of these groups end on the callee. Empty until the callee refuses the stores in `fenced`.
     "log_ends": LogEnds { groups: Vec<u64>, fenced: BTreeSet<NodeId> } -> Vec<(u64, LogEnd)>;
     /// Makes the callee the only voter of each group that still has these voter sets.

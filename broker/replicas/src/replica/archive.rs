@@ -7,9 +7,12 @@
 
 mod collect;
 mod fetch;
+pub mod lost;
 mod own;
 mod probe;
 mod share;
+mod strays;
+pub mod survey;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,11 +21,11 @@ use std::time::Duration;
 pub use collect::settled_version;
 use consensus::NodeId;
 pub use fetch::request;
-use jetstream::archive::{Change, Object, ObjectName, ObjectTable, Step, first_message};
+use jetstream::archive::{Change, ObjectName, ObjectTable, Step, first_message};
 use jetstream::command::Action;
 use jetstream::{StreamMachine, config};
 use messages::{Compression, Uploaded};
-pub use own::delete_strays;
+pub use own::find_strays;
 use parking_lot::Mutex;
 pub(super) use probe::Sharing;
 use tokio::time::{Instant, timeout};
@@ -45,6 +48,7 @@ pub struct Archiving {
     memory: tokio::sync::Mutex<PassMemory>,
     /// See [`settled_version`].
     settled_version: AtomicU64,
+    lost: Mutex<lost::Ranges>,
     /// See [`inherited_objects`].
     inherited: AtomicU64,
     /// Held while a segment is downloaded to be read.
@@ -57,14 +61,20 @@ pub struct Archiving {
 /// The state that one pass keeps for the next. After a restart, the first pass rebuilds it.
 #[derive(Default)]
 struct PassMemory {
-    /// Objects that are garbage or may become so.
+    /// Objects that are deleted as soon as they are garbage.
     suspects: BTreeSet<ObjectName>,
+    strays: strays::Strays<ObjectName>,
+    /// Own objects that are yet to be deleted.
+    own_garbage: Vec<String>,
+    own_strays: strays::Strays<String>,
     /// When the stream's folder was last listed.
     listed_at: Option<Instant>,
     /// The members that did not answer when they were last asked about retired objects.
     silent: Vec<NodeId>,
-    /// Live objects that were missing from the last listing.
-    unlisted: Vec<Object>,
+    /// The first sequence of the lost range that was checked last.
+    checked_loss: u64,
+    /// When a check last found an object to be still lost.
+    still_lost_at: Option<Instant>,
     settling: Option<collect::Settling>,
     /// When the checkpoints for `settling` were last written.
     settled_at: Option<Instant>,
@@ -118,6 +128,7 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         pass.archive_segments().await,
         pass.free_files().await,
         pass.collect().await,
+        pass.resolve_losses().await,
     ];
     if replica.has_ended() {
         // An upload may have ended after the replica's folder was emptied.
@@ -159,6 +170,25 @@ pub(super) fn note_leftovers(replica: &Replica) {
 pub async fn confirmed_index(replica: &Replica) -> Option<u64> {
     (replica.is_leader() && replica.confirm_leader().await)
         .then(|| replica.read(StreamMachine::applied_index))
+}
+
+/// Waits until the replica has applied everything that is committed. False if no leader confirms that in time.
+async fn catch_up(replica: &Replica) -> bool {
+    let env = &replica.env;
+    let caught_up = async {
+        let group = replica.group()?;
+        let index = match replica.leader()? {
+            leader if leader == env.node() => return confirmed_index(replica).await.map(drop),
+            leader => {
+                let request = rpc::ArchiveReadIndex {
+                    group: group.id().0,
+                };
+                rpc::call(&*env.peers, leader, &request, CONSENSUS_TIMEOUT).await??
+            }
+        };
+        group.until_applied(index).await.then_some(())
+    };
+    timeout(CONSENSUS_TIMEOUT, caught_up).await == Ok(Some(()))
 }
 
 fn own_folder(replica: &Replica) -> Folder {
@@ -219,7 +249,7 @@ impl Pass<'_> {
     }
 
     async fn archive_segments(&mut self) -> Result<(), ArchiveError> {
-        let Some(after) = self.after else {
+        let Some(after) = self.after.filter(|_| self.archive.ownership.is_proven()) else {
             return Ok(());
         };
         let after_ns = i64::try_from(after.as_nanos()).unwrap_or(i64::MAX);
@@ -284,22 +314,7 @@ impl Pass<'_> {
     /// Waits until the local object table has everything that was committed when the pass began. Otherwise a replica
     /// that is replaying an old log, or is cut off from its group, would rely on deleted objects and delete live ones.
     async fn catch_up(&mut self) -> Result<(), ArchiveError> {
-        let (replica, env) = (self.replica, &self.replica.env);
-        let caught_up = async {
-            let group = replica.group()?;
-            let index = match replica.leader()? {
-                leader if leader == env.node() => return confirmed_index(replica).await.map(drop),
-                leader => {
-                    let request = rpc::ArchiveReadIndex {
-                        group: group.id().0,
-                    };
-                    rpc::call(&*env.peers, leader, &request, CONSENSUS_TIMEOUT).await??
-                }
-            };
-            group.until_applied(index).await.then_some(())
-        };
-        self.is_current =
-            self.is_current || timeout(CONSENSUS_TIMEOUT, caught_up).await == Ok(Some(()));
+        self.is_current = self.is_current || catch_up(self.replica).await;
         self.is_current
             .then_some(())
             .ok_or(ArchiveError::NotCurrent)
@@ -307,6 +322,9 @@ impl Pass<'_> {
 
     /// Commits a change that was made for this version of the table.
     async fn commit(&self, version: u64, step: Step) -> Result<(), ArchiveError> {
+        if !self.archive.ownership.is_proven() {
+            return Err(ArchiveError::NotOwner);
+        }
         let request = self
             .replica
             .request(Action::Archive(Change { version, step }));

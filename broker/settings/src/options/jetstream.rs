@@ -144,6 +144,8 @@ pub struct Archive {
     pub after: Duration,
     /// How much of what was brought back to be read stays on the disk.
     pub max_cache_bytes: u64,
+    /// The values that approve a takeover of the archive, or the loss of objects.
+    pub approvals: Vec<String>,
     /// Of a service that is not Amazon's.
     pub endpoint: Option<String>,
     pub region: Option<String>,

@@ -16,6 +16,7 @@ impl Reader<'_> {
             url: String::new(),
             after: AFTER_DEFAULT,
             max_cache_bytes: MAX_CACHE_BYTES_DEFAULT,
+            approvals: Vec::new(),
             endpoint: None,
             region: None,
             access_key_id: None,
@@ -27,6 +28,7 @@ impl Reader<'_> {
                 "url" => set(&mut archive.url, self.string(entry)),
                 "after" => set(&mut archive.after, self.duration_string(entry)),
                 "max_cache" => set(&mut archive.max_cache_bytes, self.nonzero_size(entry)),
+                "approve" => set(&mut archive.approvals, self.strings(entry)),
                 "endpoint" => set(&mut archive.endpoint, self.text(entry)),
                 "region" => set(&mut archive.region, self.text(entry)),
                 "access_key_id" => set(&mut archive.access_key_id, self.text(entry)),
@@ -54,7 +56,9 @@ fn check(archive: &Archive) -> Result<(), String> {
         "s3" | "gs" | "az" if !rest.is_empty() && !rest.starts_with('/') => {}
         "file" if rest.len() > 1 && rest.starts_with('/') && !has_service_options => return Ok(()),
         "file" if has_service_options => {
-            return Err("a file:// archive supports only url, after and max_cache".to_owned());
+            return Err(
+                "a file:// archive supports only url, after, max_cache and approve".to_owned(),
+            );
         }
         _ => {
             let url = &archive.url;

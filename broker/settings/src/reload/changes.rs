@@ -170,6 +170,9 @@ impl Changes {
         self.note(Part::Archive, (old.after, new.after), |after| {
             format!("archive after = {}", show::duration(after))
         });
+        self.note(Part::Archive, (&old.approvals, &new.approvals), |values| {
+            format!("archive approve = {}", values.join(", "))
+        });
         let sizes = (old.max_cache_bytes, new.max_cache_bytes);
         self.note(Part::Archive, sizes, |bytes| {
             format!("archive max_cache = {bytes}")

@@ -1,5 +1,8 @@
 //! An archive belongs to its stream.
 
+mod faults;
+mod ownership;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -228,8 +231,8 @@ fn a_replica_that_was_away_gets_what_it_missed_as_references() {
         let read = cluster.world.archive.read();
         cluster.start(away);
         until_all_in(cluster, Place::SharedObjects, 3).await;
-        // The probe, and the object with the end of its own last segment.
-        assert!(cluster.world.archive.read() <= read + 2);
+        // The probe, the sample after its start, and the object with the end of its own last segment.
+        assert!(cluster.world.archive.read() <= read + 3);
         assert_readable(cluster, 1..=2 * MESSAGES).await;
     });
 }
@@ -410,18 +413,30 @@ fn a_rescued_server_copies_the_objects_and_leaves_those_of_its_former_cluster() 
 }
 
 #[test]
-fn an_interrupted_upload_is_deleted_by_the_next_leader() {
+fn an_interrupted_upload_is_kept_until_one_of_its_messages_is_erased() {
     play(plan(), Level::NEWEST, 3, async |cluster| {
         let (objects, archive) = (until_tidy(cluster).await, cluster.world.archive.clone());
         publish(cluster, MESSAGES + 1..=MESSAGES + 40).await;
         while archive.objects().len() == objects {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        cluster
-            .crash(cluster.leader_of("S").expect("it has one"))
-            .await;
+        let leader = cluster.leader_of("S").expect("it has one");
+        cluster.crash(leader).await;
         until_all_in(cluster, Place::SharedObjects, 2).await;
-        assert_eq!(until_tidy(cluster).await + 1, archive.stored());
-        assert_readable(cluster, 1..=MESSAGES + 40).await;
+        cluster.start(leader);
+        let count = archive.stored();
+        for (seq, left) in [(5, count), (MESSAGES, count - 1)] {
+            request(cluster, "STREAM.MSG.DELETE.S", json!({"seq": seq})).await;
+            until("it is gone", || {
+                (!is_archived(cluster, &format!("secret {seq}."))).then_some(())
+            })
+            .await;
+            assert_eq!(archive.objects().len(), left);
+        }
+        assert_readable(
+            cluster,
+            (1..=MESSAGES + 40).filter(|seq| ![5, MESSAGES].contains(seq)),
+        )
+        .await;
     });
 }

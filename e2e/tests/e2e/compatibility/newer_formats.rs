@@ -103,7 +103,15 @@ async fn refuses_replica(name: &str, format: &str, change: impl FnOnce(&Path) ->
     let is_replica = |dir: &&Path| dir.parent().is_some_and(|dir| dir.ends_with("streams"));
     let replica = changed.ancestors().find(is_replica).unwrap();
     fs::write(replica.join("0/newer.seg"), "only looks like an orphan").unwrap();
-    let stored = || (checksums(replica), checksums(&dir.path().join("archive")));
+    // The broker may add its ownership record beside the folders.
+    let objects = files(&dir.path().join("archive"), "");
+    let folders = Vec::from_iter(objects.iter().filter_map(|it| it.parent()));
+    let stored = || {
+        (
+            checksums(replica),
+            Vec::from_iter(folders.iter().map(|it| checksums(it))),
+        )
+    };
     let before = stored();
     let mut cluster = Cluster::start_with(fixture::setups(name, dir.path())).await;
     cluster

@@ -158,6 +158,7 @@
     url: [string, required, "`s3://bucket/prefix`, `gs://bucket/prefix`, `az://container@account/prefix` or `file:///directory`."]
     after: [duration, '`"24h"`', A segment is archived when its newest message is this old.]
     max_cache: [size, "`1GB`", Disk space for segments that were fetched back.]
+    approve: [strings, "", "Values that [approve a takeover or a loss](../operate/tiered-storage.md#ownership)."]
     endpoint: [string, the public cloud's, URL of the service.]
     region: [string, from the environment, S3 region.]
     access_key_id: [string, from the environment, "S3 access key, or Azure storage account. Requires `secret_access_key`."]

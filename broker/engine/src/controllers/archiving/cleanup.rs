@@ -15,7 +15,7 @@ use consensus::NodeId;
 use replicas::archive::{Archive, ArchiveError, Folder, Owners};
 use replicas::env::Env;
 use replicas::meta::MetaState;
-use replicas::replica::archive::delete_strays;
+use replicas::replica::archive::find_strays;
 use replicas::replica::has_files;
 use tokio::time::{Instant, sleep};
 
@@ -106,7 +106,7 @@ impl Cleanup {
             if self.env.is_clustered() {
                 nodes.extend(&seen.1);
             }
-            if !backoff.is_some_and(|it| it.is_running()) {
+            if archive.ownership.is_proven() && !backoff.is_some_and(|it| it.is_running()) {
                 let (is_full, noted) =
                     (next_full <= Instant::now(), archive.take_folders_to_check());
                 if is_full || !noted.is_empty() || cleaned.as_ref() != Some(&seen) {
@@ -162,7 +162,7 @@ impl Cleanup {
                 archive.delete(folder, archive.list(folder).await?).await?;
             } else if let Some(local) = self.registry.of_group(folder.group).filter(|_| is_own) {
                 if is_full || noted.contains(&folder) {
-                    delete_strays(&local.replica, archive).await?;
+                    find_strays(&local.replica, archive).await?;
                 }
             } else if assignments.has_left(folder, here) {
                 // List the objects before confirming the meta state, because the replica may move back and upload new ones.

@@ -2,8 +2,8 @@
 //!
 //! 1. The leader retires an object.
 //! 2. Each replica settles: it makes sure that it no longer needs the object, even after a crash.
-//! 3. When all members have settled, the leader removes the object from the table.
-//! 4. Each replica deletes the object, because each broker may have its own archive.
+//! 3. When all members have settled, the leader deletes the object and removes it from the table.
+//! 4. The other replicas delete the object too, because each broker may have its own archive.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -14,10 +14,13 @@ use jetstream::archive::{Object, ObjectName, ObjectTable, RETIRED_AT_ONCE_MAX, S
 use messages::Place;
 use tokio::time::Instant;
 
-use super::{BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, shared_folder};
+use super::strays::may_hold_removed;
+use super::{
+    BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, lost, shared_folder,
+};
 use crate::archive::ArchiveError;
 use crate::peer::rpc;
-use crate::replica::{Replica, repair};
+use crate::replica::Replica;
 
 /// Time between two scans of a stream's folder for interrupted uploads and lost objects. A start or an election also
 /// triggers a scan.
@@ -56,7 +59,6 @@ impl Pass<'_> {
             self.settle().await,
             self.forget().await,
             self.list_folder().await,
-            self.restore_unlisted().await,
             self.delete_garbage().await,
         ];
         outcomes.into_iter().collect()
@@ -161,7 +163,7 @@ impl Pass<'_> {
         Ok(true)
     }
 
-    /// Removes retired objects from the table once all members have settled. A server that joins after this query need
+    /// Deletes retired objects and removes them from the table once all members have settled. A server that joins after this query need
     /// not be asked, because it gets no reference to a retired object.
     async fn forget(&mut self) -> Result<(), ArchiveError> {
         let (replica, env) = (self.replica, &self.replica.env);
@@ -212,18 +214,20 @@ impl Pass<'_> {
             .into_iter()
             .map(Option::unwrap_or_default)
             .fold(settled_version(replica), u64::min);
-        match settled >= oldest {
-            true => {
-                self.commit(
-                    version,
-                    Step::Forget {
-                        version: settled.min(version),
-                    },
-                )
-                .await
-            }
-            false => Ok(()),
+        if settled < oldest {
+            return Ok(());
         }
+        // Delete them first. After a crash in between, forgotten objects would be strays and stay for days.
+        let mut retired = self
+            .table(|it| Vec::from_iter(it.retired().map(|(object, since)| (since, object.name))));
+        retired.sort_unstable();
+        let batch_end = retired.get(DELETES_PER_PASS).map_or(version, |it| it.0);
+        let through = settled.min(version).min(batch_end);
+        let unused = retired.into_iter().filter(|it| it.0 <= through);
+        let unused = Vec::from_iter(unused.map(|it| it.1));
+        self.delete(&unused).await?;
+        self.commit(version, Step::Forget { version: through })
+            .await
     }
 
     async fn list_folder(&mut self) -> Result<(), ArchiveError> {
@@ -231,6 +235,11 @@ impl Pass<'_> {
         let is_recent = |at: Instant| {
             now < at + LISTING_INTERVAL && self.replica.role.leader_since() <= Some(at)
         };
+        if !self.archive.ownership.is_proven() {
+            // The objects may be in another archive, so they do not count as lost.
+            self.memory.listed_at = None;
+            return Ok(());
+        }
         if self.memory.listed_at.is_some_and(is_recent) {
             return Ok(());
         }
@@ -263,28 +272,22 @@ impl Pass<'_> {
             let ((account, stream), count) = (self.replica.key(), unlisted.len());
             tracing::error!(account, stream, count, first = %first.name, "objects are missing from the archive");
         }
-        (self.memory.unlisted, self.memory.listed_at) = (unlisted, Some(now));
-        self.memory.suspects.append(&mut listed);
-        Ok(())
-    }
-
-    /// Uploads a lost object again, if any replica still has its messages. Repaired messages stay in memory until a
-    /// checkpoint, so each pass restores only one object.
-    async fn restore_unlisted(&mut self) -> Result<(), ArchiveError> {
-        let replica = self.replica;
-        let Some(&object) = self.memory.unlisted.last() else {
-            return Ok(());
-        };
-        if repair::known(replica).is_empty() && replica.checkpoint().await {
-            let verified = self.verify(object.seqs()).await;
-            self.unless_unreadable(verified)?;
-            self.memory.unlisted.pop();
-        }
+        unlisted
+            .iter()
+            .for_each(|it| lost::note(self.replica, it.seqs()));
+        self.table(|table| listed.retain(|name| !table.is_live(name)));
+        self.memory.strays.set(listed);
+        self.memory.listed_at = Some(now);
         Ok(())
     }
 
     async fn delete_garbage(&mut self) -> Result<(), ArchiveError> {
         let (replica, owners, suspects) = (self.replica, self.owners, &mut self.memory.suspects);
+        suspects.extend(self.memory.strays.take_due(|name| {
+            replica.read(|it| {
+                it.archive().has_erasures() && may_hold_removed(it.store(), name.first_seq)
+            })
+        }));
         let version = replica.read(|machine| {
             suspects.retain(|name| owners.contains(name.owner) && !machine.archive().is_live(name));
             machine.archive().version()
@@ -305,20 +308,24 @@ impl Pass<'_> {
         if garbage.is_empty() {
             return Ok(());
         }
+        self.delete(&garbage).await
+    }
+
+    async fn delete(&mut self, garbage: &[ObjectName]) -> Result<(), ArchiveError> {
         self.catch_up().await?;
-        for owner in owners.iter() {
+        for owner in self.owners.iter() {
             let names = garbage
                 .iter()
                 .filter(|it| it.owner == owner)
                 .map(ObjectName::to_string);
             self.archive
-                .delete(shared_folder(replica, owner), names.collect())
+                .delete(shared_folder(self.replica, owner), names.collect())
                 .await?;
         }
-        for name in &garbage {
+        for name in garbage {
             self.memory.suspects.remove(name);
         }
-        self.has_more |= garbage.len() == DELETES_PER_PASS;
+        self.has_more |= garbage.len() >= DELETES_PER_PASS;
         Ok(())
     }
 }

@@ -43,6 +43,7 @@ impl Replica {
             fetched => return fetched,
         };
         let Some(message) = repair::fetch(self, seq).await else {
+            super::lost::note_message(self, seq);
             return Err(error);
         };
         let (account, stream) = self.key();

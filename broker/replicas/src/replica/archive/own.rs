@@ -2,6 +2,7 @@
 
 use messages::Upload;
 
+use super::strays::may_hold_removed;
 use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
 use crate::archive::{Archive, ArchiveError};
 use crate::replica::Replica;
@@ -52,7 +53,7 @@ impl Pass<'_> {
         };
         let uploaded = uploaded.await;
         if !matches!(uploaded, Ok(true)) {
-            self.archive.check_later(folder);
+            self.memory.own_garbage.push(object);
         }
         uploaded
     }
@@ -69,21 +70,32 @@ impl Pass<'_> {
         }
     }
 
-    pub(super) async fn delete_unused_own_objects(&self) -> Result<(), ArchiveError> {
-        let unused = self.replica.owner.take_unused_objects();
-        let folder = own_folder(self.replica);
-        let deleted = self.archive.delete(folder, unused).await;
-        deleted.inspect_err(|_| self.archive.check_later(folder))
+    pub(super) async fn delete_unused_own_objects(&mut self) -> Result<(), ArchiveError> {
+        let (replica, memory) = (self.replica, &mut *self.memory);
+        // Without an object table, nothing records whether a removal was an erasure.
+        let due = memory.own_strays.take_due(|name| {
+            let first_seq = name.split('-').next().and_then(|it| it.parse().ok());
+            first_seq.is_some_and(|seq| replica.read(|it| may_hold_removed(it.store(), seq)))
+        });
+        memory.own_garbage.extend(due);
+        memory
+            .own_garbage
+            .extend(replica.owner.take_unused_objects());
+        self.archive
+            .delete(own_folder(replica), memory.own_garbage.clone())
+            .await?;
+        memory.own_garbage.clear();
+        Ok(())
     }
 }
 
-/// Deletes the own objects of a replica that its store does not know: failed uploads, and those of a store that was replaced.
-pub async fn delete_strays(replica: &Replica, archive: &Archive) -> Result<(), ArchiveError> {
+/// Finds the own objects of a replica that its store does not know: failed uploads, and those of a store that was replaced.
+pub async fn find_strays(replica: &Replica, archive: &Archive) -> Result<(), ArchiveError> {
     let mut stored = archive.list(own_folder(replica)).await?;
     // No upload runs while this lock is held, so the store knows every listed object that it needs.
-    let no_pass = replica.files.archiving.memory.lock().await;
+    let mut memory = replica.files.archiving.memory.lock().await;
     let needed = replica.read(|machine| machine.store().objects());
-    drop(no_pass);
     stored.retain(|object| !needed.contains(object));
-    archive.delete(own_folder(replica), stored).await
+    memory.own_strays.set(stored);
+    Ok(())
 }

@@ -1,0 +1,146 @@
+//! Failing object operations, and lost objects.
+
+use sim::archive::{Fault, Operation};
+use tokio::time::sleep;
+
+use super::ownership::{approve, until_owner};
+use super::*;
+
+/// EIO, EMFILE, ENOSPC and EROFS come first.
+const FAULTS: [Fault; 6] = [
+    Fault::Refused(5),
+    Fault::Refused(24),
+    Fault::Refused(28),
+    Fault::Refused(30),
+    Fault::Unconfirmed,
+    Fault::Hang,
+];
+
+/// Creates, changes and deletes streams while one kind of operation fails.
+fn survives(operation: Operation) {
+    play(plan(), Level::NEWEST, 3, async |cluster| {
+        let (archive, mut last) = (cluster.world.archive.clone(), MESSAGES);
+        let failures = |cluster: &Cluster| -> u64 {
+            let archives = cluster.engines_at(0).flat_map(|it| &it.env().archive);
+            archives
+                .map(|it| it.numbers(std::iter::empty()).failures)
+                .sum()
+        };
+        for fault in FAULTS {
+            println!("{fault:?}");
+            let (faulted, failed) = (archive.faulted(), failures(cluster));
+            archive.set_fault(Some((operation, fault)));
+            let other =
+                |replicas: u64| json!({"name": "T", "subjects": ["t"], "num_replicas": replicas});
+            request(cluster, "STREAM.CREATE.T", other(1)).await;
+            let mut publisher = client(cluster, "other");
+            for seq in 1..=40 {
+                store(&mut publisher, Outgoing::new("t", payload(seq))).await;
+            }
+            publish(cluster, last + 1..=last + 40).await;
+            last += 40;
+            for (call, body) in [
+                ("STREAM.PURGE.S", json!({"keep": MESSAGES})),
+                ("STREAM.UPDATE.T", other(3)),
+                ("STREAM.DELETE.T", Value::Null),
+            ] {
+                request(cluster, call, body).await;
+                sleep(Duration::from_secs(3)).await;
+            }
+            assert!(archive.faulted() > faulted);
+            // The real client ends a hang with an error.
+            assert!(fault == Fault::Hang || failures(cluster) > failed);
+            assert!(losses(cluster).is_empty());
+            archive.set_fault(None);
+            until_owner(cluster).await;
+            until_all_in(cluster, Place::SharedObjects, 3).await;
+            until_tidy(cluster).await;
+        }
+        assert_readable(cluster, last - MESSAGES + 1..=last).await;
+    });
+}
+
+#[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
+fn streams_survive_each_fault_of_each_operation() {
+    use Operation::*;
+    for operation in [Put, Get, Delete, List, PutRecord, GetRecord] {
+        println!("{operation:?}");
+        survives(operation);
+    }
+}
+
+/// What each replica that has lost objects reports: their number and sequences, and the approval.
+fn losses(cluster: &Cluster) -> Vec<(u64, std::ops::RangeInclusive<u64>, String)> {
+    let locals = cluster
+        .engines_at(0)
+        .filter_map(|it| it.replica(ACCOUNT, "S"));
+    let losses = locals.filter_map(|it| engine::archive_loss(&it.replica));
+    losses
+        .map(|it| (it.objects, it.seqs, it.approval))
+        .collect()
+}
+
+#[test]
+fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
+    for (level, is_corrupt) in [
+        (Level::NEWEST, false),
+        (Level::NEWEST, true),
+        (Level::V4, false),
+    ] {
+        play(plan(), level, 3, async |cluster| {
+            let mut sealed = config(3, "2s");
+            sealed["sealed"] = true.into();
+            request(cluster, "STREAM.UPDATE.S", sealed).await;
+            let archive = cluster.world.archive.clone();
+            let (name, content) = archive
+                .objects()
+                .into_iter()
+                .nth(3)
+                .expect("there are more");
+            archive.edit(|all| match is_corrupt {
+                true => all.insert(name.clone(), content.slice(1..)),
+                false => all.remove(&name),
+            });
+            cluster.power_failure().await;
+            cluster.heal().await;
+            until_serving(cluster, "S").await;
+            until_owner(cluster).await;
+            let (objects, seqs, approval) = until("all report the loss", || {
+                // Only a read finds corruption.
+                for local in cluster
+                    .engines_at(0)
+                    .filter_map(|it| it.replica(ACCOUNT, "S"))
+                    .filter(|_| is_corrupt)
+                {
+                    observer::is_here(&local.replica, &mut 0);
+                }
+                losses(cluster).into_iter().nth(2)
+            })
+            .await;
+            assert_eq!(objects, 1);
+
+            let is_allowed = level >= Level::V5;
+            approve(
+                cluster,
+                if is_allowed {
+                    "archive-loss-00000000"
+                } else {
+                    &approval
+                },
+            );
+            sleep(Duration::from_secs(5)).await;
+            assert_eq!(losses(cluster).len(), 3);
+            match is_allowed {
+                true => approve(cluster, &approval),
+                false => drop(archive.edit(|all| all.insert(name, content))),
+            }
+            until("nothing is lost", || {
+                losses(cluster).is_empty().then_some(())
+            })
+            .await;
+            let left = (1..=MESSAGES).filter(|seq| !(is_allowed && seqs.contains(seq)));
+            assert_readable(cluster, left).await;
+        });
+    }
+}

@@ -1,0 +1,401 @@
+//! Copied, rolled-back and misconfigured stores that use the same archive.
+
+use engine::archive::ownership::{Obstacle, Ownership};
+use sim::archive::{Fault, Operation, SimArchive};
+use sim::dice::Dice;
+use storage::fs::FileSystem;
+use tokio::time::sleep;
+
+use super::*;
+
+/// Simulated time for every pass, cleanup and wait for a silent owner.
+const SEVERAL_ROUNDS: Duration = Duration::from_secs(10);
+
+pub(super) fn ownerships(cluster: &Cluster) -> impl Iterator<Item = &Ownership> {
+    cluster
+        .engines_at(0)
+        .filter_map(|it| Some(&it.env().archive.as_ref()?.ownership))
+}
+
+pub(super) fn approve(cluster: &Cluster, approval: &str) {
+    ownerships(cluster).for_each(|it| it.set_approvals(vec![approval.to_owned()]));
+}
+
+pub(super) async fn until_owner(cluster: &Cluster) {
+    until("all own the archive", || {
+        ownerships(cluster).all(Ownership::is_proven).then_some(())
+    })
+    .await;
+}
+
+/// Waits until all brokers report the same value to approve.
+async fn until_approvable(cluster: &Cluster) -> String {
+    until("all report what to approve", || {
+        let mut values = BTreeSet::from_iter(ownerships(cluster).map(|it| match it.obstacle()? {
+            Obstacle::Behind { approval } | Obstacle::Missing { approval } => Some(approval),
+            _ => None,
+        }));
+        values.pop_first().flatten().filter(|_| values.is_empty())
+    })
+    .await
+}
+
+/// Starts the brokers; a single one runs standalone.
+async fn start(cluster: &mut Cluster) {
+    if let [node] = cluster.nodes()[..] {
+        let broker = cluster.broker(node).expect("it exists");
+        broker.archive.heal();
+        return broker.start_alone().await.expect("it starts");
+    }
+    cluster.heal().await;
+    until_ready(cluster).await;
+}
+
+async fn resume(cluster: &mut Cluster) {
+    start(cluster).await;
+    until_serving(cluster, "S").await;
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Shape {
+    brokers: u64,
+    level: Level,
+}
+
+impl Shape {
+    fn plan(self, seed: u64) -> Plan {
+        Plan {
+            seed,
+            brokers: self.brokers,
+            is_founded: self.brokers > 1,
+            ..plan()
+        }
+    }
+
+    async fn until_archived(self, cluster: &Cluster) {
+        let place = if self.level < Level::V4 {
+            Place::OwnObject
+        } else {
+            Place::SharedObjects
+        };
+        until_all_in(cluster, place, self.brokers).await;
+    }
+
+    /// Brokers with snapshots of the volumes, in a network of their own. They are not started.
+    fn copy(self, original: &Cluster, namespace: &'static str) -> Cluster {
+        let mut copy = Cluster::new(&self.plan(2));
+        for (node, broker) in &mut copy.brokers {
+            let source = &original.brokers[node];
+            broker.restore(source.snapshot());
+            (broker.archive, broker.clock) = (source.archive.connect(), source.clock.clone());
+            (broker.namespace, broker.max_feature_level) = (namespace, self.level);
+        }
+        copy
+    }
+}
+
+/// Plays a scenario standalone and clustered, at the newest feature level and at pinned ones.
+fn in_every_shape(scenario: impl AsyncFn(&mut Cluster, Shape)) {
+    for (brokers, level) in [
+        (3, Level::NEWEST),
+        (1, Level::NEWEST),
+        (3, Level::V3),
+        (1, Level::V4),
+    ] {
+        let shape = Shape { brokers, level };
+        println!("{shape:?}");
+        play_plan(&shape.plan(1), async |cluster| {
+            cluster
+                .brokers
+                .values_mut()
+                .for_each(|it| it.max_feature_level = level);
+            start(cluster).await;
+            request(cluster, "STREAM.CREATE.S", config(brokers, "2s")).await;
+            publish(cluster, 1..=100).await;
+            shape.until_archived(cluster).await;
+            scenario(cluster, shape).await;
+        });
+    }
+}
+
+/// Does everything that makes an owner write or delete, and checks that the objects stay as they are.
+async fn assert_harmless(copy: &mut Cluster, archive: &SimArchive) {
+    let before = Vec::from_iter(archive.objects().into_keys());
+    resume(copy).await;
+    publish(copy, 101..=160).await;
+    assert_readable(copy, 1..=160).await;
+    for (call, body) in [
+        ("STREAM.INFO.S", Value::Null),
+        ("STREAM.MSG.DELETE.S", json!({"seq": 5})),
+        ("STREAM.PURGE.S", json!({"seq": 80})),
+        ("STREAM.DELETE.S", Value::Null),
+    ] {
+        request(copy, call, body).await;
+        sleep(SEVERAL_ROUNDS).await;
+        let now = archive.objects();
+        let deleted = before.iter().filter(|it| !now.contains_key(*it)).count();
+        assert_eq!(deleted, 0, "the copy has deleted objects after {call}");
+    }
+    assert!(
+        archive.objects().keys().eq(&before),
+        "the copy has uploaded objects"
+    );
+    let is_reported = |it: &Ownership| it.obstacle().is_some_and(|it| it != Obstacle::Unproven);
+    assert!(ownerships(copy).all(is_reported));
+}
+
+#[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
+fn a_copy_neither_changes_the_archive_nor_locks_the_original_out() {
+    for (goes_on, is_down) in [(true, false), (true, true), (false, false), (false, true)] {
+        println!("the original goes on: {goes_on}, and is then down: {is_down}");
+        in_every_shape(async |original, shape| {
+            // Only its location distinguishes a current copy of a stopped store from a restart.
+            let namespace = if is_down && !goes_on {
+                "staging"
+            } else {
+                "production"
+            };
+            let mut copy = shape.copy(original, namespace);
+            let last = if goes_on { 160 } else { 100 };
+            publish(original, 101..=last).await;
+            shape.until_archived(original).await;
+            if is_down {
+                original.power_failure().await;
+            }
+            assert_harmless(&mut copy, &original.world.archive).await;
+            original.power_failure().await;
+            resume(original).await;
+            publish(original, last + 1..=200).await;
+            shape.until_archived(original).await;
+            assert_readable(original, 1..=200).await;
+        });
+    }
+}
+
+#[test]
+#[should_panic(expected = "the copy has deleted objects")]
+fn a_copy_that_skips_the_proof_is_caught() {
+    in_every_shape(async |original, shape| {
+        let mut copy = shape.copy(original, "staging");
+        let archive = &original.world.archive;
+        let (name, _) = archive.objects().pop_first().expect("there are some");
+        let owner = u64::from_str_radix(&name[..16], 16).expect("it starts with its owner");
+        let engines = copy.engines();
+        tokio::spawn(async move {
+            loop {
+                for archive in engines.lock().values().flat_map(|it| &it.env().archive) {
+                    archive.ownership.set(owner, Ok(()));
+                }
+                sleep(Duration::from_millis(5)).await;
+            }
+        });
+        assert_harmless(&mut copy, archive).await;
+    });
+}
+
+#[test]
+fn the_original_takes_the_archive_back_after_its_own_outage() {
+    in_every_shape(async |original, shape| {
+        let archive = original.world.archive.clone();
+        archive.set_fault(Some((Operation::GetRecord, Fault::Unconfirmed)));
+        sleep(SEVERAL_ROUNDS).await;
+        let mut copy = shape.copy(original, "production");
+        resume(&mut copy).await;
+        until_owner(&copy).await;
+        archive.set_fault(None);
+        until("the copy yields", || {
+            ownerships(&copy)
+                .all(|it| it.obstacle() == Some(Obstacle::InUse))
+                .then_some(())
+        })
+        .await;
+        until_owner(original).await;
+    });
+}
+
+#[test]
+fn a_recovery_from_snapshots_needs_one_approval_and_keeps_later_objects() {
+    in_every_shape(async |original, shape| {
+        let mut recovered = shape.copy(original, "production");
+        publish(original, 101..=160).await;
+        shape.until_archived(original).await;
+        original.power_failure().await;
+        let before = original.world.archive.objects();
+
+        resume(&mut recovered).await;
+        let approval = until_approvable(&recovered).await;
+        approve(&recovered, &approval);
+        until_owner(&recovered).await;
+        recovered.power_failure().await;
+        resume(&mut recovered).await;
+        publish(&recovered, 101..=200).await;
+        shape.until_archived(&recovered).await;
+
+        // The same approval does nothing for the former owner.
+        resume(original).await;
+        approve(original, &approval);
+        sleep(SEVERAL_ROUNDS).await;
+        assert!(ownerships(original).all(|it| it.obstacle() == Some(Obstacle::InUse)));
+        let now = original.world.archive.objects();
+        assert!(before.keys().all(|it| now.contains_key(it)));
+        assert_readable(&recovered, 1..=200).await;
+    });
+}
+
+/// Makes stopped brokers and their archive look as a release without ownership records left them.
+fn remove_claims(cluster: &Cluster) {
+    for broker in cluster.brokers.values() {
+        broker
+            .fs
+            .remove_file("/store/archive-claim".as_ref())
+            .expect("it exists");
+        let objects = broker.archive.objects();
+        broker.archive.edit(|all| *all = objects);
+    }
+}
+
+#[test]
+fn a_store_with_the_wrong_archive_keeps_its_segments() {
+    for is_upgrade in [false, true] {
+        in_every_shape(async |cluster, shape| {
+            cluster.power_failure().await;
+            if is_upgrade {
+                remove_claims(cluster);
+            }
+            let (right, wrong) = (cluster.world.archive.clone(), SimArchive::new(Dice::new(1)));
+            cluster
+                .brokers
+                .values_mut()
+                .for_each(|it| it.archive = wrong.clone());
+            resume(cluster).await;
+            publish(cluster, 101..=160).await;
+            sleep(SEVERAL_ROUNDS).await;
+            until_approvable(cluster).await;
+            assert!(wrong.edit(|all| all.is_empty()));
+
+            cluster.power_failure().await;
+            cluster
+                .brokers
+                .values_mut()
+                .for_each(|it| it.archive = right.clone());
+            resume(cluster).await;
+            shape.until_archived(cluster).await;
+            assert_readable(cluster, 1..=160).await;
+        });
+    }
+}
+
+#[test]
+fn an_archive_that_is_unmounted_during_uploads_loses_nothing() {
+    in_every_shape(async |cluster, shape| {
+        let archive = cluster.world.archive.clone();
+        archive.set_fault(Some((Operation::Put, Fault::Hang)));
+        publish(cluster, 101..=160).await;
+        until("an upload has begun", || {
+            (archive.faulted() > 0).then_some(())
+        })
+        .await;
+        let mounted = archive.edit(std::mem::take);
+        archive.set_fault(None);
+        sleep(SEVERAL_ROUNDS).await;
+        archive.edit(|all| *all = mounted);
+        shape.until_archived(cluster).await;
+        assert_readable(cluster, 1..=160).await;
+    });
+}
+
+#[test]
+fn an_emptied_archive_is_used_again_after_one_approval() {
+    in_every_shape(async |cluster, _| {
+        cluster.power_failure().await;
+        cluster.world.archive.edit(|all| all.clear());
+        resume(cluster).await;
+        approve(cluster, &until_approvable(cluster).await);
+        until_owner(cluster).await;
+    });
+}
+
+#[test]
+fn an_outdated_copy_does_not_claim_the_archive_of_an_older_release() {
+    in_every_shape(async |original, shape| {
+        // Own objects have no versions to compare.
+        if shape.level < Level::V4 {
+            return;
+        }
+        let mut copy = shape.copy(original, "production");
+        publish(original, 101..=160).await;
+        shape.until_archived(original).await;
+        original.power_failure().await;
+        remove_claims(original);
+        remove_claims(&copy);
+        assert_harmless(&mut copy, &original.world.archive).await;
+        resume(original).await;
+        until_owner(original).await;
+    });
+}
+
+#[test]
+#[ignore = "needs optimisation: .ci/full test-sim"]
+fn crashes_and_single_replaced_or_rolled_back_volumes_need_no_approval() {
+    for seed in 1..=3 {
+        play(
+            Plan {
+                seed,
+                is_encrypted: seed == 2,
+                ..plan()
+            },
+            Level::NEWEST,
+            3,
+            async |cluster| {
+                let (mut dice, mut last) = (Dice::new(seed), MESSAGES);
+                for step in 0..8 {
+                    let node = dice.pick(&cluster.nodes()).expect("there are some");
+                    let snapshot = cluster.brokers[&node].snapshot();
+                    publish(cluster, last + 1..=last + 30).await;
+                    last += 30;
+                    sleep(Duration::from_millis(dice.roll(5000))).await;
+                    cluster.crash(node).await;
+                    println!("seed {seed}, step {step}");
+                    match (seed + step) % 4 {
+                        0 => cluster.broker(node).expect("it exists").restore(snapshot),
+                        1 => drop(cluster.replace_store(node).await),
+                        2 => cluster.power_failure().await,
+                        _ => sleep(SEVERAL_ROUNDS).await,
+                    }
+                    resume(cluster).await;
+                    until_owner(cluster).await;
+                    until_all_in(cluster, Place::SharedObjects, 3).await;
+                    until("all replicas are current", || {
+                        cluster.is_whole().then_some(())
+                    })
+                    .await;
+                }
+                assert_readable(cluster, 1..=last).await;
+            },
+        );
+    }
+}
+
+#[test]
+fn full_disks_keep_the_ownership_and_still_hold_a_copy_off() {
+    in_every_shape(async |original, shape| {
+        for broker in original.brokers.values() {
+            broker.fs.set_capacity_bytes(Some(0));
+        }
+        sleep(SEVERAL_ROUNDS).await;
+        let mut copy = shape.copy(original, "production");
+        resume(&mut copy).await;
+        sleep(SEVERAL_ROUNDS).await;
+        assert!(ownerships(original).all(Ownership::is_proven));
+        assert!(!ownerships(&copy).any(Ownership::is_proven));
+        copy.power_failure().await;
+        original.power_failure().await;
+        original
+            .brokers
+            .values()
+            .for_each(|it| it.fs.set_capacity_bytes(None));
+        resume(original).await;
+        until_owner(original).await;
+    });
+}
