@@ -44,6 +44,8 @@ pub struct ValidCluster {
     pub storage_keys: Option<StorageKeys>,
     /// The archive credentials. `None` if there is no archive, or if the nodes' role grants access.
     pub archive_keys: Option<ArchiveKeys>,
+    /// The approvals in the Cluster's annotation that are meant for the brokers' archive.
+    pub archive_approvals: Vec<String>,
     pub remotes: Vec<Remote>,
     pub gateway_login: Option<Login>,
     pub logins: reconcile::logins::Logins,
@@ -217,6 +219,7 @@ pub fn validate(
         certificates: certificates::choose(&name, spec, sources)?,
         storage_keys: storage_keys(spec, found)?,
         archive_keys: archive_keys(spec, found)?,
+        archive_approvals: archive_approvals(cluster),
         remotes: links::remotes(cluster, found),
         gateway_login: links::gateway_login(spec, found)?,
         logins: found.logins.clone(),
@@ -423,6 +426,18 @@ fn amounts(
         checked.insert(name.clone(), Quantity(text));
     }
     Ok((!checked.is_empty()).then_some(checked))
+}
+
+fn archive_approvals(cluster: &Cluster) -> Vec<String> {
+    let given = cluster.annotations().get(api::APPROVE_ANNOTATION);
+    let values = given
+        .into_iter()
+        .flat_map(|it| it.split(','))
+        .map(str::trim);
+    values
+        .filter(|it| it.starts_with("archive-"))
+        .map(str::to_owned)
+        .collect()
 }
 
 impl ValidCluster {

@@ -417,6 +417,10 @@ fn write_archive(out: &mut String, cluster: &ValidCluster) -> fmt::Result {
     if let Some(after) = archive.after {
         writeln!(out, "    after: {}", time(after))?;
     }
+    if !cluster.archive_approvals.is_empty() {
+        let values = Vec::from_iter(cluster.archive_approvals.iter().map(|it| quoted(it)));
+        writeln!(out, "    approve: [{}]", values.join(", "))?;
+    }
     if let Some(size) = archive.max_cache {
         writeln!(out, "    max_cache: {}", size.bytes())?;
     }

@@ -42,6 +42,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         certificates: Default::default(),
         storage_keys: None,
         archive_keys: None,
+        archive_approvals: Vec::new(),
         windows: Vec::new(),
         remotes: Vec::new(),
         gateway_login: None,

@@ -236,3 +236,14 @@ fn brokers_start_with_the_clusters_of_the_examples() {
         checked(valid).expect(name);
     }
 }
+
+#[test]
+fn only_approvals_for_the_archive_reach_the_brokers() {
+    let mut cluster = fixture("everything");
+    let given = "archive-loss-1, recover-2,archive-reset-3".to_owned();
+    let annotations = cluster.metadata.annotations.get_or_insert_default();
+    annotations.insert(api::APPROVE_ANNOTATION.to_owned(), given);
+    let valid = validate(&cluster, &found(), IMAGE).expect("it is valid");
+    let text = crate::cluster::build::config::sample(&valid);
+    assert!(text.contains(r#"approve: ["archive-loss-1", "archive-reset-3"]"#));
+}
