@@ -39,6 +39,9 @@ const CATCH_UPS_MAX: u32 = 5;
 /// The error codes with which servers refuse an incremental snapshot that they do not support.
 const UNKNOWN_FIELD: [u64; 2] = [codes::BAD_REQUEST, codes::INVALID_JSON];
 
+/// Ends the description of a stream that was saved without its lost messages.
+pub(crate) const LOST_IN_ARCHIVE: &str = "of its messages, whose archived objects are lost";
+
 /// What the repository holds of a stream.
 #[derive(Default)]
 pub(crate) struct Stored {
@@ -102,6 +105,7 @@ struct Files {
     positions: Value,
     lineage: Value,
     taken_ns: i64,
+    lost_messages: u64,
 }
 
 enum Outcome {
@@ -113,7 +117,7 @@ enum Outcome {
 
 pub(crate) struct Captured {
     pub stream: Stream,
-    /// A description of what is missing, if values were replaced during every pass.
+    /// A description of what is missing, if messages are lost or values were replaced during every pass.
     pub shortfall: Option<String>,
     /// It still has every message of an earlier reading of this backup.
     pub is_extended: bool,
@@ -140,7 +144,9 @@ pub(crate) async fn capture(
             stored = Stored::nothing(&before.created);
         }
         let through_seq = stored.through_seq;
-        let error = match pass(account, name, &mut stored, uploads).await? {
+        // Only a pass that repeats a failed one does without lost messages.
+        let skips_lost = failures > 0;
+        let error = match pass(account, name, &mut stored, uploads, skips_lost).await? {
             Outcome::Complete(mut info, mut files) => {
                 if account
                     .stream(name)
@@ -148,13 +154,17 @@ pub(crate) async fn capture(
                     .is_some_and(|after| after.created == before.created)
                 {
                     let missed = missed_values(&info, &stored);
-                    if missed > 0 && catch_ups < CATCH_UPS_MAX {
+                    let lost = files.lost_messages;
+                    if missed > 0 && lost == 0 && catch_ups < CATCH_UPS_MAX {
                         catch_ups += 1;
                         continue;
                     }
                     let shortfall = (missed > 0).then(|| {
                         format!("up to {missed} of its values, which were replaced faster than they could be read")
                     });
+                    let shortfall = (lost > 0)
+                        .then(|| format!("{lost} {LOST_IN_ARCHIVE}"))
+                        .or(shortfall);
                     let is_extended = extend(&mut stored, &mut info, &mut files);
                     let has_redriven = stored.has_redriven;
                     let mut stream = finish(account, name, stored, *info, files, uploads).await?;
@@ -239,6 +249,7 @@ async fn finish(
         positions,
         lineage,
         taken_ns,
+        ..
     }: Files,
     uploads: &mut Uploads,
 ) -> Result<Stream> {
@@ -282,8 +293,9 @@ async fn pass(
     name: &str,
     stored: &mut Stored,
     uploads: &mut Uploads,
+    skips_lost: bool,
 ) -> Result<Outcome> {
-    let (info, mut chunks) = match begin(account, name, stored.through_seq).await {
+    let (info, mut chunks) = match begin(account, name, stored.through_seq, skips_lost).await {
         Ok(begun) => begun,
         Err(error) => return Ok(Outcome::Interrupted(error)),
     };
@@ -350,6 +362,7 @@ async fn pass(
         }
         (stored.through_seq, stored.live) = (through_seq, seen.live);
     }
+    seen.files.lost_messages = chunks.lost_messages;
     Ok(match ended {
         Ok(()) => Outcome::Complete(Box::new(info), seen.files),
         Err(error) => Outcome::Interrupted(error),
@@ -370,15 +383,25 @@ async fn is_stored(
     Ok(found.as_ref() == Some(message))
 }
 
-async fn begin(account: &Account, name: &str, after_seq: u64) -> Result<(StreamInfo, Download)> {
-    let full = json!({"chunk_size": CHUNK_BYTES, "window_size": WINDOW_BYTES});
-    let mut incremental = full.clone();
-    incremental["weir_after_seq"] = after_seq.into();
-    match Download::begin(&account.api, name, incremental).await {
-        Err(error) if code(&error).is_some_and(|code| UNKNOWN_FIELD.contains(&code)) => {
-            Download::begin(&account.api, name, full).await
+async fn begin(
+    account: &Account,
+    name: &str,
+    after_seq: u64,
+    skips_lost: bool,
+) -> Result<(StreamInfo, Download)> {
+    // Weir's extensions, the newest last. They are dropped one by one until the server accepts the request.
+    let mut extensions = vec![("weir_after_seq", json!(after_seq))];
+    extensions.extend(skips_lost.then_some(("weir_skip_lost", json!(true))));
+    loop {
+        let mut request = json!({"chunk_size": CHUNK_BYTES, "window_size": WINDOW_BYTES});
+        for (field, value) in &extensions {
+            request[*field] = value.clone();
         }
-        begun => begun,
+        let begun = Download::begin(&account.api, name, request).await;
+        let refusal = begun.as_ref().err().and_then(code);
+        if !refusal.is_some_and(|it| UNKNOWN_FIELD.contains(&it)) || extensions.pop().is_none() {
+            return begun;
+        }
     }
 }
 

@@ -223,7 +223,14 @@ async fn previous_streams(
                 .all(|it| it.has_same_names(&request.selection))
         {
             for stream in manifest.streams {
-                streams.entry(stream.label()).or_insert(stream);
+                // A backup can only add messages to the end of an earlier one, and lost messages may have come back.
+                let has_gaps = manifest.missing.iter().any(|it| {
+                    it.is_same_part(&Missing::stream(&stream.account, &stream.name, ""))
+                        && it.reason.ends_with(crate::capture::LOST_IN_ARCHIVE)
+                });
+                if !has_gaps {
+                    streams.entry(stream.label()).or_insert(stream);
+                }
             }
             if manifest.missing.is_empty() {
                 break;

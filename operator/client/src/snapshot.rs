@@ -43,6 +43,8 @@ pub async fn replace(endpoint: &Endpoint, staged: &StreamInfo) -> Result<()> {
 pub struct Download {
     client: Client,
     chunks: Subscriber,
+    /// After the last chunk, the number of messages that `weir_skip_lost` has left out.
+    pub lost_messages: u64,
 }
 
 impl Download {
@@ -58,7 +60,14 @@ impl Download {
         options["deliver_subject"] = inbox.into();
         let call = format!("STREAM.SNAPSHOT.{stream}");
         let info = endpoint.call_once(&call, &options).await?;
-        Ok((info, Download { client, chunks }))
+        Ok((
+            info,
+            Download {
+                client,
+                chunks,
+                lost_messages: 0,
+            },
+        ))
     }
 
     /// Acknowledges and returns the next chunk; `None` after the last.
@@ -71,6 +80,16 @@ impl Download {
         if let Some(status) = chunk.status.filter(|status| !status.is_success()) {
             let description = chunk.description.unwrap_or_default();
             bail!("the server aborted the snapshot: {status} {description}");
+        }
+        if let Some(count) = chunk
+            .headers
+            .as_ref()
+            .and_then(|it| it.get("Weir-Lost-Messages"))
+        {
+            self.lost_messages = count
+                .as_str()
+                .parse()
+                .context("invalid count of lost messages")?;
         }
         if let Some(reply) = chunk.reply {
             self.client.publish(reply, Bytes::new()).await?;

@@ -127,6 +127,9 @@ pub struct SnapshotRequest {
     /// A Weir extension for incremental backups. The client already has the messages up to this sequence, so the backup
     /// only lists which of them still exist.
     pub weir_after_seq: Option<u64>,
+    /// A Weir extension. The backup leaves out the messages of lost archive objects instead of failing. The header
+    /// `Weir-Lost-Messages` of its last message counts them.
+    pub weir_skip_lost: bool,
 }
 
 /// The body of a snapshot response; the backup follows it.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use jetstream::snapshot::{Contents, message_entry};
 use messages::ReadLimits;
 use replicas::leader::LocalStream;
+use replicas::replica::archive::lost;
 use stream_snapshot::BackupWriter;
 
 /// Messages read under one lock.
@@ -20,6 +21,8 @@ pub struct Pages {
     writer: BackupWriter,
     next_seq: u64,
     is_complete: bool,
+    /// The number of messages that were left out because they are lost.
+    pub lost: u64,
 }
 
 impl Pages {
@@ -30,6 +33,7 @@ impl Pages {
             contents,
             writer: BackupWriter::default(),
             is_complete: false,
+            lost: 0,
         }
     }
 
@@ -43,6 +47,13 @@ impl Pages {
             }
         }
         Ok(self.writer.take(bytes))
+    }
+
+    /// Continues after the messages that are lost together with the next one, which is `seq`.
+    pub fn skip_lost(&mut self, seq: u64) {
+        let (last_seq, count) = lost::extent(&self.replica.replica, seq);
+        self.next_seq = last_seq + 1;
+        self.lost += count;
     }
 
     async fn add_messages(&mut self) -> Result<(), messages::Error> {

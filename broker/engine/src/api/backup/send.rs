@@ -89,6 +89,9 @@ pub async fn send(
     let mut pages = Pages::new(local.clone(), contents);
     let outcome = stream_out(&env, &local.replica, &request, &mut pages).await;
     let headers = match &outcome {
+        Ok(()) if pages.lost > 0 => {
+            Builder::with_status(204, "").add_number("Weir-Lost-Messages", pages.lost)
+        }
         Ok(()) => Builder::with_status(204, ""),
         Err(failure) => {
             let (code, description) = failure.status();
@@ -135,7 +138,7 @@ async fn stream_out(
                 room.map_err(|_| Failure::NoFlow)?;
             }
         }
-        let chunk = next_chunk(replica, pages, sizes.chunk_bytes).await?;
+        let chunk = next_chunk(replica, pages, sizes.chunk_bytes, request.weir_skip_lost).await?;
         let length = chunk.len();
         let is_last = length < sizes.chunk_bytes;
         let message = Outgoing {
@@ -154,10 +157,18 @@ async fn stream_out(
 }
 
 /// The next part of a backup, for which messages may have to come from the archive.
-async fn next_chunk(replica: &Replica, pages: &mut Pages, bytes: usize) -> Result<Bytes, Failure> {
+async fn next_chunk(
+    replica: &Replica,
+    pages: &mut Pages,
+    bytes: usize,
+    skips_lost: bool,
+) -> Result<Bytes, Failure> {
     loop {
         match pages.next(bytes).await {
-            Err(messages::Error::Archived { seq }) => replica.bring_back(seq).await?,
+            Err(messages::Error::Archived { seq }) => match replica.bring_back(seq).await {
+                Err(error) if skips_lost && error.is_loss() => pages.skip_lost(seq),
+                fetched => fetched?,
+            },
             chunk => return Ok(chunk?),
         }
     }
