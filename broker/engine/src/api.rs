@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 pub use admission::try_restore;
 use bytes::Bytes;
-pub use changes::check_consumers_here;
+pub use changes::{check_consumers_here, missing_space};
 use cluster::accounts::Accounts;
 use cluster::membership::MembershipChanges;
 use cluster::meta_group::MetaGroup;

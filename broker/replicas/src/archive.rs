@@ -5,8 +5,9 @@
 mod folder;
 pub mod ownership;
 pub mod record;
+mod settings;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -17,13 +18,11 @@ use consensus::BoxFuture;
 pub use folder::{Folder, Owners};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use jetstream::StreamConfig;
-use jetstream::config::Storage;
 use ownership::{Ownership, record_path};
 use parking_lot::{Mutex, RwLock};
+use settings::parse_age;
+pub use settings::{AFTER_KEY, check_after, may_archive};
 
-/// The metadata key that overrides, for one stream, when segments are archived: a duration such as `1h`, or `never`.
-pub const AFTER_KEY: &str = "weir.archive.after";
-const NEVER: &str = "never";
 const CONCURRENT_DELETES: usize = 16;
 
 /// Object storage. Names are relative and have `/` between their parts.
@@ -77,9 +76,11 @@ pub struct Archive {
     rules: RwLock<Rules>,
     copies: Mutex<Copies>,
     counts: Counts,
-    /// Groups that needed an archived message to apply a command. They keep all segments on the local disk until the
-    /// server restarts.
-    homebound: Mutex<BTreeSet<u64>>,
+    /// The archived messages that each group has needed to apply a command since the server started.
+    needed: Mutex<BTreeMap<u64, BTreeSet<u64>>>,
+    /// Groups whose segments take space that a volume is short of.
+    urgent: Mutex<BTreeSet<u64>>,
+    has_urgent: tokio::sync::Notify,
     /// Folders in which a replica may have left objects behind.
     to_check: Mutex<BTreeSet<Folder>>,
 }
@@ -155,7 +156,9 @@ impl Archive {
             rules: RwLock::new(rules),
             copies: Mutex::default(),
             counts: Counts::default(),
-            homebound: Mutex::default(),
+            needed: Mutex::default(),
+            urgent: Mutex::default(),
+            has_urgent: tokio::sync::Notify::new(),
             to_check: Mutex::default(),
         }
     }
@@ -170,31 +173,34 @@ impl Archive {
 
     /// The age at which a stream's segments are archived; `None` if they must be on the local disk.
     pub fn after(&self, config: &StreamConfig) -> Option<Duration> {
-        // These features read older messages while a command is applied, and applying cannot wait for a download.
-        let reads_content = config.allow_msg_counter
-            || config.allow_msg_schedules
-            || config.subject_delete_marker_ttl_ns > 0;
-        if config.storage != Storage::File || reads_content {
-            return None;
-        }
-        let own = config.metadata.get(AFTER_KEY).map(|text| text.trim());
-        match own {
-            Some(NEVER) => None,
-            own => {
-                let own = own.and_then(jetstream::duration::parse);
-                let own = own.and_then(|age_ns| u64::try_from(age_ns).ok());
-                Some(own.map_or(self.rules().after, Duration::from_nanos))
-            }
-        }
+        let own = || {
+            config
+                .metadata
+                .get(AFTER_KEY)
+                .and_then(|text| parse_age(text))
+        };
+        may_archive(config).then(|| own().unwrap_or(self.rules().after))
     }
 
-    /// Records that a group needs its archived data on the local disk to continue.
-    pub(crate) fn keep_home(&self, group: u64) {
-        self.homebound.lock().insert(group);
+    /// Records that a group needs an archived message on the local disk to continue.
+    pub(crate) fn note_needed(&self, group: u64, seq: u64) {
+        self.needed.lock().entry(group).or_default().insert(seq);
     }
 
-    pub(crate) fn is_homebound(&self, group: u64) -> bool {
-        self.homebound.lock().contains(&group)
+    pub(crate) fn needed(&self, group: u64) -> Option<BTreeSet<u64>> {
+        self.needed.lock().get(&group).cloned()
+    }
+
+    /// Asks for a pass of this group before its next regular one.
+    pub(crate) fn request_pass(&self, group: u64) {
+        self.urgent.lock().insert(group);
+        self.has_urgent.notify_one();
+    }
+
+    /// Waits until passes are requested, and returns their groups.
+    pub async fn requested_passes(&self) -> BTreeSet<u64> {
+        self.has_urgent.notified().await;
+        std::mem::take(&mut self.urgent.lock())
     }
 
     /// Asks for a cleanup that includes this folder.
@@ -402,6 +408,9 @@ mod tests {
         };
         assert_eq!(after(None), Some(day));
         assert_eq!(after(Some("90m")), Some(Duration::from_secs(90 * 60)));
+        assert_eq!(after(Some("30d")), Some(30 * day));
+        assert_eq!(after(Some("1d12h")), Some(day + day / 2));
+        assert_eq!(after(Some("0.5d")), Some(day / 2));
         assert_eq!(after(Some("soon")), Some(day));
         assert_eq!(after(Some("never")), None);
         let counter = StreamConfig {

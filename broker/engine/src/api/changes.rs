@@ -18,7 +18,9 @@ use jetstream::config::{
 };
 use jetstream::consumer::config::check_consumers;
 use jetstream::{ApiError, StreamConfig, level};
+use replicas::archive::{AFTER_KEY, check_after, may_archive};
 use replicas::env::Env;
+use replicas::level::Level;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::rpc;
@@ -142,6 +144,7 @@ impl StreamChanges {
                 false => Err(ApiError::STREAM_NAME_EXIST),
             };
         }
+        check_after(&config, None)?;
         admission::check(
             &self.env,
             &self.registry,
@@ -163,9 +166,9 @@ impl StreamChanges {
         if !self.meta.is_leader() {
             return Outcome::Silent;
         }
-        let (mut checked, mut ranking) = (None, None);
+        let (mut checked, mut ranking, mut fits) = (None, None, false);
         for _ in 0..UPDATE_TRIES {
-            match self.propose_update(job, request, checked.as_ref(), ranking.as_deref()) {
+            match self.propose_update(job, request, checked.as_ref(), ranking.as_deref(), fits) {
                 Ok(Update::Proposed(outcome)) => return outcome,
                 Ok(Update::LimitsConsumers(stream, limits)) => {
                     if let Some(refusal) = self.check_consumers_of(&stream, &limits).await {
@@ -173,6 +176,10 @@ impl StreamChanges {
                     }
                     checked = Some(limits);
                 }
+                Ok(Update::LeavesArchive(stream)) => match self.check_space_for(&stream).await {
+                    Ok(()) => fits = true,
+                    Err(refusal) => return refusal.into(),
+                },
                 Ok(Update::DropsReplicas(stream)) => {
                     ranking = Some(self.by_progress(&stream).await);
                 }
@@ -183,7 +190,7 @@ impl StreamChanges {
     }
 
     /// Proposes an update. `checked` are limits that all of the stream's consumers are known to satisfy. `ranking`
-    /// lists the stream's replicas, best first.
+    /// lists the stream's replicas, best first. `fits` if their volumes have space for its archived messages.
     fn propose_update(
         &self,
 
@@ -191,6 +198,7 @@ impl StreamChanges {
         request: &ApiRequest<'_>,
         checked: Option<&ConsumerLimits>,
         ranking: Option<&[NodeId]>,
+        fits: bool,
     ) -> Result<Update, ApiError> {
         let (config, pedantic) = checked_config(job, request)?;
         let mut plan = self.meta.plan();
@@ -224,6 +232,11 @@ impl StreamChanges {
             &config,
             before,
         )?;
+        check_after(&config, before)?;
+        if !fits && self.env.archive.is_some() && may_archive(&old.config) && !may_archive(&config)
+        {
+            return Ok(Update::LeavesArchive(Box::new(old)));
+        }
         let limits = &config.consumer_limits;
         if *limits != old.config.consumer_limits && checked != Some(limits) {
             return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
@@ -268,6 +281,34 @@ impl StreamChanges {
             reply: Some(job.reply_to()),
         };
         Ok(Update::Proposed(propose(&mut plan, &command)))
+    }
+
+    /// Checks that the volume of each replica that answers has space for the stream's archived messages.
+    async fn check_space_for(&self, stream: &Assignment) -> Result<(), ApiError> {
+        let (peers, group) = (&*self.env.peers, stream.group);
+        let ask = async |node| match node == self.env.node() {
+            true => Some(missing_space(&self.registry, group)),
+            false => rpc::call(peers, node, &rpc::MissingSpace { group }, RPC_TIMEOUT).await,
+        };
+        let online = Vec::from_iter(stream.holders().filter(|node| peers.is_online(*node)));
+        let answers = futures::future::join_all(online.into_iter().map(ask)).await;
+        match answers.into_iter().flatten().max() {
+            None if self.env.level.get() >= Level::V5 => Err(ApiError::CLUSTER_NOT_AVAIL),
+            None | Some(0) => Ok(()),
+            Some(bytes) => {
+                let error = ApiError::STORAGE_RESOURCES_EXCEEDED;
+                let description = format!(
+                    "{}: schedules, delete markers and \"{AFTER_KEY}: never\" need all archived messages on disk, \
+                     and a replica's volume lacks {} MiB for that",
+                    error.description,
+                    bytes.div_ceil(1 << 20)
+                );
+                Err(ApiError {
+                    description: description.into(),
+                    ..error
+                })
+            }
+        }
     }
 
     /// Checks the existing consumers against the stream's new consumer limits. If this server has no replica of the
@@ -367,6 +408,17 @@ enum Update {
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
     /// The change drops replicas, so the stream's leader must first report which are current.
     DropsReplicas(Box<Assignment>),
+    /// The change brings the archived messages back, so the replicas must first confirm that they have space.
+    LeavesArchive(Box<Assignment>),
+}
+
+/// The bytes that this server's volume lacks for the archived messages of its replica of a group.
+pub fn missing_space(registry: &Registry, group: u64) -> u64 {
+    registry.of_group(group).map_or(0, |local| {
+        let all = registry.all();
+        let others = all.iter().filter(|it| !Arc::ptr_eq(it, &local));
+        replicas::replica::archive::missing_bytes(&local.replica, others.map(|it| &*it.replica))
+    })
 }
 
 /// Checks the consumers of the local replica against new limits.

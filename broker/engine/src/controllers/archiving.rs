@@ -4,17 +4,17 @@ pub(crate) mod claim;
 mod cleanup;
 mod proof;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, LocalMember, Registry, Servers};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::env::Env;
 use replicas::replica::{Replica, archive};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::recovery::standalone;
 
@@ -25,6 +25,11 @@ const PASSES_PER_AGE: u32 = 20;
 const CONCURRENT_STREAMS: usize = 4;
 /// The delay after a failure doubles from [`INTERVAL_MIN`] up to this.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// The time between two checks of the free space, and its increase for each replica that a shortage makes them visit.
+const SPACE_INTERVAL: Duration = Duration::from_millis(100);
+const SPACE_INTERVAL_PER_REPLICA: Duration = Duration::from_micros(100);
+const SHORTAGE_LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// When work that has failed is tried again.
 #[derive(Clone, Copy)]
@@ -77,6 +82,7 @@ impl Archiver {
         let owners = self.owners();
         tokio::join!(
             proof::Prover::new(&self, &archive, owners).run(),
+            self.watch_space(),
             self.run_passes(&archive, owners),
             self.cleanup.run(&archive, owners)
         );
@@ -101,18 +107,50 @@ impl Archiver {
         }
     }
 
-    /// Runs a pass for every replica at each interval. In between, it runs passes for the replicas that have work left.
+    /// Requests passes while the volume is short of space.
+    async fn watch_space(&self) {
+        let mut next_log = Instant::now();
+        loop {
+            sleep(SPACE_INTERVAL).await;
+            if archive::spare_bytes(&self.env) > 0 {
+                continue;
+            }
+            if next_log <= Instant::now() {
+                next_log = Instant::now() + SHORTAGE_LOG_INTERVAL;
+                tracing::warn!(
+                    "the volume is short of space; archiving segments regardless of their age"
+                );
+            }
+            let locals = self.registry.all();
+            let pause = SPACE_INTERVAL_PER_REPLICA * locals.len() as u32;
+            let report = |local: Arc<replicas::leader::LocalStream>| async move {
+                archive::report_shortage(&local.replica).await;
+            };
+            futures::stream::iter(locals)
+                .for_each_concurrent(CONCURRENT_STREAMS, report)
+                .await;
+            sleep(pause).await;
+        }
+    }
+
+    /// Runs a pass for every replica at each interval. In between, it runs passes for the replicas that have work left
+    /// or have requested one.
     async fn run_passes(&self, archive: &Archive, owners: Owners) {
-        let (mut backoffs, mut unfinished) = (BTreeMap::<u64, Backoff>::new(), Vec::new());
+        let (mut backoffs, mut unfinished) =
+            (BTreeMap::<u64, Backoff>::new(), BTreeSet::<u64>::new());
         let mut next_round = Instant::now() + interval(archive);
         loop {
-            let mut locals = Vec::from_iter(
-                unfinished
-                    .drain(..)
-                    .filter_map(|group| self.registry.of_group(group)),
-            );
-            if locals.is_empty() || next_round <= Instant::now() {
-                sleep_until(next_round).await;
+            let requested = match unfinished.is_empty() {
+                true => timeout_at(next_round, archive.requested_passes())
+                    .await
+                    .ok(),
+                false => archive.requested_passes().now_or_never(),
+            };
+            unfinished.extend(requested.unwrap_or_default());
+            let groups = std::mem::take(&mut unfinished).into_iter();
+            let mut locals =
+                Vec::from_iter(groups.filter_map(|group| self.registry.of_group(group)));
+            if next_round <= Instant::now() {
                 (locals, next_round) = (self.registry.all(), Instant::now() + interval(archive));
                 backoffs.retain(|group, _| self.registry.of_group(*group).is_some());
             }

@@ -72,6 +72,15 @@ impl Engine {
             Request::ReportSpace(rpc) => {
                 rpc.reply(usage::space(&cluster.env, &cluster.registry, &rpc.groups))
             }
+            Request::ReportShortage(rpc) => {
+                if let Some(local) = local(rpc.group) {
+                    archive::note_follower_shortage(&local.replica);
+                }
+                rpc.reply(())
+            }
+            Request::MissingSpace(rpc) => {
+                rpc.reply(api::missing_space(&cluster.registry, rpc.group))
+            }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,
                 &rpc.account,

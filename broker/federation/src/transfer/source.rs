@@ -215,7 +215,8 @@ impl<'a> Session<'a> {
             let begin = Action::Restore(Restore::Begin { first_seq });
             self.send(vec![encode_action(begin)]).await?;
         }
-        let bytes_max = MAX_BATCH_BYTES / 2;
+        let limits = local.replica.env.consensus.limits();
+        let bytes_max = MAX_BATCH_BYTES.min(limits.command_bytes_max) / 2;
         while sent_seq < state.last_seq {
             let messages = match local
                 .replica

@@ -52,6 +52,7 @@ async fn apply(replica: &Replica, commands: Vec<Bytes>) -> Reply {
             Ok(action @ (Action::Restore(_) | Action::RememberIds(_))) => action,
             _ => return Reply::Refused("the target cannot read the copy".into()),
         };
+        replica.pace_copying().await;
         if let Err(reason) = replica.check_copying() {
             replica.memory_share().refuse(reason, 1);
             return Reply::Refused(

@@ -161,6 +161,10 @@ rpcs! {
     "disk_delay": DiskDelay {} -> Option<Duration>;
     /// The callee's free space, and the size of its replicas of these groups. Only from feature level 3.
     "space": ReportSpace { groups: Vec<u64> } -> Space;
+    /// Tells a stream's leader that the caller needs the space of its finished segments. Only from feature level 5.
+    "shortage": ReportShortage { group: u64 } -> ();
+    /// The bytes that the callee's volume lacks for the stream's archived messages. Servers below level 5 do not support this.
+    "missing_space": MissingSpace { group: u64 } -> u64;
     /// Checks a stream's existing consumers against new limits.
     "consumer_limits": CheckConsumerLimits {
         account: String,

@@ -11,6 +11,7 @@ pub mod lost;
 mod own;
 mod probe;
 mod share;
+mod space;
 mod strays;
 pub mod survey;
 
@@ -28,6 +29,7 @@ use messages::{Compression, Uploaded};
 pub use own::find_strays;
 use parking_lot::Mutex;
 pub(super) use probe::Sharing;
+pub use space::{missing_bytes, note_follower_shortage, report_shortage, spare_bytes};
 use tokio::time::{Instant, timeout};
 
 use super::Replica;
@@ -55,6 +57,7 @@ pub struct Archiving {
     fetching: tokio::sync::Mutex<()>,
     /// After a failed download, the time of the next attempt.
     retry_at: Mutex<Option<Instant>>,
+    shortage: Mutex<space::Shortage>,
     pub(super) sharing: Mutex<Sharing>,
 }
 
@@ -108,7 +111,6 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
     if replica.failure().is_some() || replica.is_merging() {
         return Ok(false);
     }
-    let group = replica.assignment.read().group;
     let after = replica.read(|machine| archive.after(machine.config()));
     let mut pass = Pass {
         replica,
@@ -116,7 +118,7 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         memory: &mut *replica.files.archiving.memory.lock().await,
         owners,
         after,
-        keeps_all: after.is_none() || archive.is_homebound(group),
+        keeps_all: after.is_none(),
         is_current: false,
         verified: None,
         has_more: false,
@@ -130,6 +132,8 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         pass.collect().await,
         pass.resolve_losses().await,
     ];
+    let has_failed = outcomes.iter().any(Result::is_err) || !archive.ownership.is_proven();
+    space::end_pass(replica, has_failed);
     if replica.has_ended() {
         // An upload may have ended after the replica's folder was emptied.
         note_leftovers(replica);
@@ -223,7 +227,8 @@ impl Pass<'_> {
     async fn return_segments(&mut self) -> Result<(), ArchiveError> {
         let replica = self.replica;
         for _ in 0..SEGMENTS_PER_STAGE {
-            let work = replica.read(|machine| machine.store().next_return(self.keeps_all));
+            let wants_all = self.keeps_all && spare_bytes(&replica.env) > 0;
+            let work = replica.read(|machine| machine.store().next_return(wants_all));
             let Some(work) = work.filter(|_| !replica.is_full()) else {
                 return Ok(());
             };
@@ -253,7 +258,10 @@ impl Pass<'_> {
             return Ok(());
         };
         let after_ns = i64::try_from(after.as_nanos()).unwrap_or(i64::MAX);
-        let before_ns = self.replica.env.now_ns().saturating_sub(after_ns);
+        let before_ns = match space::is_urgent(self.replica) {
+            true => i64::MAX,
+            false => self.replica.env.now_ns().saturating_sub(after_ns),
+        };
         let may_share =
             self.replica.env.level.get() >= Level::V4 || self.table(ObjectTable::is_open);
         // A full disk accepts no log entry, and a replica's own objects need none. They are converted to shared objects

@@ -107,9 +107,9 @@ impl Observer for Outcome<'_> {
             }
             Failure::Apply(ref error @ ApplyError::Store(ref cause)) => {
                 match (cause, &replica.env.archive) {
-                    // The replica is reopened with all its messages on the local disk.
-                    (messages::Error::Archived { .. }, Some(archive)) => {
-                        archive.keep_home(replica.assignment.read().group);
+                    // The replica is reopened with this message on the local disk.
+                    (messages::Error::Archived { seq }, Some(archive)) => {
+                        archive.note_needed(replica.assignment.read().group, *seq);
                     }
                     (
                         messages::Error::Damaged { seq } | messages::Error::Unreadable { seq, .. },

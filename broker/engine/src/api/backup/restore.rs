@@ -389,7 +389,8 @@ impl<'a> Session<'a> {
         self.message_bytes += message.message.size();
         self.messages.push(message);
         let is_full = self.messages.len() >= MAX_BATCH_MESSAGES;
-        match is_full || self.message_bytes >= MAX_BATCH_BYTES {
+        let limits = self.local.replica.env.consensus.limits();
+        match is_full || self.message_bytes >= MAX_BATCH_BYTES.min(limits.command_bytes_max / 2) {
             true => self.flush().await,
             false => Ok(()),
         }
@@ -403,8 +404,9 @@ impl<'a> Session<'a> {
         }
         let env = &self.local.replica.env;
         let schedules = self.restoring.schedules(&messages, env.now_ns());
-        self.settle(IN_FLIGHT_BYTES_MAX.saturating_sub(bytes))
-            .await?;
+        let bytes_max = IN_FLIGHT_BYTES_MAX.min(env.consensus.limits().command_bytes_max);
+        self.settle(bytes_max.saturating_sub(bytes)).await?;
+        self.local.replica.pace_copying().await;
         let outcome = propose(&self.local.replica, Restore::Messages(messages)).await?;
         self.in_flight.push_back((bytes, outcome));
         match schedules {

@@ -378,7 +378,7 @@ impl Source {
         Some(copied)
     }
 
-    /// Proposes the waiting batches. Returns false if the source must wait for its next turn.
+    /// Proposes the waiting batches. Returns false if the source must wait for its next turn or the archive.
     fn propose(&mut self, replica: &Replica) -> bool {
         // The log's overhead for the messages must fit into the command too.
         let mut max_bytes = replica.env.consensus.limits().command_bytes_max / 2;
@@ -390,6 +390,9 @@ impl Source {
         max_bytes = max_bytes.min((headroom / 16).max(SMALL_BATCH_BYTES));
         let window = (headroom / 4).max(8 * SMALL_BATCH_BYTES) as u64;
         while self.in_flight.len() < MAX_IN_FLIGHT {
+            if self.copier.waiting_bytes() > 0 && replica.delays_copying() {
+                return false;
+            }
             // The account's sources share the window, but a stuck one must not stop the others.
             match (share.used(Purpose::Copies) < window, self.in_flight.len()) {
                 (true, _) => {}

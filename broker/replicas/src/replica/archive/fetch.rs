@@ -19,16 +19,21 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const READS_MAX: usize = 8;
 
 impl Replica {
-    /// Downloads all archived segments before the replica continues, if it needs them.
+    /// Before a replica continues that could not apply a command: downloads the messages that it lacked, and as many
+    /// other segments as fit. The oldest come first, because they expire next.
     pub async fn come_home(&self) -> Result<(), ArchiveError> {
         let group = self.assignment.read().group;
-        if let Some(archive) = self
-            .env
-            .archive
-            .as_deref()
-            .filter(|it| it.is_homebound(group))
+        if let Some(archive) = self.env.archive.as_deref()
+            && let Some(needed) = archive.needed(group)
         {
-            while let Some(work) = self.read(|machine| machine.store().next_return(true)) {
+            for seq in needed {
+                if let Some(work) = self.read(|machine| machine.store().download(seq)) {
+                    restore(self, archive, work).await?;
+                }
+            }
+            while super::spare_bytes(&self.env) > 0
+                && let Some(work) = self.read(|machine| machine.store().next_return(true))
+            {
                 restore(self, archive, work).await?;
             }
         }

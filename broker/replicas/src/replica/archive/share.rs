@@ -56,7 +56,7 @@ impl Pass<'_> {
             };
             let shared = shared.await;
             moved += usize::from(self.unless_unreadable(shared)? == Some(true));
-            if moved == SEGMENTS_PER_STAGE {
+            if super::space::ends_stage(replica, moved) {
                 self.has_more = true;
                 break;
             }

@@ -1,0 +1,134 @@
+//! Keeps a stream that is larger than its volume from filling it.
+//!
+//! A part of the volume is headroom. Once that is in use, finished segments are archived whatever their age, copies
+//! into the stream wait for that, and no segment returns from the archive unless it must.
+
+use std::time::Duration;
+
+use messages::Place;
+use tokio::time::{Instant, sleep};
+
+use super::SEGMENTS_PER_STAGE;
+use crate::archive::may_archive;
+use crate::env::Env;
+use crate::level::Level;
+use crate::peer::rpc;
+use crate::replica::Replica;
+
+/// The headroom is the volume's size divided by this, up to the maximum.
+const VOLUME_PER_HEADROOM: u64 = 4;
+const HEADROOM_BYTES_MAX: u64 = 2 << 30;
+/// The segments after which an urgent pass frees their files.
+const SEGMENTS_PER_URGENT_STAGE: usize = 4;
+/// How long a follower's report of a shortage holds.
+const REPORT_LIFETIME: Duration = Duration::from_millis(250);
+/// The longest wait of one batch of a copy. So clients do not time out, and a copy that fits needs no working archive.
+const COPY_DELAY_MAX: Duration = Duration::from_secs(1);
+const COPY_POLL: Duration = Duration::from_millis(20);
+
+#[derive(Default)]
+pub(super) struct Shortage {
+    /// When a follower last reported that it is short of space.
+    reported_at: Option<Instant>,
+    /// Since when the next batch of a copy has waited.
+    delayed_since: Option<Instant>,
+    has_last_pass_failed: bool,
+}
+
+/// The free space beyond the headroom; unlimited if the volume's size is not known.
+pub fn spare_bytes(env: &Env) -> u64 {
+    let space = env.fs.space(&env.options.store_dir).ok();
+    space.filter(|it| it.total > 0).map_or(u64::MAX, |it| {
+        let headroom = HEADROOM_BYTES_MAX.min(it.total / VOLUME_PER_HEADROOM);
+        it.free.saturating_sub(headroom)
+    })
+}
+
+/// The space that this server lacks for the archived messages of `replica`. Those of its `other` replicas that are
+/// returning from the archive count too.
+pub fn missing_bytes<'a>(replica: &Replica, others: impl Iterator<Item = &'a Replica>) -> u64 {
+    let archived =
+        |it: &Replica| it.read(|machine| machine.store().archived().0.min(machine.store().bytes()));
+    let returning = others.filter(|it| !may_archive(&it.assignment.read().config));
+    match archived(replica) {
+        0 => 0,
+        own => {
+            (own + returning.map(archived).sum::<u64>()).saturating_sub(spare_bytes(&replica.env))
+        }
+    }
+}
+
+/// Whether a pass would free space on this server.
+fn can_free_space(replica: &Replica) -> bool {
+    replica.read(|machine| {
+        let store = machine.store();
+        may_archive(machine.config())
+            && (store.awaits_checkpoint()
+                || store.next_segment(0..=u64::MAX, Place::Disk).is_some())
+    })
+}
+
+/// Whether this server or a follower needs the space of the stream's finished segments.
+pub(super) fn is_urgent(replica: &Replica) -> bool {
+    let reported_at = replica.files.archiving.shortage.lock().reported_at;
+    reported_at.is_some_and(|at| at.elapsed() < REPORT_LIFETIME)
+        || spare_bytes(&replica.env) == 0 && can_free_space(replica)
+}
+
+/// Whether a stage that has moved this many segments must end.
+pub(super) fn ends_stage(replica: &Replica, moved: usize) -> bool {
+    moved == SEGMENTS_PER_STAGE || moved >= SEGMENTS_PER_URGENT_STAGE && is_urgent(replica)
+}
+
+pub(super) fn end_pass(replica: &Replica, has_failed: bool) {
+    replica.files.archiving.shortage.lock().has_last_pass_failed = has_failed;
+}
+
+/// On a server without spare space: requests a pass if that would help, here and from the leader, which uploads.
+pub async fn report_shortage(replica: &Replica) {
+    let (env, group) = (&replica.env, replica.assignment.read().group);
+    let Some(archive) = env.archive.as_ref().filter(|_| can_free_space(replica)) else {
+        return;
+    };
+    archive.request_pass(group);
+    // A follower that cannot use the archive must not slow the others.
+    let is_working = !replica.files.archiving.shortage.lock().has_last_pass_failed;
+    if is_working
+        && env.level.get() >= Level::V5
+        && let Some(leader) = replica.leader().filter(|it| *it != env.node())
+    {
+        let report = rpc::ReportShortage { group };
+        rpc::call(&*env.peers, leader, &report, REPORT_LIFETIME).await;
+    }
+}
+
+pub fn note_follower_shortage(replica: &Replica) {
+    if let Some(archive) = &replica.env.archive {
+        replica.files.archiving.shortage.lock().reported_at = Some(Instant::now());
+        archive.request_pass(replica.assignment.read().group);
+    }
+}
+
+impl Replica {
+    /// Whether the next batch from a backup or another stream must wait for the archive. The wait counts as the
+    /// account's backpressure.
+    pub(crate) fn delays_copying(&self) -> bool {
+        let is_urgent = self.env.archive.is_some() && is_urgent(self);
+        let delayed_since = &mut self.files.archiving.shortage.lock().delayed_since;
+        if is_urgent && delayed_since.get_or_insert_with(Instant::now).elapsed() < COPY_DELAY_MAX {
+            return true;
+        }
+        if let Some(since) = delayed_since.take() {
+            self.memory_share()
+                .add_paused(since.elapsed().min(COPY_DELAY_MAX));
+        }
+        false
+    }
+
+    /// Waits until the next batch of a restore or a move may be proposed.
+    pub async fn pace_copying(&self) {
+        while self.delays_copying() {
+            sleep(COPY_POLL).await;
+        }
+    }
+}
