@@ -130,6 +130,8 @@ pub enum Outcome {
         response: Vec<u8>,
         work: BoxFuture<'static, ()>,
     },
+    /// The outcome needs a long wait, which must not delay the stream's other requests.
+    Deferred(BoxFuture<'static, Outcome>),
     /// This server does not respond now. Another server responds, or this one does later.
     Silent,
     /// Another cluster answers.
@@ -256,6 +258,11 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     if !matches!(outcome, Outcome::Silent) {
         api.router.proposed.take(&job.account, &job.reply);
     }
+    conclude(api, job, request.verb, outcome);
+}
+
+/// Sends and reports the response to a request.
+fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
     let mut work = None;
     let mut consumer_lock = None;
     let mut is_refused = false;
@@ -265,12 +272,28 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         if let Some(reason) = admission::limit_behind(error, env.wal.is_full()) {
             env.memory.pool.share(&job.account).refuse(reason, 1);
         }
-        (Vec::new(), api::refuse(request.verb.response_name(), error))
+        (Vec::new(), api::refuse(verb.response_name(), error))
     };
     let (headers, response) = match outcome {
         Outcome::Silent | Outcome::Relayed => return,
-        Outcome::Leaderless if lookup::may_wait(request.verb) => {
+        Outcome::Leaderless if lookup::may_wait(verb) => {
             return api.router.forward(job);
+        }
+        Outcome::Deferred(outcome) => {
+            let (tasks, api) = (&api.cluster.tasks, api.clone());
+            let memory = api
+                .cluster
+                .env
+                .memory
+                .pool
+                .share(&job.account)
+                .holding(budget::Purpose::Queues);
+            memory.set((job.headers.len() + job.payload.len()) as u64);
+            return tasks.spawn_as("api", async move {
+                let outcome = outcome.await;
+                conclude(&api, job, verb, outcome);
+                drop(memory);
+            });
         }
         Outcome::Response(response) => (Vec::new(), response),
         Outcome::Consumer {
@@ -293,7 +316,7 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
         Outcome::RefusedWith(error, headers) => (headers, refuse(&error).1),
     };
     // Reading a stream's content is not administration, so it is neither counted nor audited.
-    let is_read = matches!(request.verb, Verb::StreamMsgGet | Verb::StreamSessions) && !is_refused;
+    let is_read = matches!(verb, Verb::StreamMsgGet | Verb::StreamSessions) && !is_refused;
     if !is_read {
         api.accounts.count_request(&job.account, is_refused);
     }

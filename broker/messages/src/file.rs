@@ -23,7 +23,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -70,8 +70,8 @@ mod unreadable;
 mod tests;
 
 pub use archive::{
-    Archival, Assembly, Download, Downloaded, ObjectWriter, Place, Reference, SegmentCopy, Upload,
-    Uploaded, Uploading, object_seqs,
+    Archival, Assembly, Download, Downloaded, Excerpt, ObjectWriter, Place, Reference, SegmentCopy,
+    Upload, Uploaded, Uploading, object_seqs,
 };
 pub use backlog::Backlog;
 pub use checkpoint::{Checkpoint, Checkpointed, PendingIndexes};
@@ -185,6 +185,8 @@ pub struct FileRecords {
     unused_objects: Vec<String>,
     /// Downloaded copies by the id of their archived block. Each is read as a block of its own, since its frames may differ.
     copies: Mutex<BTreeMap<u64, Arc<Block<Segment>>>>,
+    /// Archived messages that were downloaded without their segment.
+    excerpts: Mutex<BTreeMap<u64, Weak<StoredMessage>>>,
     /// Files were created since the directory was last synced.
     names_changed: bool,
     /// The bytes that the next checkpoint will delete, and the bytes that the checkpoint after it will delete.
@@ -240,6 +242,7 @@ impl FileRecords {
             left_objects: Vec::new(),
             unused_objects: Vec::new(),
             copies: Mutex::default(),
+            excerpts: Mutex::default(),
             names_changed: false,
             doomed_bytes: [0; 2],
         }
@@ -420,6 +423,11 @@ impl Records for FileRecords {
         let in_tail = self.is_in_tail(block, found);
         if !in_tail && self.damaged.lock().contains(&seq) {
             return Err(Error::Damaged { seq });
+        }
+        if block.data.archived.is_some()
+            && let Some(message) = self.excerpts.lock().get(&seq).and_then(Weak::upgrade)
+        {
+            return Ok(StoredMessage::clone(&message));
         }
         let bytes = match self.raw_record(index, found) {
             Err(Error::Io(error)) if segment::means_missing(&error) => Bytes::new(),

@@ -37,9 +37,9 @@ pub use cold::{ColdRead, Loaded, collect_cold, without_waiting};
 pub use error::Error;
 pub use file::NewFile;
 pub use file::{
-    Archival, Assembly, Backlog, Checkpoint, Checkpointed, Download, Downloaded, FileOptions,
-    FileStore, ObjectWriter, Orphans, PendingIndexes, Place, ReadCache, Reference, Repack,
-    Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
+    Archival, Assembly, Backlog, Checkpoint, Checkpointed, Download, Downloaded, Excerpt,
+    FileOptions, FileStore, ObjectWriter, Orphans, PendingIndexes, Place, ReadCache, Reference,
+    Repack, Repacked, Rewrite, Rewritten, SegmentCopy, Upload, Uploaded, Uploading, is_repacked,
     object_seqs,
 };
 pub use filters::Filters;

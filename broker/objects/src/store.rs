@@ -124,6 +124,15 @@ impl Store {
         self.read(name, GetOptions::default()).await
     }
 
+    /// Reads a part of an object. The range may end beyond the object's end.
+    pub async fn get_range(&self, name: &str, range: std::ops::Range<u64>) -> io::Result<Bytes> {
+        let options = GetOptions {
+            range: Some(range.into()),
+            ..GetOptions::default()
+        };
+        self.read(name, options).await
+    }
+
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
         let options = GetOptions {
             head: true,

@@ -9,6 +9,7 @@ mod settings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -40,6 +41,15 @@ pub trait ObjectStorage: Send + Sync {
         Box::pin(self.get(name).map(|read| match read {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             read => read.map(|_| true),
+        }))
+    }
+
+    /// Reads a part of an object. The range may end beyond the object's end.
+    fn get_range(&self, name: String, range: Range<u64>) -> BoxFuture<'static, io::Result<Bytes>> {
+        Box::pin(self.get(name).map(move |read| {
+            let content = read?;
+            let [start, end] = [range.start, range.end].map(|at| content.len().min(at as usize));
+            Ok(content.slice(start..end))
         }))
     }
 
@@ -75,6 +85,8 @@ pub struct Archive {
     storage: Arc<dyn ObjectStorage>,
     rules: RwLock<Rules>,
     copies: Mutex<Copies>,
+    /// Held from making space for a copy until it is in the cache, so that concurrent downloads keep to the limit.
+    pub(crate) caching: tokio::sync::Mutex<()>,
     counts: Counts,
     /// The archived messages that each group has needed to apply a command since the server started.
     needed: Mutex<BTreeMap<u64, BTreeSet<u64>>>,
@@ -121,6 +133,8 @@ pub enum ArchiveError {
     None,
     #[error("object storage: {0}")]
     Storage(#[from] io::Error),
+    #[error("the archive did not deliver the message in time")]
+    Timeout,
     #[error("archived object {0} is corrupt")]
     Damaged(String),
     #[error(transparent)]
@@ -155,6 +169,7 @@ impl Archive {
             storage,
             rules: RwLock::new(rules),
             copies: Mutex::default(),
+            caching: tokio::sync::Mutex::default(),
             counts: Counts::default(),
             needed: Mutex::default(),
             urgent: Mutex::default(),
@@ -260,6 +275,22 @@ impl Archive {
         self.count(&self.counts.downloads, read)
     }
 
+    /// Reads a part of an object. A failure is not counted, because the caller then reads all of it.
+    pub(crate) async fn get_range(
+        &self,
+        folder: Folder,
+        object: &str,
+        range: Range<u64>,
+    ) -> Option<Bytes> {
+        let read = self
+            .storage
+            .get_range(folder.path(object), range)
+            .await
+            .ok()?;
+        self.counts.downloads.fetch_add(1, Ordering::Relaxed);
+        Some(read)
+    }
+
     pub(crate) async fn has_any(&self, paths: Vec<String>) -> Result<bool, ArchiveError> {
         for path in paths {
             if self.count_failure(self.storage.exists(path).await)? {
@@ -326,14 +357,17 @@ impl Archive {
         copies.bytes += size_bytes;
     }
 
-    /// Evicts the oldest copies until `needed_bytes` more fit. The cache may exceed neither its configured limit nor
-    /// the free space that it leaves on the volume.
+    /// The cache may exceed neither its configured limit nor the free space that it leaves on the volume.
+    pub(crate) fn cache_limit_bytes(&self, free_bytes: u64) -> u64 {
+        let by_volume = free_bytes.midpoint(self.copies.lock().bytes);
+        self.rules().max_cache_bytes.min(by_volume)
+    }
+
+    /// Evicts the oldest copies until `needed_bytes` more fit.
     pub fn trim_cache(&self, needed_bytes: u64, free_bytes: u64) {
-        let mut given_up = Vec::new();
+        let (mut given_up, limit_bytes) = (Vec::new(), self.cache_limit_bytes(free_bytes));
         {
             let mut copies = self.copies.lock();
-            let by_volume = free_bytes.midpoint(copies.bytes);
-            let limit_bytes = self.rules().max_cache_bytes.min(by_volume);
             while copies.bytes + needed_bytes > limit_bytes
                 && let Some((replica, seq, size_bytes)) = copies.list.pop_front()
             {

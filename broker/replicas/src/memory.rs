@@ -31,6 +31,8 @@ const POOL_PER_DOWNLOADS: u64 = 4;
 /// leave memory for state.
 const POOL_PER_TRANSFER_CHARGE: u64 = 11;
 const TRANSFERS_MAX: u64 = 16;
+/// The semaphore permits of one transfer. The download of a part of an object takes fewer.
+const TRANSFER_UNITS: u64 = 64;
 /// The pseudo-account to which transfers are charged, so that slow object storage does not make a tenant's publishers wait.
 const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
@@ -50,8 +52,8 @@ pub struct Memory {
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
     /// Separate from the permits for downloads, because an upload may have to wait for a download.
-    uploads: Semaphore,
-    downloads: Semaphore,
+    uploads: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
     /// The accounts that were short of memory on this server at the last check.
     watched: Mutex<BTreeMap<String, Arc<Share>>>,
     pub has_watched: Notify,
@@ -64,7 +66,10 @@ impl Memory {
     pub fn new(pool: Arc<Pool>, cache_account: &str, read_cache: ReadCache) -> Memory {
         let limit = pool.limit();
         let slots = |part: u64| {
-            Semaphore::new((limit / part / TRANSFER_BYTES).clamp(1, TRANSFERS_MAX) as usize)
+            let units = limit / part / (TRANSFER_BYTES / TRANSFER_UNITS);
+            Arc::new(Semaphore::new(
+                units.clamp(TRANSFER_UNITS, TRANSFERS_MAX * TRANSFER_UNITS) as usize,
+            ))
         };
         Memory {
             uploads: slots(POOL_PER_UPLOADS),
@@ -152,28 +157,40 @@ impl Memory {
     }
 
     /// Waits until an object may be written or verified. Its memory is charged until the result is dropped.
-    pub(crate) async fn admit_upload(&self) -> (SemaphorePermit<'_>, Holding) {
-        self.admit_transfer(&self.uploads).await
+    pub(crate) async fn admit_upload(&self) -> (OwnedSemaphorePermit, Holding) {
+        self.admit_transfer(&self.uploads, TRANSFER_UNITS).await
     }
 
     /// Waits until a segment may be downloaded.
-    pub(crate) async fn admit_download(&self) -> (SemaphorePermit<'_>, Holding) {
-        self.admit_transfer(&self.downloads).await
+    pub(crate) async fn admit_download(&self) -> (OwnedSemaphorePermit, Holding) {
+        self.admit_transfer(&self.downloads, TRANSFER_UNITS).await
+    }
+
+    /// Waits until a part of an object may be downloaded and decoded.
+    pub(crate) async fn admit_excerpt(&self, bytes: u64) -> (OwnedSemaphorePermit, Holding) {
+        let units = (2 * bytes).div_ceil(TRANSFER_BYTES / TRANSFER_UNITS);
+        self.admit_transfer(&self.downloads, units.min(TRANSFER_UNITS))
+            .await
     }
 
     /// The wait for a slot counts as backpressure on [`ARCHIVE_ACCOUNT`].
-    async fn admit_transfer<'a>(&self, slots: &'a Semaphore) -> (SemaphorePermit<'a>, Holding) {
+    async fn admit_transfer(
+        &self,
+        slots: &Arc<Semaphore>,
+        units: u64,
+    ) -> (OwnedSemaphorePermit, Holding) {
         let (share, since) = (self.pool.share(ARCHIVE_ACCOUNT), Instant::now());
-        let permit = match slots.try_acquire() {
+        let permit = match slots.clone().try_acquire_many_owned(units as u32) {
             Ok(permit) => permit,
             Err(_) => {
-                let permit = slots.acquire().await;
+                let permit = slots.clone().acquire_many_owned(units as u32).await;
                 share.add_paused(since.elapsed());
                 permit.expect("the semaphore is never closed")
             }
         };
         let memory = share.holding(Purpose::Queues);
-        memory.set(TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE));
+        let bytes = TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE);
+        memory.set(bytes * units / TRANSFER_UNITS);
         (permit, memory)
     }
 

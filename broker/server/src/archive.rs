@@ -70,6 +70,15 @@ impl ObjectStorage for Objects {
         Box::pin(async move { store.get(&name).await })
     }
 
+    fn get_range(
+        &self,
+        name: String,
+        range: std::ops::Range<u64>,
+    ) -> BoxFuture<'static, io::Result<Bytes>> {
+        let store = self.0.clone();
+        Box::pin(async move { store.get_range(&name, range).await })
+    }
+
     fn delete(&self, name: String) -> BoxFuture<'static, io::Result<()>> {
         let store = self.0.clone();
         Box::pin(async move { store.delete(&name).await })

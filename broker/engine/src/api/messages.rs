@@ -5,9 +5,9 @@ use jetstream::api::stream::{MsgDeleteRequest, MsgGetRequest, MsgGetResponse};
 use jetstream::api::{SUCCESS, Verb};
 use jetstream::command::Action;
 use jetstream::read::{self, ReadError};
-use replicas::archive::ArchiveError;
 use replicas::leader::{LocalStream, read_index};
 use replicas::replica::Replica;
+use replicas::replica::archive::ArchivedGet;
 use replicas::replica::repair::repair_if_corrupt;
 use serde::de::DeserializeOwned;
 
@@ -23,23 +23,47 @@ pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
     if !read_index::reach(local).await {
         return Outcome::Leaderless;
     }
-    let found = replica.read_archived(|machine| {
-        match read::msg_get(machine.store(), machine.timeline(), &request) {
+    let mut seq = match read_local(replica, &request).await {
+        Ok(outcome) => return outcome,
+        Err(seq) => seq,
+    };
+    let mut get = ArchivedGet::new(replica, job.routing.arrived);
+    let (may_detach, replica) = (get.may_detach(), local.replica.clone());
+    let outcome = Box::pin(async move {
+        loop {
+            if let Err(error) = get.fetch(&replica, seq).await {
+                return Outcome::Refused(ApiError::stream_general_error(error));
+            }
+            match read_local(&replica, &request).await {
+                Ok(outcome) => return outcome,
+                Err(archived) => seq = archived,
+            }
+        }
+    });
+    match may_detach {
+        true => Outcome::Deferred(outcome),
+        false => outcome.await,
+    }
+}
+
+/// The error is the sequence of a message that must first be fetched from the archive.
+async fn read_local(replica: &Replica, request: &MsgGetRequest) -> Result<Outcome, u64> {
+    let found = replica.read_messages(|machine| {
+        match read::msg_get(machine.store(), machine.timeline(), request) {
             Ok(message) => Ok(Ok(message)),
             Err(ReadError::Api(error)) => Ok(Err(error)),
             Err(ReadError::Store(error)) => Err(error),
         }
     });
-    match found.await {
+    Ok(match found.await {
         Ok(Ok(message)) => Outcome::respond(Verb::StreamMsgGet, &MsgGetResponse { message }),
         Ok(Err(error)) => error.into(),
+        Err(messages::Error::Archived { seq }) => return Err(seq),
         Err(error) => {
-            if let ArchiveError::Store(error) = &error {
-                repair_if_corrupt(replica, error);
-            }
+            repair_if_corrupt(replica, &error);
             ApiError::stream_general_error(error).into()
         }
-    }
+    })
 }
 
 pub async fn delete(replica: &Replica, job: &Job) -> Outcome {

@@ -225,7 +225,8 @@ impl<'a> Session<'a> {
             {
                 Ok(messages) => messages,
                 Err(messages::Error::Archived { seq }) => {
-                    (local.replica.bring_back(seq).await).map_err(|_| Failure::Interrupted)?;
+                    (local.replica.bring_back_for_scan(seq).await)
+                        .map_err(|_| Failure::Interrupted)?;
                     continue;
                 }
                 Err(error) => return Err(Failure::Fatal(error.to_string())),

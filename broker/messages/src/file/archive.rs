@@ -6,15 +6,17 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use crate::index::Block;
-use crate::{Compression, Error};
+use crate::{Compression, Error, StoredMessage};
 
 use super::segment::{Segment, SegmentName};
 use super::{FileRecords, FileStore};
 
 pub use assembly::Assembly;
 pub use download::{Download, Downloaded, SegmentCopy};
+pub use excerpt::Excerpt;
 pub use interface::{Archival, Place};
 pub use reference::Reference;
 pub(super) use remains::Remains;
@@ -23,6 +25,7 @@ pub use upload::{Upload, Uploaded, Uploading};
 
 mod assembly;
 mod download;
+mod excerpt;
 mod interface;
 mod reference;
 mod remains;
@@ -125,6 +128,40 @@ impl Archival for FileStore {
 
     fn download(&self, seq: u64) -> Option<Download> {
         self.records.plan_download(&self.index, self.block_of(seq)?)
+    }
+
+    fn archived_segment(&self, seq: u64) -> Option<u64> {
+        let block = self.block_of(seq)?;
+        block.data.archived.map(|_| block.base_seq)
+    }
+
+    fn read_ahead(&self, seq: u64, segments_max: usize) -> Vec<u64> {
+        let (blocks, Some(at)) = (&self.index.blocks, self.index.block_of(seq)) else {
+            return Vec::new();
+        };
+        let has_copy = |block: &&Block<Segment>| self.records.copy_of(block).is_some();
+        let behind = blocks
+            .range(..at)
+            .rev()
+            .take(segments_max)
+            .take_while(has_copy);
+        let ahead = blocks
+            .range(at + 1..)
+            .take(segments_max.min(2 * behind.count()));
+        ahead
+            .filter(|block| block.data.archived.is_some() && !has_copy(block))
+            .filter_map(|block| self.index.live.next(block.base_seq))
+            .collect()
+    }
+
+    fn excerpt(&self, first_seq: u64, seq: u64) -> Result<Option<Excerpt>, Error> {
+        excerpt::plan(self, first_seq, seq)
+    }
+
+    fn keep_message(&self, message: &Arc<StoredMessage>) {
+        let mut excerpts = self.records.excerpts.lock();
+        excerpts.retain(|_, it| it.strong_count() > 0);
+        excerpts.insert(message.seq, Arc::downgrade(message));
     }
 
     fn keep_copy(&self, copy: SegmentCopy) -> Result<(), Error> {

@@ -22,7 +22,7 @@ use super::segment::Segment;
 
 /// A frame ends before the record that would make its content longer than this. Reading one message
 /// costs one frame.
-const CONTENT_SIZE_BYTES: u32 = 64 << 10;
+pub(super) const CONTENT_SIZE_BYTES: u32 = 64 << 10;
 const HEAD_SIZE_BYTES: usize = 24;
 
 /// The bits of the `how` field.
@@ -149,6 +149,23 @@ pub(super) fn cuts_at(mut start: u32, ends: impl Iterator<Item = u32>) -> Vec<u3
     }
     cuts.extend((previous > start).then_some(previous));
     cuts
+}
+
+/// The contents of the first run of whole, intact and uncompressed frames in a part of a file.
+pub(super) fn unpack_part(bytes: &[u8], keys: Option<&Keys>) -> impl Iterator<Item = Vec<u8>> {
+    // A frame has the same head at both ends.
+    let frame_at = move |at: usize| {
+        let head: &[u8; HEAD_SIZE_BYTES] = bytes.get(at..)?.first_chunk()?;
+        let is_plausible = matches!(head, [.., 0 | ENCRYPTED, 0, 0, 0]);
+        let frame = is_plausible.then(|| Head::parse(head))??.frame_at(at);
+        bytes
+            .get(..frame.end() as usize)?
+            .ends_with(head)
+            .then_some(frame)
+    };
+    let first = (0..bytes.len()).find_map(frame_at);
+    std::iter::successors(first, move |frame| frame_at(frame.end() as usize))
+        .map_while(move |frame| frame.unpack(&bytes[frame.at as usize..], keys))
 }
 
 impl Frames {

@@ -25,7 +25,7 @@ pub const TO_LEADER: &str = "$JS.LEADER.";
 
 /// The maximum number of one stream's gets that wait for the disk at the same time.
 const COLD_GETS_MAX: usize = 64;
-/// The maximum number of one stream's gets that continue outside their lane: long ones, and those that wait for the archive.
+/// The maximum number of one stream's long gets that continue outside their lane.
 const LONG_GETS_MAX: usize = 1000;
 
 /// The direct gets that are under way at one replica.

@@ -7,6 +7,7 @@
 
 mod collect;
 mod fetch;
+mod get;
 pub mod lost;
 mod own;
 mod probe;
@@ -22,6 +23,7 @@ use std::time::Duration;
 pub use collect::settled_version;
 use consensus::NodeId;
 pub use fetch::request;
+pub use get::ArchivedGet;
 use jetstream::archive::{Change, ObjectName, ObjectTable, Step, first_message};
 use jetstream::command::Action;
 use jetstream::{StreamMachine, config};
@@ -53,10 +55,8 @@ pub struct Archiving {
     lost: Mutex<lost::Ranges>,
     /// See [`inherited_objects`].
     inherited: AtomicU64,
-    /// Held while a segment is downloaded to be read.
-    fetching: tokio::sync::Mutex<()>,
-    /// After a failed download, the time of the next attempt.
-    retry_at: Mutex<Option<Instant>>,
+    downloads: Mutex<fetch::Downloads>,
+    gets: get::Gets,
     shortage: Mutex<space::Shortage>,
     pub(super) sharing: Mutex<Sharing>,
 }

@@ -14,6 +14,8 @@ pub struct Mailbox {
     /// Purged consumers, each with the sequence at which the stream now begins for it. Filled under the state's lock.
     pub purges: Mutex<Vec<(String, u64)>>,
     pub wake: Arc<Notify>,
+    /// An archived segment has become readable.
+    pub has_download: std::sync::atomic::AtomicBool,
     /// Consumers whose dead letters are to be copied, and the signal for it.
     pub dead_letters: Mutex<BTreeSet<String>>,
     pub dead_letters_arrived: Notify,

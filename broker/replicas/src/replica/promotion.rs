@@ -16,9 +16,11 @@ use jetstream::StreamConfig;
 use jetstream::command::{Action, MAX_BATCH_BYTES, MAX_BATCH_IDS, MessageId};
 use jetstream::stream::message_id;
 use messages::{Error, Filters, StoredMessage};
+use tokio::time::Instant;
 
 use crate::level::Level;
 use crate::replica::Replica;
+use crate::replica::archive::ArchivedGet;
 
 /// An upper bound on the bytes that a command needs for one ID, besides its text.
 const ID_OVERHEAD_BYTES: usize = 32;
@@ -145,7 +147,10 @@ impl<'a> Scan<'a> {
         let is_recovered = match replica.message_in_background(seq).await {
             Ok(message) => return message,
             Err(_) if self.unreadable > 0 => false,
-            Err(Error::Archived { .. }) => replica.bring_back(seq).await.is_ok(),
+            Err(Error::Archived { .. }) => {
+                let get = ArchivedGet::new(replica, Instant::now());
+                get.fetch_segment(replica, seq).await.is_ok()
+            }
             Err(_) => crate::replica::repair::repair(replica, seq).await,
         };
         if is_recovered && let Ok(message) = replica.message_in_background(seq).await {

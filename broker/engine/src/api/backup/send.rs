@@ -165,10 +165,12 @@ async fn next_chunk(
 ) -> Result<Bytes, Failure> {
     loop {
         match pages.next(bytes).await {
-            Err(messages::Error::Archived { seq }) => match replica.bring_back(seq).await {
-                Err(error) if skips_lost && error.is_loss() => pages.skip_lost(seq),
-                fetched => fetched?,
-            },
+            Err(messages::Error::Archived { seq }) => {
+                match replica.bring_back_for_scan(seq).await {
+                    Err(error) if skips_lost && error.is_loss() => pages.skip_lost(seq),
+                    fetched => fetched?,
+                }
+            }
             chunk => return Ok(chunk?),
         }
     }

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use crate::{Compression, Download, Downloaded, Error, Reference, SegmentCopy, Upload, Uploaded};
+use crate::{
+    Compression, Download, Downloaded, Error, Excerpt, Reference, SegmentCopy, StoredMessage,
+    Upload, Uploaded,
+};
 
 /// Where the content of a finished segment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +67,25 @@ pub trait Archival {
     fn download(&self, _seq: u64) -> Option<Download> {
         None
     }
+
+    /// Identifies the archived segment with this message by the lowest sequence that it may have.
+    fn archived_segment(&self, _seq: u64) -> Option<u64> {
+        None
+    }
+
+    /// One message of each segment to download ahead of a reader at `seq`. Their number grows with the run of downloaded
+    /// segments behind the reader, so there are none for scattered reads.
+    fn read_ahead(&self, _seq: u64, _segments_max: usize) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Where a message is in an uncompressed shared object that begins at `first_seq`.
+    fn excerpt(&self, _first_seq: u64, _seq: u64) -> Result<Option<Excerpt>, Error> {
+        Ok(None)
+    }
+
+    /// Serves reads of an archived message from memory, for as long as the caller keeps it.
+    fn keep_message(&self, _message: &Arc<StoredMessage>) {}
 
     /// Serves reads from a downloaded copy. If its segment has changed meanwhile, the copy is deleted instead.
     fn keep_copy(&self, _copy: SegmentCopy) -> Result<(), Error> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use messages::{ColdRead, Loaded};
 use parking_lot::Mutex;
@@ -18,6 +19,8 @@ pub(super) struct Loads {
     running: BTreeSet<u32>,
     /// Consumers that wait for a free slot for their disk read.
     deferred: Queue,
+    /// Consumers that wait for a download from the archive. They take no slot.
+    pub(super) archived: Queue,
     finished: Arc<Mutex<Vec<(u32, Load)>>>,
 }
 
@@ -34,6 +37,7 @@ impl Default for Loads {
             slots: Arc::new(Semaphore::new(LOADS_MAX)),
             running: BTreeSet::new(),
             deferred: Queue::default(),
+            archived: Queue::default(),
             finished: Arc::default(),
         }
     }
@@ -92,6 +96,11 @@ impl Consumers {
             self.loads.running.remove(&id);
             if let Some((_, consumer)) = self.all.get_mut(id) {
                 consumer.load = Some(load);
+                self.ready.push(id);
+            }
+        }
+        if self.mailbox.has_download.swap(false, Ordering::AcqRel) {
+            while let Some(id) = self.loads.archived.pop() {
                 self.ready.push(id);
             }
         }

@@ -197,7 +197,10 @@ impl Consumers {
             Some(Err(Error::Cold(read))) => self.begin_load(replica, id, *read, had_turn),
             Some(Err(error)) => {
                 match error {
-                    Error::Archived { seq } => crate::replica::archive::request(replica, seq),
+                    Error::Archived { seq } => {
+                        self.loads.archived.push(id);
+                        crate::replica::archive::request(replica, seq);
+                    }
                     _ => crate::replica::repair::repair_if_corrupt(replica, &error),
                 }
                 due_ns = Some(now_ns + READ_RETRY_NS);

@@ -8,11 +8,13 @@ use jetstream::api::stream::MsgGetRequest;
 use jetstream::consumer::status;
 use jetstream::read::{self, DirectGet, DirectReply};
 use messages::{Error, without_waiting};
+use tokio::time::Instant;
 
 use crate::bus::{Incoming, Outgoing};
 use crate::leader::LocalStream;
 use crate::leader::pacing::Pacer;
 use crate::replica::Replica;
+use crate::replica::archive::{self, ArchivedGet};
 use crate::replica::repair::repair_if_corrupt;
 
 /// The maximum bytes sent in response to one request.
@@ -21,6 +23,8 @@ const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const PIECE_BYTES: usize = 64 * 1024;
 
 const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
+
+const ARCHIVE_FAILED: &str = "500 Archived Message Unavailable";
 
 /// What remains to do after one piece of a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -160,7 +164,12 @@ impl Answer {
     }
 
     /// Sends the piece and all that follows, at the pace of the receiver.
-    pub(super) async fn finish(mut self, local: &LocalStream, mut rest: Rest) {
+    pub(super) async fn finish(
+        mut self,
+        local: &LocalStream,
+        mut rest: Rest,
+        mut archived: Option<ArchivedGet>,
+    ) {
         let (replica, pacer) = (&local.replica, Pacer::default());
         let (account, stream) = replica.key();
         let reply = String::from_utf8_lossy(&self.reply).into_owned();
@@ -169,13 +178,26 @@ impl Answer {
                 tokio::time::sleep(CONGESTION_PAUSE).await;
             }
             replica.env.bus.publish(&account, &self.piece);
+            if let Some(get) = archived.as_mut().filter(|_| !self.piece.is_empty()) {
+                get.extend();
+            }
             pacer.sent(self.piece.drain(..).map(|message| message.size()).sum());
             match rest {
                 Rest::Nothing | Rest::Unreadable(_) | Rest::Offline => return,
                 Rest::Readable => tokio::task::yield_now().await,
                 Rest::Archived(seq) => {
-                    if let Err(error) = replica.bring_back(seq).await {
+                    let get =
+                        archived.get_or_insert_with(|| ArchivedGet::new(replica, Instant::now()));
+                    let fetched = if self.is_batch() {
+                        archive::request(replica, seq);
+                        get.fetch_segment(replica, seq).await
+                    } else {
+                        get.fetch(replica, seq).await
+                    };
+                    if let Err(error) = fetched {
                         tracing::warn!(account, stream, seq, %error, "direct get failed: cannot fetch message from the archive");
+                        let refusal = super::refusal(&self.reply, ARCHIVE_FAILED);
+                        replica.env.bus.publish(&account, &[refusal]);
                         return;
                     }
                 }

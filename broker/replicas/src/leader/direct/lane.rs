@@ -19,6 +19,7 @@ use crate::bus::{Incoming, Outgoing};
 use crate::leader::LocalStream;
 use crate::leader::inbox::Settlement;
 use crate::peer::Forwarded;
+use crate::replica::archive::ArchivedGet;
 
 /// Limits of a stream's waiting gets.
 const WAITING_MAX: usize = 200_000;
@@ -243,15 +244,19 @@ async fn replies(
         Rest::Offline => return Err(UNAVAILABLE),
         Rest::Nothing | Rest::Unreadable(_) => return Ok(answer.piece),
         rest @ (Rest::Readable | Rest::Archived(_)) => {
-            match local.gets.long.clone().try_acquire_owned() {
-                Ok(slot) => {
-                    let local = local.clone();
-                    task_cpu::spawn("gets", async move {
-                        answer.finish(&local, rest).await;
-                        drop(slot);
-                    });
-                }
-                Err(_) => Box::pin(answer.finish(local, rest)).await,
+            let archived = (rest != Rest::Readable).then(|| ArchivedGet::new(replica, get.arrived));
+            let slot = match archived {
+                Some(_) => None,
+                None => local.gets.long.clone().try_acquire_owned().ok(),
+            };
+            if slot.is_some() || archived.as_ref().is_some_and(ArchivedGet::may_detach) {
+                let local = local.clone();
+                task_cpu::spawn("gets", async move {
+                    answer.finish(&local, rest, archived).await;
+                    drop(slot);
+                });
+            } else {
+                Box::pin(answer.finish(local, rest, archived)).await;
             }
         }
     }

@@ -1,22 +1,46 @@
 //! Downloads archived segments, either as cached copies for reading or permanently.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use jetstream::StreamMachine;
 use jetstream::archive::Object;
-use messages::{Assembly, Download, StoredMessage};
-use tokio::time::Instant;
+use messages::{Assembly, Download, SegmentCopy, StoredMessage};
+use tokio::time::{sleep, timeout};
 
 use super::share::keys;
 use super::{own_folder, shared_folder, with_files};
 use crate::archive::{Archive, ArchiveError, CopyHolder};
 use crate::replica::{Replica, repair};
 
-/// How long downloads for consumers pause after a failure.
+/// How long the download of a segment for consumers pauses after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often a read is repeated because its copy was evicted meanwhile.
 const READS_MAX: usize = 8;
+/// How long a backup or a move waits for a segment. Their receivers give up after 30 seconds.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(25);
+/// A replica reads ahead by at most this many segments, and by at most the cache's size divided by the second value.
+const READ_AHEAD_MAX: usize = 8;
+const CACHE_PER_READ_AHEAD: u64 = 3;
+
+/// A replica's downloads, by segment.
+#[derive(Default)]
+pub(super) struct Downloads {
+    /// Each is held while its segment is downloaded.
+    locks: BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>,
+    /// The downloads that no reader waits for, including those that pause after a failure.
+    requested: BTreeSet<u64>,
+}
+
+impl Downloads {
+    fn lock_of(&mut self, segment: u64) -> Arc<tokio::sync::Mutex<()>> {
+        self.locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        self.locks.entry(segment).or_default().clone()
+    }
+}
 
 impl Replica {
     /// Before a replica continues that could not apply a command: downloads the messages that it lacked, and as many
@@ -64,6 +88,13 @@ impl Replica {
         Ok(())
     }
 
+    /// As [`Replica::bring_back`], for a reader that continues with the following messages.
+    pub async fn bring_back_for_scan(&self, seq: u64) -> Result<(), ArchiveError> {
+        request(self, seq);
+        let fetched = timeout(SCAN_TIMEOUT, self.bring_back(seq)).await;
+        fetched.unwrap_or(Err(ArchiveError::Timeout))
+    }
+
     /// As [`Replica::read_messages`], but also waits for what has to come from the archive.
     pub async fn read_archived<T>(
         &self,
@@ -96,55 +127,103 @@ impl CopyHolder for Replica {
     }
 }
 
-/// Starts downloading a message, for a reader that retries until the message is readable.
+/// Starts downloading a message and reads ahead, for a reader that retries until the message is readable.
 pub fn request(replica: &Replica, seq: u64) {
-    let archiving = &replica.files.archiving;
-    let is_idle = archiving
-        .retry_at
-        .lock()
-        .is_none_or(|at| at <= Instant::now())
-        && archiving.fetching.try_lock().is_ok();
-    let Some(replica) = replica.this().filter(|_| is_idle) else {
+    // The caller may hold the stream's lock.
+    let Some(replica) = replica.this() else {
         return;
     };
     task_cpu::spawn("jetstream", async move {
-        if let Err(error) = replica.bring_back(seq).await {
-            let (account, stream) = replica.key();
-            tracing::warn!(account, stream, seq, %error, "cannot fetch segment from the archive");
+        let env = &replica.env;
+        let cache_bytes = env
+            .archive
+            .as_ref()
+            .map_or(0, |it| it.cache_limit_bytes(env.free_bytes()));
+        let cached_max = cache_bytes / u64::from(env.options.files.segment_size_bytes);
+        let ahead_max = READ_AHEAD_MAX.min((cached_max / CACHE_PER_READ_AHEAD) as usize);
+        start(&replica, seq, usize::MAX);
+        for seq in replica.read(|machine| machine.store().read_ahead(seq, ahead_max)) {
+            // Downloads get their slots in the order in which they ask.
+            tokio::task::yield_now().await;
+            start(&replica, seq, ahead_max + 1);
         }
     });
 }
 
-/// Downloads a copy of a message's segment, unless the message is readable.
-async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
-    let archive = replica.env.archive.as_deref().ok_or(ArchiveError::None)?;
-    let _fetching = replica.files.archiving.fetching.lock().await;
-    let work = match replica.message(seq).await {
-        Err(messages::Error::Archived { .. }) => {
-            replica.read(|machine| machine.store().download(seq))
-        }
-        _ => None,
+/// Downloads a message's segment in the background, unless that is under way or `requested_max` others are.
+fn start(replica: &Arc<Replica>, seq: u64, requested_max: usize) {
+    let Some(segment) = replica.read(|machine| machine.store().archived_segment(seq)) else {
+        return;
     };
-    let Some(work) = work else { return Ok(()) };
-    let fetched = async {
-        let _admitted = replica.env.memory.admit_download().await;
-        archive.trim_cache(work.size_bytes(), replica.env.free_bytes());
-        let copy = if work.is_shared() {
+    let requested = &mut replica.files.archiving.downloads.lock().requested;
+    if requested.len() >= requested_max || !requested.insert(segment) {
+        return;
+    }
+    let replica = replica.clone();
+    task_cpu::spawn("jetstream", async move {
+        if let Err(error) = replica.bring_back(seq).await {
+            let (account, stream) = replica.key();
+            tracing::warn!(account, stream, seq, %error, "cannot fetch segment from the archive");
+            sleep(RETRY_DELAY).await;
+        }
+        replica
+            .files
+            .archiving
+            .downloads
+            .lock()
+            .requested
+            .remove(&segment);
+    });
+}
+
+/// Downloads a copy of a message's segment, unless the message is readable. A download that has begun continues if the
+/// caller gives up, so that a retry succeeds even if the archive is slow.
+async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
+    let archive = replica.env.archive.clone().ok_or(ArchiveError::None)?;
+    let Some(segment) = replica.read(|machine| machine.store().archived_segment(seq)) else {
+        return Ok(());
+    };
+    let lock = replica.files.archiving.downloads.lock().lock_of(segment);
+    let turn = lock.lock_owned().await;
+    if !matches!(
+        replica.message(seq).await,
+        Err(messages::Error::Archived { .. })
+    ) {
+        return Ok(());
+    }
+    let admitted = replica.env.memory.admit_download().await;
+    let replica = replica.this().ok_or(ArchiveError::Closed)?;
+    let download = task_cpu::spawn("jetstream", async move {
+        let _held = (turn, admitted);
+        download_copy(&replica, &archive, seq).await
+    });
+    download.await.unwrap_or(Err(ArchiveError::Closed))
+}
+
+async fn download_copy(replica: &Replica, archive: &Archive, seq: u64) -> Result<(), ArchiveError> {
+    let Some(work) = replica.read(|machine| machine.store().download(seq)) else {
+        return Ok(());
+    };
+    let needed_bytes = work.size_bytes();
+    let write: Box<dyn FnOnce() -> Result<SegmentCopy, messages::Error> + Send> =
+        if work.is_shared() {
             let assembly = assemble(replica, archive, work, seq..=seq).await?;
-            with_files(replica, move || assembly.copy()).await?
+            Box::new(move || assembly.copy())
         } else {
             let content = own_object(replica, archive, &work).await?;
-            with_files(replica, move || work.copy(&content)).await?
+            Box::new(move || work.copy(&content))
         };
-        let size_bytes = copy.size_bytes();
-        replica.read(|machine| machine.store().keep_copy(copy))?;
-        archive.note_copy(replica.this.clone(), seq, size_bytes);
-        Ok(())
-    };
-    let fetched = fetched.await;
-    *replica.files.archiving.retry_at.lock() =
-        fetched.is_err().then(|| Instant::now() + RETRY_DELAY);
-    fetched
+    let _caching = archive.caching.lock().await;
+    archive.trim_cache(needed_bytes, replica.env.free_bytes());
+    let copy = with_files(replica, write).await?;
+    let size_bytes = copy.size_bytes();
+    replica.read(|machine| machine.store().keep_copy(copy))?;
+    archive.note_copy(replica.this.clone(), seq, size_bytes);
+    if let Some(mailbox) = replica.role.mailbox() {
+        mailbox.has_download.store(true, Ordering::Release);
+        mailbox.wake.notify_one();
+    }
+    Ok(())
 }
 
 /// Moves a segment from the archive back to the disk. Returns false if the segment has changed meanwhile.
