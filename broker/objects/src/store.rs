@@ -133,6 +133,19 @@ impl Store {
         self.read(name, options).await
     }
 
+    /// The size of an object.
+    pub async fn size(&self, name: &str) -> io::Result<u64> {
+        in_time(async {
+            let roots = self.roots().await?;
+            let mut found = self.objects.head(&below(&roots[0], name)).await;
+            if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
+                found = self.objects.head(&below(other, name)).await;
+            }
+            found.map(|it| it.size)
+        })
+        .await
+    }
+
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
         let options = GetOptions {
             head: true,

@@ -53,6 +53,10 @@ pub trait ObjectStorage: Send + Sync {
         }))
     }
 
+    fn size(&self, name: String) -> BoxFuture<'static, io::Result<u64>> {
+        Box::pin(self.get(name).map(|read| Ok(read?.len() as u64)))
+    }
+
     /// The folders directly below a folder, without their parents. The top one is `""`.
     fn folders(&self, folder: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
         let listed = self.list(folder.clone());
@@ -289,6 +293,10 @@ impl Archive {
             .ok()?;
         self.counts.downloads.fetch_add(1, Ordering::Relaxed);
         Some(read)
+    }
+
+    pub(crate) async fn size(&self, folder: Folder, object: &str) -> Result<u64, ArchiveError> {
+        self.count_failure(self.storage.size(folder.path(object)).await)
     }
 
     pub(crate) async fn has_any(&self, paths: Vec<String>) -> Result<bool, ArchiveError> {

@@ -79,6 +79,11 @@ impl ObjectStorage for Objects {
         Box::pin(async move { store.get_range(&name, range).await })
     }
 
+    fn size(&self, name: String) -> BoxFuture<'static, io::Result<u64>> {
+        let store = self.0.clone();
+        Box::pin(async move { store.size(&name).await })
+    }
+
     fn delete(&self, name: String) -> BoxFuture<'static, io::Result<()>> {
         let store = self.0.clone();
         Box::pin(async move { store.delete(&name).await })

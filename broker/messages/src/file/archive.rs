@@ -219,6 +219,26 @@ impl Archival for FileStore {
         named.chain(left).filter(|name| is_own(name)).collect()
     }
 
+    fn sparse_message_bytes(&self, seqs: RangeInclusive<u64>) -> Option<u64> {
+        let index = &self.index;
+        let (first, last) = (
+            index.live.next(*seqs.start())?,
+            index.live.prev(*seqs.end())?,
+        );
+        if first > last {
+            return None;
+        }
+        let blocks = index
+            .blocks
+            .range(index.block_of(first)?..=index.block_of(last)?);
+        let is_sparse =
+            |it: &&Block<Segment>| it.data.archived.is_some() && it.live_bytes <= it.end_offset / 2;
+        blocks.clone().find(is_sparse)?;
+        let messages = blocks.clone().map(|it| u64::from(it.live)).sum();
+        let bytes: u64 = blocks.map(|it| u64::from(it.live_bytes)).sum();
+        bytes.checked_div(messages)
+    }
+
     fn awaits_checkpoint(&self) -> bool {
         // Only synced segments are archived.
         let is_unsynced = |data: &Segment| data.is_finished && data.is_created && !data.is_synced;

@@ -6,6 +6,7 @@
 //! full, each replica uploads its own files instead ([`own`]).
 
 mod collect;
+mod compact;
 mod fetch;
 mod get;
 pub mod lost;
@@ -16,7 +17,7 @@ mod space;
 mod strays;
 pub mod survey;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -84,6 +85,8 @@ struct PassMemory {
     /// No checkpoint is written before this time. Set during long work that frees no file, because each checkpoint has
     /// to list all segments.
     no_checkpoint_until: Option<Instant>,
+    /// The sizes of the objects that may be worth compacting, by first sequence.
+    sparse_bytes: BTreeMap<u64, u64>,
 }
 
 /// One pass over all of a replica's archive work.

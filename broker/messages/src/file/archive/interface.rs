@@ -117,6 +117,12 @@ pub trait Archival {
         BTreeSet::new()
     }
 
+    /// The mean size of the messages in the segments that overlap `seqs`, if one of those is archived and consists
+    /// mostly of removed messages.
+    fn sparse_message_bytes(&self, _seqs: RangeInclusive<u64>) -> Option<u64> {
+        None
+    }
+
     /// Whether a checkpoint would free files or objects, or let a segment be archived.
     fn awaits_checkpoint(&self) -> bool {
         false

@@ -34,7 +34,8 @@ impl Pass<'_> {
     pub(super) async fn share_segments(&mut self, before_ns: i64) -> Result<(), ArchiveError> {
         self.share_all_in(Place::Disk, before_ns).await?;
         self.replace_outdated().await?;
-        self.share_all_in(Place::OwnObject, i64::MAX).await
+        self.share_all_in(Place::OwnObject, i64::MAX).await?;
+        self.compact().await
     }
 
     async fn share_all_in(&mut self, place: Place, before_ns: i64) -> Result<(), ArchiveError> {
@@ -130,7 +131,7 @@ impl Pass<'_> {
         Ok(has_uploaded)
     }
 
-    async fn upload(&mut self, seqs: RangeInclusive<u64>) -> Result<(), ArchiveError> {
+    pub(super) async fn upload(&mut self, seqs: RangeInclusive<u64>) -> Result<(), ArchiveError> {
         self.catch_up().await?;
         self.prepare_table().await?;
         let (version, read_index) = self
