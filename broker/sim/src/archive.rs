@@ -46,6 +46,7 @@ fn is_record(name: &str) -> bool {
 struct Inner {
     objects: BTreeMap<String, Bytes>,
     dice: Dice,
+    latency: Duration,
     is_moody: bool,
     stored: usize,
     read: usize,
@@ -69,6 +70,7 @@ impl SimArchive {
         let inner = Arc::new(Mutex::new(Inner {
             objects: BTreeMap::new(),
             dice,
+            latency: Duration::ZERO,
             is_moody: true,
             stored: 0,
             read: 0,
@@ -110,6 +112,11 @@ impl SimArchive {
     /// Objects that were ever stored.
     pub fn stored(&self) -> usize {
         self.inner.lock().stored
+    }
+
+    /// Adds this time to each further request.
+    pub fn set_latency(&self, latency: Duration) {
+        self.inner.lock().latency = latency;
     }
 
     /// Requests that have read an object.
@@ -172,7 +179,7 @@ impl Inner {
             false => dice.between(1, 20),
         };
         Mood {
-            delay: Duration::from_millis(delay_ms),
+            delay: self.latency + Duration::from_millis(delay_ms),
             refuses,
             falls_silent,
             loses,

@@ -117,6 +117,10 @@ pub struct Broker {
     pub archive: SimArchive,
     /// The Kubernetes namespace of its next start.
     pub namespace: &'static str,
+    /// The sizes of its files from its next start.
+    pub files: FileOptions,
+    /// The limit on a group's proposed bytes from its next start.
+    pub in_flight_bytes_max: usize,
     first_votes: FirstVotes,
     lives: u64,
     /// Lives that began to encrypt with a key of their own.
@@ -155,6 +159,8 @@ impl Broker {
             max_feature_level: Level::NEWEST,
             archive,
             namespace: "production",
+            files: FILES,
+            in_flight_bytes_max: Limits::default().in_flight_bytes_max,
             first_votes: FirstVotes::default(),
             lives: 0,
             keys: 0,
@@ -270,6 +276,7 @@ impl Broker {
             timing: self.setup.timing.clone(),
             limits: Limits {
                 command_bytes_max: COMMAND_BYTES_MAX,
+                in_flight_bytes_max: self.in_flight_bytes_max,
                 ..Limits::default()
             },
             blocking: Blocking::Inline,
@@ -434,7 +441,7 @@ impl Broker {
             offers_free_space: true,
             tolerates_unknown_fields: false,
             has_scoped_acks: false,
-            files: FILES,
+            files: self.files,
             start_id: self.dice("start").draw(),
         }
     }

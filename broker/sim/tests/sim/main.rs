@@ -16,6 +16,7 @@ mod gets;
 mod handover;
 mod interruptions;
 mod jepsen;
+mod large;
 mod late_copies;
 mod late_ttls;
 mod many_streams;
