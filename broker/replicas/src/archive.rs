@@ -97,6 +97,8 @@ pub struct Archive {
     /// Groups whose segments take space that a volume is short of.
     urgent: Mutex<BTreeSet<u64>>,
     has_urgent: tokio::sync::Notify,
+    /// Signals that a stream has grown enough for the free space to be checked again.
+    pub has_grown: tokio::sync::Notify,
     /// Folders in which a replica may have left objects behind.
     to_check: Mutex<BTreeSet<Folder>>,
 }
@@ -178,6 +180,7 @@ impl Archive {
             needed: Mutex::default(),
             urgent: Mutex::default(),
             has_urgent: tokio::sync::Notify::new(),
+            has_grown: tokio::sync::Notify::new(),
             to_check: Mutex::default(),
         }
     }

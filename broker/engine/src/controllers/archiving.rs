@@ -14,7 +14,7 @@ use futures::{FutureExt, StreamExt};
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::env::Env;
 use replicas::replica::{Replica, archive};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::recovery::standalone;
 
@@ -82,7 +82,7 @@ impl Archiver {
         let owners = self.owners();
         tokio::join!(
             proof::Prover::new(&self, &archive, owners).run(),
-            self.watch_space(),
+            self.watch_space(&archive),
             self.run_passes(&archive, owners),
             self.cleanup.run(&archive, owners)
         );
@@ -108,11 +108,14 @@ impl Archiver {
     }
 
     /// Requests passes while the volume is short of space.
-    async fn watch_space(&self) {
+    async fn watch_space(&self, archive: &Archive) {
         let mut next_log = Instant::now();
         loop {
-            sleep(SPACE_INTERVAL).await;
-            if archive::spare_bytes(&self.env) > 0 {
+            timeout(SPACE_INTERVAL, archive.has_grown.notified())
+                .await
+                .ok();
+            let env = self.env.clone();
+            if replicas::blocking::spawn(move || archive::spare_bytes(&env)).await > 0 {
                 continue;
             }
             if next_log <= Instant::now() {

@@ -32,6 +32,7 @@ use messages::{Compression, Uploaded};
 pub use own::find_strays;
 use parking_lot::Mutex;
 pub(super) use probe::Sharing;
+pub(super) use space::note_growth;
 pub use space::{missing_bytes, note_follower_shortage, report_shortage, spare_bytes};
 use tokio::time::{Instant, timeout};
 

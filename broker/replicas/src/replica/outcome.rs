@@ -129,6 +129,7 @@ impl Observer for Outcome<'_> {
     /// Updates the values that must change under the same lock as the state.
     fn end(&mut self, machine: &StreamMachine) {
         let (replica, before, after) = (self.replica, self.before, Sizes::of(machine));
+        super::archive::note_growth(&replica.env, before.bytes, after.bytes);
         self.has_backlog = machine.store().backlog().is_some();
         let now = replica.env.clock.read();
         replica.role.clock.lock().applied(machine.timeline(), now);

@@ -58,11 +58,22 @@ pub fn missing_bytes<'a>(replica: &Replica, others: impl Iterator<Item = &'a Rep
     }
 }
 
-/// Whether a pass would free space on this server.
+/// Has the free space checked after each half of a segment, because a fast copy outruns the periodic check.
+pub(in crate::replica) fn note_growth(env: &Env, before_bytes: u64, after_bytes: u64) {
+    let step_bytes = u64::from(env.options.files.segment_size_bytes).div_ceil(2);
+    if let Some(archive) = &env.archive
+        && after_bytes / step_bytes > before_bytes / step_bytes
+    {
+        archive.has_grown.notify_one();
+    }
+}
+
+/// Whether a pass would free space on this server. A store that cannot write a checkpoint is left to the regular passes.
 fn can_free_space(replica: &Replica) -> bool {
     replica.read(|machine| {
         let store = machine.store();
         may_archive(machine.config())
+            && !store.is_full()
             && (store.awaits_checkpoint()
                 || store.next_segment(0..=u64::MAX, Place::Disk).is_some())
     })
