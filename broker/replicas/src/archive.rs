@@ -39,7 +39,7 @@ pub struct Rules {
 /// The archive as one server uses it.
 pub struct Archive {
     pub ownership: Ownership,
-    storage: Arc<dyn ObjectStorage>,
+    storage: objects::Guarded,
     rules: RwLock<Rules>,
     copies: Mutex<Copies>,
     /// Held from making space for a copy until it is in the cache, so that concurrent downloads keep to the limit.
@@ -125,7 +125,7 @@ impl Archive {
     pub fn new(storage: Arc<dyn ObjectStorage>, rules: Rules) -> Archive {
         Archive {
             ownership: Ownership::default(),
-            storage,
+            storage: objects::Guarded::new(storage),
             rules: RwLock::new(rules),
             copies: Mutex::default(),
             caching: tokio::sync::Mutex::default(),
@@ -188,14 +188,18 @@ impl Archive {
     }
 
     pub async fn read_record(&self, owner: u64) -> Result<Option<Bytes>, ArchiveError> {
-        match self.storage.get(record_path(owner)).await {
+        match self.storage.call(|it| it.get(record_path(owner))).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             read => self.count_failure(read).map(Some),
         }
     }
 
     pub async fn write_record(&self, owner: u64, content: Bytes) -> Result<(), ArchiveError> {
-        self.count_failure(self.storage.put(record_path(owner), content).await)
+        self.count_failure(
+            self.storage
+                .call(|it| it.put(record_path(owner), content))
+                .await,
+        )
     }
 
     /// Runs work that only the archive's owner may do. It counts as done only if the record is still there afterwards,
@@ -223,7 +227,10 @@ impl Archive {
         content: Bytes,
     ) -> Result<Bytes, ArchiveError> {
         let upload = async {
-            let stored = self.storage.put(folder.path(object), content).await;
+            let stored = self
+                .storage
+                .call(|it| it.put(folder.path(object), content))
+                .await;
             self.count(&self.counts.uploads, stored)
         };
         self.as_owner(upload).await?;
@@ -231,7 +238,7 @@ impl Archive {
     }
 
     pub async fn get(&self, folder: Folder, object: &str) -> Result<Bytes, ArchiveError> {
-        let read = self.storage.get(folder.path(object)).await;
+        let read = self.storage.call(|it| it.get(folder.path(object))).await;
         self.count(&self.counts.downloads, read)
     }
 
@@ -244,7 +251,7 @@ impl Archive {
     ) -> Option<Bytes> {
         let read = self
             .storage
-            .get_range(folder.path(object), range)
+            .call(|it| it.get_range(folder.path(object), range))
             .await
             .ok()?;
         self.counts.downloads.fetch_add(1, Ordering::Relaxed);
@@ -252,12 +259,12 @@ impl Archive {
     }
 
     pub(crate) async fn size(&self, folder: Folder, object: &str) -> Result<u64, ArchiveError> {
-        self.count_failure(self.storage.size(folder.path(object)).await)
+        self.count_failure(self.storage.call(|it| it.size(folder.path(object))).await)
     }
 
     pub(crate) async fn has_any(&self, paths: Vec<String>) -> Result<bool, ArchiveError> {
         for path in paths {
-            if self.count_failure(self.storage.exists(path).await)? {
+            if self.count_failure(self.storage.call(|it| it.exists(path)).await)? {
                 return Ok(true);
             }
         }
@@ -268,15 +275,16 @@ impl Archive {
         if objects.is_empty() {
             return Ok(());
         }
-        let deletes =
-            futures::stream::iter(objects).map(|it| self.storage.delete(folder.path(&it)));
+        let deletes = futures::stream::iter(objects)
+            .map(|name| self.storage.call(|it| it.delete(folder.path(&name))));
         let deletes = deletes.buffer_unordered(CONCURRENT_DELETES).try_collect();
         self.as_owner(deletes.map(|it| self.count_failure(it)))
             .await
     }
 
     pub async fn list(&self, folder: Folder) -> Result<Vec<String>, ArchiveError> {
-        let names = self.count_failure(self.storage.list(folder.to_string()).await)?;
+        let names =
+            self.count_failure(self.storage.call(|it| it.list(folder.to_string())).await)?;
         let prefix = folder.path("");
         Ok(names
             .into_iter()
@@ -286,7 +294,7 @@ impl Archive {
 
     /// The IDs of the servers and clusters that have folders in the archive.
     pub async fn owners(&self) -> Result<Vec<u64>, ArchiveError> {
-        let names = self.count_failure(self.storage.folders(String::new()).await)?;
+        let names = self.count_failure(self.storage.call(|it| it.folders(String::new())).await)?;
         Ok(names
             .iter()
             .filter_map(|name| folder::parse_id(name))
@@ -295,7 +303,7 @@ impl Archive {
 
     pub async fn folders_of(&self, owner: u64) -> Result<Vec<Folder>, ArchiveError> {
         let owner = format!("{owner:016x}");
-        let names = self.count_failure(self.storage.folders(owner.clone()).await)?;
+        let names = self.count_failure(self.storage.call(|it| it.folders(owner.clone())).await)?;
         Ok(names
             .iter()
             .filter_map(|name| Folder::parse(&format!("{owner}/{name}")))

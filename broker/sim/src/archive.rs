@@ -37,6 +37,7 @@ pub enum Fault {
     Unconfirmed,
     /// The request takes effect only when the fault ends.
     Hang,
+    Panic,
 }
 
 fn is_record(name: &str) -> bool {
@@ -153,6 +154,10 @@ impl SimArchive {
             }
             if let Some(Fault::Refused(number)) = fault() {
                 return Err(io::Error::from_raw_os_error(number));
+            }
+            if fault() == Some(Fault::Panic) {
+                // This skips the panic hook, which would fail the run.
+                std::panic::resume_unwind(Box::new("injected"));
             }
             if mood.refuses {
                 return Err(io::Error::other("refused"));

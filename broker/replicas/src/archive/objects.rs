@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use consensus::BoxFuture;
 use futures::FutureExt;
+use storage::failure::catch_panic;
 
 /// Object storage. Names are relative and have `/` between their parts.
 pub trait ObjectStorage: Send + Sync {
@@ -53,5 +56,24 @@ pub trait ObjectStorage: Send + Sync {
                 .into_iter()
                 .collect())
         })
+    }
+}
+
+/// Object storage whose panics become errors. One task archives all streams, and a panic would end it.
+pub(super) struct Guarded(Arc<dyn ObjectStorage>);
+
+impl Guarded {
+    pub fn new(storage: Arc<dyn ObjectStorage>) -> Guarded {
+        Guarded(storage)
+    }
+
+    pub fn call<T: 'static>(
+        &self,
+        request: impl FnOnce(&dyn ObjectStorage) -> BoxFuture<'static, io::Result<T>>,
+    ) -> BoxFuture<'static, io::Result<T>> {
+        let mut request = request(&*self.0);
+        Box::pin(std::future::poll_fn(move |context| {
+            catch_panic(|| request.poll_unpin(context)).unwrap_or_else(|it| Poll::Ready(Err(it)))
+        }))
     }
 }

@@ -7,13 +7,14 @@ use super::ownership::{approve, until_owner};
 use super::*;
 
 /// EIO, EMFILE, ENOSPC and EROFS come first.
-const FAULTS: [Fault; 6] = [
+const FAULTS: [Fault; 7] = [
     Fault::Refused(5),
     Fault::Refused(24),
     Fault::Refused(28),
     Fault::Refused(30),
     Fault::Unconfirmed,
     Fault::Hang,
+    Fault::Panic,
 ];
 
 /// Creates, changes and deletes streams while one kind of operation fails.
