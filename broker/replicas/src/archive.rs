@@ -17,10 +17,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use folder::{Folder, Owners};
+use folder::{record_folder, record_path};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use jetstream::StreamConfig;
 pub use objects::ObjectStorage;
-use ownership::{Ownership, record_path};
+use ownership::Ownership;
 use parking_lot::{Mutex, RwLock};
 use settings::parse_age;
 pub use settings::{AFTER_KEY, check_after, may_archive};
@@ -187,19 +188,35 @@ impl Archive {
         std::mem::take(&mut self.to_check.lock())
     }
 
-    pub async fn read_record(&self, owner: u64) -> Result<Option<Bytes>, ArchiveError> {
-        match self.storage.call(|it| it.get(record_path(owner))).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => self.count_failure(read).map(Some),
-        }
+    /// The generations of an owner's record. Only the highest counts.
+    pub async fn record_generations(&self, owner: u64) -> Result<BTreeSet<u64>, ArchiveError> {
+        let listed = self.storage.call(|it| it.list(record_folder(owner))).await;
+        let parse = |path: &String| folder::parse_id(path.rsplit('/').next()?);
+        Ok(self
+            .count_failure(listed)?
+            .iter()
+            .filter_map(parse)
+            .collect())
     }
 
-    pub async fn write_record(&self, owner: u64, content: Bytes) -> Result<(), ArchiveError> {
-        self.count_failure(
-            self.storage
-                .call(|it| it.put(record_path(owner), content))
-                .await,
-        )
+    pub async fn read_record(&self, owner: u64, generation: u64) -> Result<Bytes, ArchiveError> {
+        let path = record_path(owner, generation);
+        self.count_failure(self.storage.call(|it| it.get(path)).await)
+    }
+
+    pub async fn write_record(
+        &self,
+        owner: u64,
+        generation: u64,
+        content: Bytes,
+    ) -> Result<(), ArchiveError> {
+        let path = record_path(owner, generation);
+        self.count_failure(self.storage.call(|it| it.put(path, content)).await)
+    }
+
+    pub async fn delete_record(&self, owner: u64, generation: u64) -> Result<(), ArchiveError> {
+        let path = record_path(owner, generation);
+        self.count_failure(self.storage.call(|it| it.delete(path)).await)
     }
 
     /// Runs work that only the archive's owner may do. It counts as done only if the record is still there afterwards,
@@ -208,15 +225,15 @@ impl Archive {
         &self,
         work: impl Future<Output = Result<T, ArchiveError>>,
     ) -> Result<T, ArchiveError> {
-        let record = self
+        let owner = self
             .ownership
-            .proven_record()
+            .proven_owner()
             .ok_or(ArchiveError::NotOwner)?;
         let done = work.await?;
-        self.has_any(vec![record])
-            .await?
-            .then_some(done)
-            .ok_or(ArchiveError::NotOwner)
+        match self.record_generations(owner).await?.is_empty() {
+            true => Err(ArchiveError::NotOwner),
+            false => Ok(done),
+        }
     }
 
     /// Stores an object, and returns what is read back.

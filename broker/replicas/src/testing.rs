@@ -53,7 +53,7 @@ pub fn env_with_archive() -> Arc<Env> {
         max_cache_bytes: u64::MAX,
     };
     let archive = Archive::new(Arc::new(Objects::default()), rules);
-    let written = archive.write_record(NODE.0, Bytes::new()).now_or_never();
+    let written = archive.write_record(NODE.0, 0, Bytes::new()).now_or_never();
     assert!(matches!(written, Some(Ok(()))));
     archive.ownership.set(NODE.0, Ok(()));
     Arc::new(custom_env(

@@ -41,7 +41,7 @@ pub enum Fault {
 }
 
 fn is_record(name: &str) -> bool {
-    name.ends_with("/owner")
+    name.contains("/owner")
 }
 
 struct Inner {

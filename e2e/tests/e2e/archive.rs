@@ -18,11 +18,8 @@ fn payload(number: usize) -> String {
     line.repeat(PAYLOAD_BYTES / line.len())
 }
 
-/// Also true for the temporary file of a record that is being written.
 fn is_record(path: &str) -> bool {
-    path.rsplit('/')
-        .next()
-        .is_some_and(|it| it.starts_with("owner"))
+    path.contains("/owner/")
 }
 
 /// Files below a directory whose names end this way, without the ownership record.

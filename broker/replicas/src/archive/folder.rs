@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <cluster>/<group>-shared/   the objects of a stream; a standalone server uses its node id
-//! <cluster>/owner             the ownership record
+//! <cluster>/owner/            the generations of the ownership record
 //! <node>/<group>/             the own objects of one replica
 //! ```
 
@@ -86,6 +86,14 @@ impl Owners {
     pub fn contains(self, owner: u64) -> bool {
         self.iter().any(|it| it == owner)
     }
+}
+
+pub(super) fn record_folder(owner: u64) -> String {
+    format!("{owner:016x}/owner")
+}
+
+pub(super) fn record_path(owner: u64, generation: u64) -> String {
+    format!("{}/{generation:016x}", record_folder(owner))
 }
 
 /// Parses a folder ID. Accepts only the exact form that Weir writes, so that another program's folder is never mistaken

@@ -52,10 +52,8 @@ pub struct StoredClaim {
 }
 
 pub struct Ownership {
-    /// The last verdict, and its time.
-    verdict: Mutex<(Result<(), Obstacle>, Instant)>,
-    /// The path of the record that the verdict is about.
-    record: Mutex<String>,
+    /// The owner ID that was proven last or why none was, and when.
+    verdict: Mutex<(Result<u64, Obstacle>, Instant)>,
     approvals: Mutex<Vec<String>>,
     /// `None` until it has been read. Locked while it is written.
     pub claim: tokio::sync::Mutex<Option<StoredClaim>>,
@@ -67,7 +65,6 @@ impl Default for Ownership {
     fn default() -> Self {
         Ownership {
             verdict: Mutex::new((Err(Obstacle::Unproven), Instant::now())),
-            record: Mutex::default(),
             approvals: Mutex::default(),
             claim: tokio::sync::Mutex::default(),
             namespace: None,
@@ -76,11 +73,15 @@ impl Default for Ownership {
 }
 
 impl Ownership {
+    fn verdict(&self) -> Result<u64, Obstacle> {
+        match self.verdict.lock().clone() {
+            (Ok(_), at) if at.elapsed() > PROOF_LIFETIME => Err(Obstacle::Unproven),
+            (verdict, _) => verdict,
+        }
+    }
+
     pub fn obstacle(&self) -> Option<Obstacle> {
-        let (verdict, at) = self.verdict.lock().clone();
-        verdict
-            .err()
-            .or((at.elapsed() > PROOF_LIFETIME).then_some(Obstacle::Unproven))
+        self.verdict().err()
     }
 
     pub fn is_proven(&self) -> bool {
@@ -88,13 +89,11 @@ impl Ownership {
     }
 
     pub fn set(&self, owner: u64, verdict: Result<(), Obstacle>) {
-        *self.record.lock() = record_path(owner);
-        *self.verdict.lock() = (verdict, Instant::now());
+        *self.verdict.lock() = (verdict.map(|()| owner), Instant::now());
     }
 
-    /// The path of the record, while the ownership is proven.
-    pub(super) fn proven_record(&self) -> Option<String> {
-        self.is_proven().then(|| self.record.lock().clone())
+    pub(super) fn proven_owner(&self) -> Option<u64> {
+        self.verdict().ok()
     }
 
     pub fn set_approvals(&self, approvals: Vec<String>) {
@@ -104,8 +103,4 @@ impl Ownership {
     pub fn is_approved(&self, approval: &str) -> bool {
         self.approvals.lock().iter().any(|it| it == approval)
     }
-}
-
-pub(super) fn record_path(owner: u64) -> String {
-    format!("{owner:016x}/owner")
 }

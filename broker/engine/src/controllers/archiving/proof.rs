@@ -2,6 +2,7 @@
 //!
 //! See "Ownership" in `docs/internals/storage.md`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,10 @@ pub(super) struct Prover<'a> {
     seen: Option<(Option<Bytes>, Instant)>,
     /// Since when the record has been that of another store.
     foreign_since: Option<Instant>,
+    /// The record's generations at the last check.
+    generations: BTreeSet<u64>,
+    /// A check has failed since the last renewal, so a write that some server has given up may still arrive.
+    had_outage: bool,
 }
 
 impl<'a> Prover<'a> {
@@ -62,6 +67,8 @@ impl<'a> Prover<'a> {
             was_owner: false,
             seen: None,
             foreign_since: None,
+            generations: BTreeSet::new(),
+            had_outage: false,
         }
     }
 
@@ -85,7 +92,9 @@ impl<'a> Prover<'a> {
                     }
                     self.publish(verdict);
                 }
+                Err(ArchiveError::NotCurrent) => pause = INTERVAL_MIN,
                 Err(error) => {
+                    self.had_outage = true;
                     // A running owner may have had the same trouble, so its silence up to now proves nothing.
                     self.seen = self.seen.take().filter(|_| self.was_owner);
                     tracing::warn!(%error, "cannot check the ownership of the archive; will retry");
@@ -118,7 +127,11 @@ impl<'a> Prover<'a> {
 
     async fn check(&mut self) -> Result<Verdict, ArchiveError> {
         let (owner, read_at) = (self.owners.of_record(), Instant::now());
-        let content = self.archive.read_record(owner).await?;
+        self.generations = self.archive.record_generations(owner).await?;
+        let content = match self.generations.last() {
+            Some(&newest) => Some(self.archive.read_record(owner, newest).await?),
+            None => None,
+        };
         let same = self.seen.take().filter(|(seen, _)| *seen == content);
         let (_, since) = self
             .seen
@@ -290,6 +303,12 @@ impl<'a> Prover<'a> {
             renewed = claim.history.clone();
         });
         let is_durable = exchange.await?.is_durable;
+        // A late write, from before an outage or from the former owner, must not replace this one.
+        let step = u64::from(self.had_outage || previous.is_none());
+        let generation = self
+            .generations
+            .last()
+            .map_or(0, |it| it.saturating_add(step));
         let record = Record {
             history: previous.filter(|_| !is_durable).unwrap_or(renewed),
             takeovers,
@@ -297,11 +316,18 @@ impl<'a> Prover<'a> {
             nonce: env.random.draw(),
         };
         let content = Bytes::from(serde_json::to_vec(&record).map_err(std::io::Error::from)?);
+        let owner = self.owners.of_record();
         self.archive
-            .write_record(self.owners.of_record(), content.clone())
+            .write_record(owner, generation, content.clone())
             .await?;
-        self.seen = Some((Some(content), Instant::now()));
-        self.accept(takeovers).await
+        (self.seen, self.had_outage) = (Some((Some(content), Instant::now())), false);
+        self.accept(takeovers).await?;
+        if let Some(&oldest) = self.generations.first().filter(|it| **it < generation)
+            && let Err(error) = self.archive.delete_record(owner, oldest).await
+        {
+            tracing::warn!(%error, "cannot delete a former ownership record; will retry");
+        }
+        Ok(())
     }
 
     async fn accept(&mut self, takeovers: u64) -> Result<(), ArchiveError> {

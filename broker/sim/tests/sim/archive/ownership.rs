@@ -399,3 +399,22 @@ fn full_disks_keep_the_ownership_and_still_hold_a_copy_off() {
         until_owner(original).await;
     });
 }
+
+#[test]
+fn a_renewal_that_arrives_late_does_not_make_an_old_copy_current() {
+    in_every_shape(async |original, shape| {
+        let archive = original.world.archive.clone();
+        archive.set_fault(Some((Operation::PutRecord, Fault::Unconfirmed)));
+        sleep(SEVERAL_ROUNDS / 2).await;
+        let (mut copy, late) = (
+            shape.copy(original, "production"),
+            archive.edit(|all| all.clone()),
+        );
+        archive.set_fault(None);
+        sleep(SEVERAL_ROUNDS / 2).await;
+        original.power_failure().await;
+        archive.edit(|all| all.extend(late));
+        resume(&mut copy).await;
+        until_approvable(&copy).await;
+    });
+}

@@ -108,7 +108,11 @@ async fn feature(name: &str, server: &Path, dir: &Path) {
     match name {
         "message-ids" => assert_eq!(files(dir, ".page").len(), 2, "page files"),
         "paged" => assert!(paged::is_paged(dir)),
-        "shared-archive" => assert_eq!(files(&dir.join(fixture::ARCHIVE), "").len(), 2, "objects"),
+        "shared-archive" => {
+            let mut objects = files(&dir.join(fixture::ARCHIVE), "");
+            objects.retain(|it| !it.parent().is_some_and(|it| it.ends_with("owner")));
+            assert_eq!(objects.len(), 2, "objects");
+        }
         _ => {}
     }
 }
