@@ -291,3 +291,42 @@ async fn generation_pointer() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn archive_claim_and_ownership_record() {
+    for format in ["archive claim", "archive ownership record"] {
+        let dir = unpack("archived");
+        let archive = dir.path().join("archive");
+        let file = if format == "archive claim" {
+            let file = dir.path().join("n0/jetstream/archive-claim");
+            write_file_twice(&DiskFs, &file, NEWER_JSON).unwrap();
+            file
+        } else {
+            let folder = files(&archive, "")[0]
+                .ancestors()
+                .nth(2)
+                .unwrap()
+                .join("owner");
+            fs::create_dir(&folder).unwrap();
+            let file = folder.join("0000000000000000");
+            fs::write(&file, NEWER_JSON).unwrap();
+            file
+        };
+        let stored = || (checksums(&archive), fs::read(&file).unwrap());
+        let before = stored();
+        let mut cluster = Cluster::start_with(fixture::setups("archived", dir.path())).await;
+        let refusal = format!("unsupported {format} format version 9");
+        cluster.broker(0).logs(&refusal).await;
+        let client = cluster.client().await;
+        assert_eq!(
+            content::publish(&client, "jobs", &[], "more").await["seq"],
+            4
+        );
+        assert_eq!(
+            cluster.broker(0).metric("weir_archive_owned").await,
+            Some(0)
+        );
+        cluster.stop(0).await;
+        assert_eq!(stored(), before);
+    }
+}
