@@ -23,6 +23,10 @@ pub const RETIRED_AT_ONCE_MAX: usize = 4096;
 /// The estimated memory of one object's map entry.
 const OBJECT_MEMORY_BYTES: u64 = 96;
 
+/// A tag has this many random bits. The others are [`UNCOMPRESSED_MARK`] or 0; before 0.4.0 they were random too.
+const RANDOM_TAG_BITS: u32 = 40;
+const UNCOMPRESSED_MARK: u64 = 0x72_61_77;
+
 /// Identifies an object of a stream. `Display` gives the object's name within its owner's folder for that stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ObjectName {
@@ -91,6 +95,20 @@ pub struct ObjectTable {
 }
 
 impl ObjectName {
+    pub fn new_tag(random: u64, is_uncompressed: bool) -> u64 {
+        let mark = if is_uncompressed {
+            UNCOMPRESSED_MARK
+        } else {
+            0
+        };
+        (mark << RANDOM_TAG_BITS) | (random >> (u64::BITS - RANDOM_TAG_BITS))
+    }
+
+    /// Whether the object is known to have no compression, so that the positions of its messages can be calculated.
+    pub fn is_uncompressed(&self) -> bool {
+        self.tag >> RANDOM_TAG_BITS == UNCOMPRESSED_MARK
+    }
+
     pub fn parse(owner: u64, text: &str) -> Option<ObjectName> {
         let (first_seq, rest) = text.split_once('-')?;
         let (version, tag) = rest.split_once('-')?;

@@ -6,7 +6,7 @@ use consensus::MachineError;
 use jetstream::archive::{
     Key, Object, ObjectName, ObjectTable, Step, count_messages, first_message,
 };
-use messages::{ObjectWriter, Place, ReadLimits, object_seqs};
+use messages::{Compression, ObjectWriter, Place, ReadLimits, object_seqs};
 use storage::encryption::Keys;
 
 use super::{Pass, SEGMENTS_PER_STAGE, compression, shared_folder, with_files};
@@ -137,11 +137,12 @@ impl Pass<'_> {
         let (version, read_index) = self
             .replica
             .read(|it| (it.archive().version(), it.applied_index()));
+        let is_uncompressed = self.replica.read(compression) == Compression::None;
         let object = Object {
             name: ObjectName {
                 first_seq: *seqs.start(),
                 version,
-                tag: self.replica.env.random.draw(),
+                tag: ObjectName::new_tag(self.replica.env.random.draw(), is_uncompressed),
                 owner: self.owners.current,
             },
             last_seq: *seqs.end(),
@@ -185,7 +186,11 @@ impl Pass<'_> {
         let replica = self.replica;
         let _admitted = replica.env.memory.admit_upload().await;
         let mut writer = replica.read(|it| {
-            ObjectWriter::new(compression(it), keys(replica, it.archive(), object.name))
+            let compression = match object.name.is_uncompressed() {
+                true => Compression::None,
+                false => compression(it),
+            };
+            ObjectWriter::new(compression, keys(replica, it.archive(), object.name))
         });
         let (mut from, mut messages) = (object.name.first_seq, 0);
         loop {
