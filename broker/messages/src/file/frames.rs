@@ -151,20 +151,26 @@ pub(super) fn cuts_at(mut start: u32, ends: impl Iterator<Item = u32>) -> Vec<u3
     cuts
 }
 
-/// The contents of the first run of whole, intact and uncompressed frames in a part of a file.
+/// The contents of the whole and intact frames in a part of an uncompressed file, which must include at least one.
+///
+/// Returns nothing if a payload imitates a frame. Such a frame is never adjacent to a real one.
 pub(super) fn unpack_part(bytes: &[u8], keys: Option<&Keys>) -> impl Iterator<Item = Vec<u8>> {
     // A frame has the same head at both ends.
     let frame_at = move |at: usize| {
         let head: &[u8; HEAD_SIZE_BYTES] = bytes.get(at..)?.first_chunk()?;
-        let is_plausible = matches!(head, [.., 0 | ENCRYPTED, 0, 0, 0]);
+        let is_plausible = matches!(head, [.., 0 | ENCRYPTED, 0, 0, 0]) && head[8..12] != [0; 4];
         let frame = is_plausible.then(|| Head::parse(head))??.frame_at(at);
         bytes
             .get(..frame.end() as usize)?
             .ends_with(head)
             .then_some(frame)
     };
-    let first = (0..bytes.len()).find_map(frame_at);
-    std::iter::successors(first, move |frame| frame_at(frame.end() as usize))
+    let mut found = Vec::from_iter((0..bytes.len()).filter_map(frame_at));
+    if found.windows(2).any(|pair| pair[0].end() != pair[1].at) {
+        found.clear();
+    }
+    found
+        .into_iter()
         .map_while(move |frame| frame.unpack(&bytes[frame.at as usize..], keys))
 }
 
@@ -344,6 +350,20 @@ mod tests {
         }
         let (bytes, frames) = pack(&all, 0, &cuts, 0, compression, None);
         (bytes, frames, all)
+    }
+
+    #[test]
+    fn no_part_of_a_file_passes_a_payload_off_as_a_frame() {
+        let frame = |it: &[u8]| pack(it, 0, &[it.len() as u32], 0, Compression::None, None).0;
+        let (real, crafted) = (frame(b"genuine"), frame(&frame(b"fake")));
+        let file = [&crafted[..], &real, &crafted].concat();
+        let read = |part: &[u8]| Vec::from_iter(unpack_part(part, None));
+        for start in 0..=crafted.len() {
+            for end in crafted.len() + real.len()..=file.len() {
+                assert!(read(&file[start..end]).iter().all(|it| it == b"genuine"));
+            }
+        }
+        assert_eq!(read(&file[50..file.len() - 50]), [b"genuine"]);
     }
 
     fn found(bytes: &[u8], like: &Frames, size_bytes: u32) -> Frames {

@@ -40,13 +40,6 @@ pub(super) fn plan(store: &FileStore, first_seq: u64, seq: u64) -> Result<Option
     for at in first.at.block..=found.at.block {
         let block = &index.blocks[at];
         let record_bytes = u64::from(block.end_offset);
-        let is_compressed = block
-            .data
-            .archived
-            .is_some_and(|it| it.size_bytes < record_bytes);
-        if is_compressed {
-            return Ok(None);
-        }
         distance += if at < found.at.block { record_bytes } else { 0 };
         removed += record_bytes - u64::from(block.live_bytes);
     }
@@ -62,7 +55,7 @@ pub(super) fn plan(store: &FileStore, first_seq: u64, seq: u64) -> Result<Option
 }
 
 impl Excerpt {
-    /// Finds the message in the bytes of the range. An earlier payload that looks like a frame cannot have its timestamp.
+    /// Finds the message in the bytes of the range.
     pub fn message(&self, bytes: &[u8], keys: Option<&Keys>) -> Option<StoredMessage> {
         frames::unpack_part(bytes, keys).find_map(|records| {
             let mut rest = Bytes::from(records);

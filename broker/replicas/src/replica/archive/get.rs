@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use messages::{Compression, StoredMessage};
+use messages::StoredMessage;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 use super::share::keys;
-use super::{compression, shared_folder};
+use super::shared_folder;
 use crate::archive::ArchiveError;
 use crate::replica::Replica;
 
@@ -143,7 +143,10 @@ async fn read_excerpt(replica: &Replica, seq: u64) -> Option<StoredMessage> {
     let (segment, name) = replica.read(|machine| {
         let object = machine.archive().live(seq..=seq).next()?;
         let segment = machine.store().archived_segment(seq)?;
-        (compression(machine) == Compression::None).then_some((segment, object.name))
+        object
+            .name
+            .is_uncompressed()
+            .then_some((segment, object.name))
     })?;
     if replica.files.archiving.gets.is_repeated(segment) {
         return None;

@@ -121,3 +121,26 @@ fn a_replay_reads_ahead_and_downloads_each_object_once() {
         assert_eq!(downloads() - before, SEGMENTS);
     });
 }
+
+#[test]
+fn an_object_that_was_compressed_is_read_whole() {
+    play(&plan(), 1, 2 * PER_SEGMENT + 1, async |cluster| {
+        let first = || cluster.world.archive.objects().into_keys().next();
+        let before = first();
+        update(cluster, json!({"compression": "s2"})).await;
+        request(cluster, "STREAM.MSG.DELETE.S", json!({"seq": 2})).await;
+        until("the object is replaced", || {
+            (first() != before).then_some(())
+        })
+        .await;
+        update(cluster, json!({"compression": "none"})).await;
+        for archive in cluster.engines_at(0).flat_map(|it| &it.env().archive) {
+            archive.trim_cache(VOLUME_BYTES, 0);
+        }
+        for (seq, is_read_whole) in [(5, true), (PER_SEGMENT + 5, false)] {
+            assert!(!is_cached(cluster, seq));
+            assert!(direct_get(cluster, "S", seq).await.payload == payload(seq));
+            assert_eq!(is_cached(cluster, seq), is_read_whole);
+        }
+    });
+}
