@@ -254,3 +254,22 @@ fn objects_take_at_most_twice_their_messages_and_are_not_rewritten_again() {
         }
     });
 }
+
+#[test]
+fn a_small_stream_without_gaps_is_compacted_too() {
+    play(&plan(), 1, PER_SEGMENT + 1, async |cluster| {
+        request(cluster, "STREAM.PURGE.S", json!({"keep": 2})).await;
+        until("the object is compacted", || {
+            let bytes: usize = cluster
+                .world
+                .archive
+                .objects()
+                .values()
+                .map(Bytes::len)
+                .sum();
+            (bytes as u64 <= 2 * PAYLOAD_BYTES).then_some(())
+        })
+        .await;
+        assert!(direct_get(cluster, "S", PER_SEGMENT).await.payload == payload(PER_SEGMENT));
+    });
+}

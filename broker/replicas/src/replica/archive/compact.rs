@@ -13,10 +13,10 @@ use crate::archive::ArchiveError;
 const SAVED_BYTES_MIN: u64 = 1024;
 
 /// The objects whose segments have lost most of their messages, each with the estimated size of the rest.
-fn candidates(machine: &StreamMachine) -> Vec<(Object, u64)> {
+fn candidates(machine: &StreamMachine, segment_bytes: u64) -> Vec<(Object, u64)> {
     let store = machine.store();
-    // Without gaps only the oldest object has lost messages, and the others in it are the next to go.
-    if store.state().num_deleted == 0 {
+    // Without gaps only the oldest object has lost messages, so at most one segment is wasted.
+    if store.state().num_deleted == 0 && store.bytes() >= segment_bytes {
         return Vec::new();
     }
     let with_size = |object: Object| {
@@ -33,8 +33,9 @@ fn candidates(machine: &StreamMachine) -> Vec<(Object, u64)> {
 impl Pass<'_> {
     pub(super) async fn compact(&mut self) -> Result<(), ArchiveError> {
         let replica = self.replica;
+        let segment_bytes = u64::from(replica.env.options.files.segment_size_bytes);
         let candidates = match replica.is_leader() {
-            true => replica.read(candidates),
+            true => replica.read(|machine| candidates(machine, segment_bytes)),
             false => Vec::new(),
         };
         self.memory.sparse_bytes.retain(|seq, _| {
