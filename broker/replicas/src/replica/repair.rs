@@ -106,6 +106,12 @@ pub async fn repair(replica: &Replica, seq: u64) -> bool {
 
 /// Fetches a message from the first other replica that has it.
 pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> {
+    search(replica, seq).await.ok()?
+}
+
+/// As [`fetch`], but fails if the message may still exist: no replica has replied, or one that is online has not.
+async fn search(replica: &Replica, seq: u64) -> Result<Option<StoredMessage>, MachineError> {
+    let (mut has_reply, mut has_timeout) = (false, false);
     let (group, replicas) = {
         let assignment = replica.assignment.read();
         (assignment.group, assignment.replicas.clone())
@@ -116,25 +122,33 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
         .filter(|node| *node != replica.env.node())
     {
         let call = rpc::call(&*replica.env.peers, node, &query, RESPONSE_TIMEOUT);
-        if let Some(copy) = call.await.flatten().filter(|copy| copy.seq == seq) {
-            return Some(message(copy));
+        match call.await {
+            Some(Some(copy)) if copy.seq == seq => return Ok(Some(message(copy))),
+            Some(_) => has_reply = true,
+            None => has_timeout |= replica.env.peers.is_online(node),
         }
     }
-    None
+    match has_reply && !has_timeout {
+        true => Ok(None),
+        false => Err(MachineError::passing(format!(
+            "waiting for another replica to repair message {seq}"
+        ))),
+    }
 }
 
 /// Durably repairs a corrupt message, in a replica that has not joined its group yet. Returns false if no other replica
 /// has the message any more.
 ///
 /// # Errors
-/// The disk has no room for it, or does not work.
+/// The disk has no room for it, or does not work, or the other replicas do not reply.
 pub async fn restore(replica: &Arc<Replica>, seq: u64) -> Result<bool, MachineError> {
     // Corruption shows only when the message is read.
     match replica.message_in_background(seq).await {
         Err(error) if error.seq_to_repair().is_some() => {}
         _ => return Ok(true),
     }
-    if !repair(replica, seq).await {
+    let found = search(replica, seq).await?;
+    if found.is_none_or(|message| replica.repair(message).is_err()) {
         return Ok(false);
     }
     replica.store_as_opened().await.map(|()| true)

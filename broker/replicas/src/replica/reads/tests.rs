@@ -214,3 +214,24 @@ async fn the_first_time_and_a_start_time_take_no_read() {
     let start = |machine: &StreamMachine| machine.consumers().get("C").unwrap().state.next_seq();
     assert_eq!(stream.replica.read(start), 33);
 }
+
+#[tokio::test]
+async fn a_repair_without_a_reply_does_not_give_the_replica_up() {
+    let stream = ColdStream::new(StreamConfig::default(), |number| {
+        publish(number, "A: b", 10)
+    });
+    let mut assignment = stream.replica.assignment.read().clone();
+    assignment.replicas.push(consensus::NodeId(2));
+    stream.replica.assignment.replace(assignment);
+    let disk = stream.disk.clone();
+    stream
+        .disk
+        .before_read(move || disk.fail_next(storage::fs::SimOp::Read));
+    let restored = crate::replica::repair::restore(&stream.replica, 1).await;
+    assert!(
+        restored
+            .unwrap_err()
+            .to_string()
+            .contains("waiting for another replica")
+    );
+}
