@@ -92,7 +92,9 @@ impl Tables {
 
     /// What the table of a paged block was built from.
     pub(super) fn source_of(&self, block: &Block<Segment>) -> Result<Remains, Error> {
-        let source = match self.read_source(TableSource::of(block)) {
+        // A rebuild takes the stream offline, so a second read must confirm the error.
+        let read = || self.read_source(TableSource::of(block));
+        let source = match read().or_else(|_| read()) {
             Err(Error::Io(error)) if needs_repair(&error) => {
                 return Err(self.fail(block, &format!("unreadable: {error}")));
             }

@@ -585,3 +585,15 @@ fn tables_and_catalog_are_encrypted_and_go_with_their_segments() {
     pair.settle();
     assert!(derived().concat().is_empty());
 }
+
+#[test]
+fn one_failed_read_of_a_sidecar_does_not_stop_the_store() {
+    let fs = SimFs::new(1);
+    let mut pair = Pair::filled(&fs, 3000);
+    pair.reopen();
+    let store = &pair.store;
+    let block = store.index.blocks.iter().find(|it| it.paged().is_some());
+    fs.fail_next(storage::fs::SimOp::Read);
+    assert!(store.records.tables.source_of(block.unwrap()).is_ok());
+    store.check_index().unwrap();
+}
