@@ -177,7 +177,7 @@ fn has_quorum_among(stream: &Assignment, nodes: &BTreeSet<NodeId>) -> bool {
 
 fn out_of_reach(stream: &Assignment) -> ApiError {
     ApiError::stream_delete(format!(
-        "most replicas of stream {:?} are unreachable and may still accept messages; bring their servers and disks back, or remove those from the cluster",
+        "most replicas of stream {:?} are unreachable or behind in the meta log, and may still accept messages; bring their servers and disks back, or remove those from the cluster",
         stream.config.name
     ))
 }
