@@ -84,7 +84,7 @@ async fn check(env: &Env, is_slow: &AtomicBool) {
         let fault = problem.as_ref().map(|it| it.fault);
         match fault {
             Some(DiskFault::Hung) => *env.disk.delays.lock() = Delays::default(),
-            _ => env.disk.delays.lock().push(symptoms.stalled),
+            _ => env.disk.delays.lock().record(&symptoms),
         }
         if record(env, problem) || fault.is_some() {
             reporter.send(env, fault);

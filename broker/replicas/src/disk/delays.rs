@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use storage::fs::Symptoms;
+
 /// Ten seconds of checks.
 const SAMPLES: usize = 40;
 /// A shorter delay is not worth an election.
@@ -14,7 +16,15 @@ const SLOWER_FACTOR: u32 = 4;
 pub struct Delays(VecDeque<Duration>);
 
 impl Delays {
-    pub fn push(&mut self, delay: Duration) {
+    /// A long operation does not count while other syncs finish quickly, as they do beside the checkpoint of a bulk load.
+    pub fn record(&mut self, symptoms: &Symptoms) {
+        let by_syncs = symptoms
+            .synced
+            .map_or(Duration::MAX, |(age, took)| age.max(took));
+        self.push(symptoms.stalled.min(by_syncs));
+    }
+
+    fn push(&mut self, delay: Duration) {
         if self.0.len() == SAMPLES {
             self.0.pop_front();
         }
@@ -61,6 +71,23 @@ mod tests {
             }));
         }
         delays
+    }
+
+    #[test]
+    fn long_operations_count_only_if_syncs_wait_too() {
+        for (age_ms, took_ms, is_waiting) in [(20, 30, false), (2000, 1, true), (20, 2000, true)] {
+            let symptoms = Symptoms {
+                stalled: Duration::from_secs(2),
+                synced: Some((
+                    Duration::from_millis(age_ms),
+                    Duration::from_millis(took_ms),
+                )),
+                ..Symptoms::default()
+            };
+            let mut delays = Delays::default();
+            (0..SAMPLES).for_each(|_| delays.record(&symptoms));
+            assert_eq!(delays.is_mostly_waiting(), is_waiting);
+        }
     }
 
     #[test]
