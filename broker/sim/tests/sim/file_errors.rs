@@ -407,6 +407,16 @@ fn a_lack_of_file_descriptors_ends_no_broker() {
     }
 }
 
+#[test]
+fn background_writes_resume_after_a_panic() {
+    let injection = Injection {
+        operation: Operation::Write,
+        failure: Failure::Panic,
+        path: ".seg",
+    };
+    assert!(play(1, Some(injection)) > 0);
+}
+
 /// The seed selects the combination, so that any 216 consecutive seeds play all of them.
 fn injection_of(seed: u64) -> Injection {
     let (at, operations) = (seed as usize, Operation::ALL.len());

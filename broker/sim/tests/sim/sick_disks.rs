@@ -146,6 +146,18 @@ fn a_leader_that_is_far_slower_than_its_followers_hands_over() {
         assert_eq!(fault(cluster, slow), Some(DiskFault::Slow));
         assert_ne!(cluster.leader_of("S"), Some(slow));
         cluster.heal().await;
+        sleep(FAILOVER_MAX).await;
+        // It still gets its share of new streams.
+        for name in ["A", "B", "C"] {
+            perform(
+                client,
+                &format!("STREAM.CREATE.{name}"),
+                &json!({ "name": name }),
+            )
+            .await;
+        }
+        assert_eq!(fault(cluster, slow), Some(DiskFault::Slow));
+        assert!(engine(cluster, slow).replicas().len() > 1);
         sleep(8 * FAILOVER_MAX).await;
         assert_eq!(fault(cluster, slow), None);
     });

@@ -262,3 +262,15 @@ fn an_unreadable_message_can_be_repaired_and_is_not_lost_otherwise() {
     drop(store);
     assert!(open(&fs).get(6).unwrap().is_some());
 }
+
+#[test]
+fn the_limit_on_open_files_can_only_be_lowered() {
+    for (limit, expected) in [(0, 0), (3, 3), (u64::MAX, 512)] {
+        let mut cache = crate::ReadCache::new(1 << 20);
+        cache.limit_files(limit);
+        let mut slots = Vec::from_iter(std::iter::from_fn(|| cache.file_slot()).take(1000));
+        assert_eq!(slots.len(), expected);
+        slots.clear();
+        assert_eq!(cache.file_slot().is_some(), limit > 0);
+    }
+}
