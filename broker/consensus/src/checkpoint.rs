@@ -67,7 +67,7 @@ impl Checkpointer {
 
     /// The last phase, which writes the captured state to disk.
     pub(crate) async fn write(&self, captured: Captured) -> Result<FilesGuard, MachineError> {
-        if self.blocking == Blocking::Inline {
+        if !matches!(self.blocking, Blocking::Threads) {
             tokio::select! {
                 biased;
                 () = self.stop.stopped() => {}

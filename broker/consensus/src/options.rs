@@ -140,10 +140,12 @@ impl Default for Limits {
 }
 
 /// Where the machine calls that may take long run: checkpoint, snapshot chunks, install.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum Blocking {
     /// On the task that drives the group: simulations and tests, where there is one thread.
     Inline,
+    /// The same, but calls wait while the flag is set, as they do on a hung disk.
+    InlineUnless(&'static std::sync::atomic::AtomicBool),
     /// On tokio's pool of blocking threads.
     Threads,
 }

@@ -279,7 +279,7 @@ impl Broker {
                 in_flight_bytes_max: self.in_flight_bytes_max,
                 ..Limits::default()
             },
-            blocking: Blocking::Inline,
+            blocking: Blocking::InlineUnless(self.pace.is_work_hung),
             seed: self.dice("elections").draw(),
         });
         let (engine, start) = Engine::new(Env {

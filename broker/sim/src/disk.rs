@@ -1,6 +1,7 @@
 //! The task that writes a broker's log, as slow as the simulated disk.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,6 +21,8 @@ pub const QUICK: Duration = Duration::from_millis(2);
 pub struct Pace {
     delays: Arc<Mutex<(Dice, Duration)>>,
     is_hung: watch::Sender<bool>,
+    /// The same for checkpoints, snapshots and other background work on files.
+    pub(crate) is_work_hung: &'static AtomicBool,
 }
 
 impl Pace {
@@ -27,6 +30,7 @@ impl Pace {
         Pace {
             delays: Arc::new(Mutex::new((dice, QUICK))),
             is_hung: watch::Sender::new(false),
+            is_work_hung: Box::leak(Box::default()),
         }
     }
 
@@ -34,11 +38,13 @@ impl Pace {
     pub fn set_longest(&self, longest: Duration) {
         self.delays.lock().1 = longest;
         self.is_hung.send_replace(false);
+        self.is_work_hung.store(false, Ordering::Relaxed);
     }
 
-    /// No further sync of the log ends.
+    /// No further sync of the log ends, and no background work on files.
     pub fn hang(&self) {
         self.is_hung.send_replace(true);
+        self.is_work_hung.store(true, Ordering::Relaxed);
     }
 
     async fn wait_for_sync(&self) {

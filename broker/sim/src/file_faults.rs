@@ -50,7 +50,7 @@ pub enum Failure {
     NoSpace,
     NoDescriptors,
     ReadOnly,
-    /// A run has one thread, so the operation itself returns. The disk's later commits do not.
+    /// A run has one thread, so the operation itself returns. The disk's later commits and background work do not.
     Hang,
     Panic,
 }

@@ -31,7 +31,7 @@ const SYNC: Duration = Duration::from_millis(1);
 pub fn timing(blocking: Blocking) -> Timing {
     match blocking {
         Blocking::Threads => Timing::default(),
-        Blocking::Inline => Timing {
+        Blocking::Inline | Blocking::InlineUnless(_) => Timing {
             heartbeat_ms: 250,
             election_min_ms: 700,
             election_max_ms: 1200,
