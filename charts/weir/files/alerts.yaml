@@ -105,12 +105,14 @@ groups:
           description: Publishes wait for the disks of a majority of their stream's replicas. Check the volume's IOPS limit and its node.
           runbook_url: docs/on-call/troubleshooting.md#weirdiskslow
       - alert: WeirArchiveSuspended
-        expr: weir_archive_owned == 0
+        expr: >-
+          weir_archive_owned == 0 or
+          (rate(weir_archive_failures_total[5m]) > 0 and rate(weir_archive_uploads_total[5m]) == 0 and weir_archive_lost_objects == 0)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Broker {{ $labels.pod }} does not archive
-          description: It cannot reach the archive or prove that it owns it, so its volume fills. weir doctor gives the reason.
+          description: It cannot use the archive or prove that it owns it, so its volume fills. Its log gives the reason.
           runbook_url: docs/on-call/troubleshooting.md#weirarchivesuspended
       - alert: WeirArchiveObjectsLost
         expr: weir_archive_lost_objects > 0

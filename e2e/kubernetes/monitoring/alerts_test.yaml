@@ -245,11 +245,18 @@ tests:
       - {series: 'weir_archive_owned{pod="c-1"}', values: "1x8 0x3"}
       - {series: 'weir_archive_lost_objects{pod="c-0"}', values: "0x12"}
       - {series: 'weir_archive_lost_objects{pod="c-1"}', values: "2x12"}
+      - {series: 'weir_archive_lost_objects{pod="c-2"}', values: "0x12"}
+      - {series: 'weir_archive_failures_total{pod="c-2"}', values: "0+1x12"}
+      - {series: 'weir_archive_uploads_total{pod="c-2"}', values: "5x12"}
+      - {series: 'weir_archive_lost_objects{pod="c-3"}', values: "0x12"}
+      - {series: 'weir_archive_failures_total{pod="c-3"}', values: "0+1x12"}
+      - {series: 'weir_archive_uploads_total{pod="c-3"}', values: "0+1x12"}
     promql_expr_test:
       - expr: 'count by (alertname, pod) (ALERTS{alertstate="firing", alertname=~"WeirArchive.*"})'
         eval_time: 11m
         exp_samples:
           - {labels: '{alertname="WeirArchiveSuspended", pod="c-0"}', value: 1}
+          - {labels: '{alertname="WeirArchiveSuspended", pod="c-2"}', value: 1}
           - {labels: '{alertname="WeirArchiveObjectsLost", pod="c-1"}', value: 1}
   - name: MQTT refusals and drops alert once for each account, until they stop
     interval: 1m
