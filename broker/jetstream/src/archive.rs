@@ -1,7 +1,7 @@
 //! The replicated table of the objects that hold a stream's archived messages.
 //!
 //! An object is first live, then retired, then forgotten. A replica deletes local files only if a live object covers
-//! them. An object is deleted from the object store only after it is forgotten.
+//! them. An object is deleted from the object store once it is retired and no replica needs it.
 //!
 //! Every [`Change`] applies to one version of the table, and increments that version. An object's name contains the
 //! version that it was uploaded for. Once the table has a higher version, an object that is not listed can never be
