@@ -107,6 +107,8 @@ pub enum ArchiveError {
     NotCurrent,
     #[error("this server has not proven that it owns the archive")]
     NotOwner,
+    #[error("another replica may still have the lost messages; start or remove its server")]
+    UnconfirmedLoss,
     #[error("the stream is closed")]
     Closed,
 }

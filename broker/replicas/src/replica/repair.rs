@@ -136,6 +136,24 @@ async fn search(replica: &Replica, seq: u64) -> Result<Option<StoredMessage>, Ma
     }
 }
 
+/// Whether every other replica replies that it cannot read a message.
+pub(super) async fn is_lost_elsewhere(replica: &Replica, seq: u64) -> bool {
+    let (group, holders) = {
+        let assignment = replica.assignment.read();
+        (assignment.group, Vec::from_iter(assignment.holders()))
+    };
+    let (env, query) = (&replica.env, rpc::FetchMessage { group, seq });
+    for node in holders {
+        if node != env.node() {
+            let reply = rpc::call(&*env.peers, node, &query, RESPONSE_TIMEOUT).await;
+            if !matches!(reply, Some(None)) {
+                return false;
+            }
+        }
+    }
+    true
+}
+
 /// Durably repairs a corrupt message, in a replica that has not joined its group yet. Returns false if no other replica
 /// has the message any more.
 ///

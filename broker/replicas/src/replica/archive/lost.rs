@@ -106,7 +106,15 @@ impl Pass<'_> {
             && replica.env.level.get() >= Level::V5;
         if may_abandon {
             for (&first, &last) in &lost {
-                self.abandon(first..=last).await?;
+                match self.abandon(first..=last).await {
+                    // A failed pass would delay the stream's uploads.
+                    Err(error @ ArchiveError::UnconfirmedLoss) => {
+                        let (account, stream) = replica.key();
+                        tracing::warn!(account, stream, %error, "cannot give up lost messages yet");
+                        break;
+                    }
+                    outcome => outcome?,
+                }
             }
         }
         for (first, last) in lost {
@@ -173,6 +181,9 @@ impl Pass<'_> {
             // Other objects may have replaced the one that was lost.
             let is_one_object = object_of(replica, first).is_some_and(|it| it.contains(&last));
             if is_one_object && self.archive.as_owner(is_lost).await? {
+                if !repair::is_lost_elsewhere(replica, first).await {
+                    return Err(ArchiveError::UnconfirmedLoss);
+                }
                 self.commit(version, Step::Abandon(part)).await?;
                 let (account, stream) = replica.key();
                 tracing::warn!(

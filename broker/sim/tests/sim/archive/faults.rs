@@ -145,3 +145,33 @@ fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
         });
     }
 }
+
+#[test]
+fn an_approved_loss_waits_for_an_offline_replica() {
+    play(plan(), Level::NEWEST, 3, async |cluster| {
+        let away = follower(cluster);
+        cluster.crash(away).await;
+        let archive = cluster.world.archive.clone();
+        let (name, _) = archive.objects().pop_first().expect("there are some");
+        archive.edit(|all| all.remove(&name));
+        let get = json!({"seq": 1});
+        ask(&mut client(cluster, "reader"), "STREAM.MSG.GET.S", &get).await;
+        let (_, seqs, approval) = until("the loss is reported", || losses(cluster).pop()).await;
+        approve(cluster, &approval);
+        sleep(Duration::from_secs(5)).await;
+        let info = ask(&mut client(cluster, "admin"), "STREAM.INFO.S", &json!({})).await;
+        assert_eq!(info["state"]["messages"], MESSAGES);
+
+        cluster.start(away);
+        until("all three have removed the messages", || {
+            let locals = cluster
+                .engines_at(0)
+                .filter_map(|it| it.replica(ACCOUNT, "S"));
+            let done = locals.filter(|it| {
+                it.replica.read(|machine| machine.store().state().first_seq) == seqs.end() + 1
+            });
+            (done.count() == 3).then_some(())
+        })
+        .await;
+    });
+}
