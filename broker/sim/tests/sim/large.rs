@@ -273,3 +273,37 @@ fn a_small_stream_without_gaps_is_compacted_too() {
         assert!(direct_get(cluster, "S", PER_SEGMENT).await.payload == payload(PER_SEGMENT));
     });
 }
+
+#[test]
+fn light_sources_keep_up_while_a_short_volume_cannot_archive() {
+    use sim::archive::{Fault, Operation};
+    use storage::fs::FileSystem;
+
+    const SOURCES: u64 = 12;
+    play(&plan(), 1, 1, async |cluster| {
+        let fault = (Operation::Put, Fault::Refused(5));
+        cluster.world.archive.set_fault(Some(fault));
+        let names = Vec::from_iter((0..SOURCES).map(|it| format!("O{it}")));
+        for name in &names {
+            request(
+                cluster,
+                &format!("STREAM.CREATE.{name}"),
+                json!({"name": name, "subjects": [name]}),
+            )
+            .await;
+        }
+        let sources = Vec::from_iter(names.iter().map(|name| json!({"name": name})));
+        update(cluster, json!({"sources": sources})).await;
+        let fs = &cluster.brokers[&cluster.leader_of("S").expect("it has one")].fs;
+        let (mut publisher, mut last) = (client(cluster, "filler"), 0);
+        while fs.space("/store".as_ref()).expect("it works").free > VOLUME_BYTES / 5 {
+            last = store(&mut publisher, Outgoing::new("s.0", payload(1))).await;
+            sleep(Duration::from_millis(50)).await;
+        }
+        for name in names {
+            store(&mut publisher, Outgoing::new(name, "x")).await;
+        }
+        sleep(Duration::from_secs(4)).await;
+        assert_eq!(info(cluster).await["state"]["last_seq"], last + SOURCES);
+    });
+}

@@ -390,7 +390,8 @@ impl Source {
         max_bytes = max_bytes.min((headroom / 16).max(SMALL_BATCH_BYTES));
         let window = (headroom / 4).max(8 * SMALL_BATCH_BYTES) as u64;
         while self.in_flight.len() < MAX_IN_FLIGHT {
-            if self.copier.waiting_bytes() > 0 && replica.delays_copying() {
+            let waiting_bytes = self.copier.waiting_bytes();
+            if waiting_bytes > 0 && replica.delays_copying(waiting_bytes) {
                 return false;
             }
             // The account's sources share the window, but a stuck one must not stop the others.

@@ -24,6 +24,9 @@ const SEGMENTS_PER_URGENT_STAGE: usize = 4;
 const REPORT_LIFETIME: Duration = Duration::from_millis(250);
 /// The longest wait of one batch of a copy. So clients do not time out, and a copy that fits needs no working archive.
 const COPY_DELAY_MAX: Duration = Duration::from_secs(1);
+/// After such a wait, small batches pass until they add up to a segment's size divided by this. Otherwise all sources of a
+/// stream would share one batch for each wait, however little they copy.
+const SEGMENT_PER_QUOTA: usize = 16;
 const COPY_POLL: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
@@ -32,6 +35,8 @@ pub(super) struct Shortage {
     reported_at: Option<Instant>,
     /// Since when the next batch of a copy has waited.
     delayed_since: Option<Instant>,
+    /// What small batches may still copy without waiting.
+    quota_bytes: usize,
     has_last_pass_failed: bool,
 }
 
@@ -121,15 +126,24 @@ pub fn note_follower_shortage(replica: &Replica) {
 }
 
 impl Replica {
-    /// Whether the next batch from a backup or another stream must wait for the archive. The wait counts as the
-    /// account's backpressure.
-    pub(crate) fn delays_copying(&self) -> bool {
+    /// Whether the next batch from a backup or another stream, of at most `bytes`, must wait for the archive. The wait
+    /// counts as the account's backpressure.
+    pub(crate) fn delays_copying(&self, bytes: usize) -> bool {
         let is_urgent = self.env.archive.is_some() && is_urgent(self);
-        let delayed_since = &mut self.files.archiving.shortage.lock().delayed_since;
-        if is_urgent && delayed_since.get_or_insert_with(Instant::now).elapsed() < COPY_DELAY_MAX {
-            return true;
+        let mut shortage = self.files.archiving.shortage.lock();
+        if is_urgent {
+            if let Some(left) = shortage.quota_bytes.checked_sub(bytes) {
+                shortage.quota_bytes = left;
+                return false;
+            }
+            let since = *shortage.delayed_since.get_or_insert_with(Instant::now);
+            if since.elapsed() < COPY_DELAY_MAX {
+                return true;
+            }
+            shortage.quota_bytes =
+                self.env.options.files.segment_size_bytes as usize / SEGMENT_PER_QUOTA;
         }
-        if let Some(since) = delayed_since.take() {
+        if let Some(since) = shortage.delayed_since.take() {
             self.memory_share()
                 .add_paused(since.elapsed().min(COPY_DELAY_MAX));
         }
@@ -138,7 +152,7 @@ impl Replica {
 
     /// Waits until the next batch of a restore or a move may be proposed.
     pub async fn pace_copying(&self) {
-        while self.delays_copying() {
+        while self.delays_copying(usize::MAX) {
             sleep(COPY_POLL).await;
         }
     }
