@@ -24,6 +24,7 @@ use replicas::level::Level;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::rpc;
+use replicas::replica::archive::{missing_bytes, survey};
 
 use super::{Infos, Job, Outcome, account, admission, offline};
 
@@ -283,16 +284,22 @@ impl StreamChanges {
         Ok(Update::Proposed(propose(&mut plan, &command)))
     }
 
-    /// Checks that the volume of each replica that answers has space for the stream's archived messages.
+    /// Checks that each replica that answers can read the stream's archived messages, and has space for them.
     async fn check_space_for(&self, stream: &Assignment) -> Result<(), ApiError> {
         let (peers, group) = (&*self.env.peers, stream.group);
         let ask = async |node| match node == self.env.node() {
-            true => Some(missing_space(&self.registry, group)),
+            true => Some(missing_space(&self.registry, group).await),
             false => rpc::call(peers, node, &rpc::MissingSpace { group }, RPC_TIMEOUT).await,
         };
         let online = Vec::from_iter(stream.holders().filter(|node| peers.is_online(*node)));
         let answers = futures::future::join_all(online.into_iter().map(ask)).await;
-        match answers.into_iter().flatten().max() {
+        if answers.contains(&Some(None)) {
+            return Err(ApiError::stream_general_error(format!(
+                "schedules, delete markers and \"{AFTER_KEY}: never\" need all archived messages on disk, \
+                 but the archive is unavailable or has lost objects; run weir doctor"
+            )));
+        }
+        match answers.into_iter().flatten().flatten().max() {
             None if self.env.level.get() >= Level::V5 => Err(ApiError::CLUSTER_NOT_AVAIL),
             None | Some(0) => Ok(()),
             Some(bytes) => {
@@ -412,13 +419,16 @@ enum Update {
     LeavesArchive(Box<Assignment>),
 }
 
-/// The bytes that this server's volume lacks for the archived messages of its replica of a group.
-pub fn missing_space(registry: &Registry, group: u64) -> u64 {
-    registry.of_group(group).map_or(0, |local| {
-        let all = registry.all();
-        let others = all.iter().filter(|it| !Arc::ptr_eq(it, &local));
-        replicas::replica::archive::missing_bytes(&local.replica, others.map(|it| &*it.replica))
-    })
+/// The bytes that this server's volume lacks for the archived messages of its replica of a group; `None` if it
+/// cannot read them all.
+pub async fn missing_space(registry: &Registry, group: u64) -> Option<u64> {
+    let Some(local) = registry.of_group(group) else {
+        return Some(0);
+    };
+    let is_readable = survey::is_readable(&local.replica).await;
+    let all = registry.all();
+    let others = all.iter().filter(|it| !Arc::ptr_eq(it, &local));
+    is_readable.then(|| missing_bytes(&local.replica, others.map(|it| &*it.replica)))
 }
 
 /// Checks the consumers of the local replica against new limits.

@@ -79,7 +79,7 @@ impl Engine {
                 rpc.reply(())
             }
             Request::MissingSpace(rpc) => {
-                rpc.reply(api::missing_space(&cluster.registry, rpc.group))
+                rpc.reply(api::missing_space(&cluster.registry, rpc.group).await)
             }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,

@@ -163,8 +163,9 @@ rpcs! {
     "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Tells a stream's leader that the caller needs the space of its finished segments. Only from feature level 5.
     "shortage": ReportShortage { group: u64 } -> ();
-    /// The bytes that the callee's volume lacks for the stream's archived messages. Servers below level 5 do not support this.
-    "missing_space": MissingSpace { group: u64 } -> u64;
+    /// The bytes that the callee's volume lacks for the stream's archived messages; `None` if it cannot read them all.
+    /// Servers below level 5 do not support this.
+    "missing_space": MissingSpace { group: u64 } -> Option<u64>;
     /// Checks a stream's existing consumers against new limits.
     "consumer_limits": CheckConsumerLimits {
         account: String,

@@ -58,7 +58,10 @@ impl Replica {
             while super::spare_bytes(&self.env) > 0
                 && let Some(work) = self.read(|machine| machine.store().next_return(true))
             {
-                restore(self, archive, work).await?;
+                // The replica can continue without these. Its passes try them again, and report the error.
+                if restore(self, archive, work).await.is_err() {
+                    break;
+                }
             }
         }
         Ok(())

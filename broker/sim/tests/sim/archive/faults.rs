@@ -175,3 +175,27 @@ fn an_approved_loss_waits_for_an_offline_replica() {
         .await;
     });
 }
+
+#[test]
+fn a_stream_leaves_the_archive_only_if_it_is_readable() {
+    play(plan(), Level::NEWEST, 3, async |cluster| {
+        let mut scheduled = config(3, "2s");
+        scheduled["allow_msg_schedules"] = true.into();
+        let archive = cluster.world.archive.clone();
+        let (name, content) = archive.objects().pop_first().expect("there are some");
+        for fault in [Some(Fault::Refused(5)), Some(Fault::Hang), None] {
+            archive.set_fault(fault.map(|it| (Operation::Get, it)));
+            if fault.is_none() {
+                archive.edit(|all| all.remove(&name));
+            }
+            let answer = ask(&mut client(cluster, "admin"), "STREAM.UPDATE.S", &scheduled).await;
+            assert_eq!(answer["error"]["err_code"], 10051, "{fault:?}: {answer}");
+        }
+        archive.edit(|all| all.insert(name, content));
+        until("nothing is lost", || {
+            losses(cluster).is_empty().then_some(())
+        })
+        .await;
+        request(cluster, "STREAM.UPDATE.S", scheduled).await;
+    });
+}
