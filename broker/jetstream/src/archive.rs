@@ -109,6 +109,11 @@ impl ObjectName {
         self.tag >> RANDOM_TAG_BITS == UNCOMPRESSED_MARK
     }
 
+    /// Whether the object was uploaded by a release before 0.4.0, which keeps no ownership record.
+    pub fn predates_ownership(&self) -> bool {
+        !matches!(self.tag >> RANDOM_TAG_BITS, 0 | UNCOMPRESSED_MARK)
+    }
+
     pub fn parse(owner: u64, text: &str) -> Option<ObjectName> {
         let (first_seq, rest) = text.split_once('-')?;
         let (version, tag) = rest.split_once('-')?;

@@ -145,3 +145,21 @@ fn only_the_first_key_outdates_the_objects() {
         assert_eq!(table.outdated().count(), outdated);
     }
 }
+
+#[test]
+fn a_tag_shows_whether_an_older_release_drew_it() {
+    let is_old = |tag| {
+        ObjectName {
+            first_seq: 1,
+            version: 1,
+            tag,
+            owner: 1,
+        }
+        .predates_ownership()
+    };
+    for random in [1 << 40, 0x9e37_79b9_7f4a_7c15, u64::MAX] {
+        assert!(is_old(random));
+        assert!(!is_old(ObjectName::new_tag(random, false)));
+        assert!(!is_old(ObjectName::new_tag(random, true)));
+    }
+}

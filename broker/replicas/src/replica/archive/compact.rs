@@ -26,6 +26,8 @@ fn candidates(machine: &StreamMachine, segment_bytes: u64) -> Vec<(Object, u64)>
     machine
         .archive()
         .live(0..=u64::MAX)
+        // This store may be a copy of one that still runs that release, and needs the object.
+        .filter(|it| !it.name.predates_ownership())
         .filter_map(with_size)
         .collect()
 }
