@@ -2,9 +2,11 @@
 
 use cluster::meta_group::MetaGroup;
 use jetstream::ApiError;
+use jetstream::config::source::short_hash;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::copier::{LOCAL_HEADER, Setup};
 use jetstream::lineage::{LINEAGE_HEADER, Lineage, POSITION_HEADER};
+use jetstream::timestamp::Timestamp;
 use replicas::env::Env;
 use replicas::replica::Replica;
 use wire::headers::Builder;
@@ -19,14 +21,21 @@ pub(super) async fn check_history(origin: &Replica, job: &Job) -> Result<Vec<u8>
     let Some(copied_identity) = wire::headers::get(&job.headers, IDENTITY) else {
         return Ok(Vec::new());
     };
-    let identity = origin.read(|machine| machine.identity());
+    let (own, created_ns) = origin.read(|machine| (machine.identity(), machine.created_ns()));
+    // An imported stream keeps its creation time, from which nats-server derived the identity that its readers know.
+    let former = short_hash(Timestamp(created_ns).to_string().as_bytes());
+    let identity = match copied_identity == former.as_bytes() {
+        true => former,
+        false => own,
+    };
     let mut is_continued = copied_identity.is_empty() || copied_identity == identity.as_bytes();
     let mut headers = Builder::new().add(IDENTITY, &identity);
     let position = wire::headers::get(&job.headers, POSITION_HEADER);
     let position = position.and_then(|text| std::str::from_utf8(text).ok()?.parse::<u64>().ok());
     if let Some(position) = position
-        && let Some(lineage) = origin.current_lineage().await?
+        && let Some(mut lineage) = origin.current_lineage().await?
     {
+        lineage.identity.clone_from(&identity);
         let copied = Lineage::from_headers(&job.headers);
         if let Some(shared_seq) = copied.and_then(|copied| copied.shared_with(&lineage)) {
             is_continued = position <= shared_seq;
