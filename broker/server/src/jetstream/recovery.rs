@@ -55,6 +55,8 @@ pub fn fenced(options: &Options) -> BTreeSet<ClusterId> {
 
 /// Renames the store, which may hold the only copy of messages that the survivor lacked.
 pub fn set_aside(store_dir: &Path, identity: &Identity) -> anyhow::Result<()> {
+    // Moving a link instead of its target would put the new store on another volume.
+    let store_dir = &store_dir.canonicalize()?;
     let parent = store_dir
         .parent()
         .context("the store has no parent directory")?;
@@ -64,6 +66,7 @@ pub fn set_aside(store_dir: &Path, identity: &Identity) -> anyhow::Result<()> {
     let moved = DiskFs
         .create_dir_all(&aside)
         .and_then(|()| DiskFs.rename(store_dir, &aside.join("jetstream")))
+        .and_then(|()| DiskFs.create_dir_all(store_dir))
         .and_then(|()| DiskFs.sync_dir(&aside))
         .and_then(|()| DiskFs.sync_dir(parent));
     moved.with_context(|| {
