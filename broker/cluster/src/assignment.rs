@@ -97,25 +97,30 @@ pub fn assign(
     account: &str,
     config: StreamConfig,
 ) -> Result<Assignment, ApiError> {
-    let env = &servers.env;
-    let replicas = match env.is_clustered() {
-        true => Candidates::new(servers, plan).place_requested(&config, &[]),
-        false => Ok(vec![env.node()]),
-    };
-    let replicas = replicas.map_err(ApiError::cluster_no_peers)?;
-    Ok(Assignment {
+    let replicas = place(servers, plan, &config, &[])?;
+    Ok(assign_to(servers, account, config, replicas))
+}
+
+/// A new stream on exactly these servers.
+pub fn assign_to(
+    servers: &Servers,
+    account: &str,
+    config: StreamConfig,
+    replicas: Vec<NodeId>,
+) -> Assignment {
+    Assignment {
         account: account.to_string(),
         config,
         group: 0,
         version: 0,
         founders: replicas.clone(),
         replicas,
-        created_ns: env.now_ns(),
+        created_ns: servers.env.now_ns(),
         moving: None,
         is_restored: false,
         changed_from: None,
         ownership: None,
-    })
+    }
 }
 
 /// Chooses the servers for a stream at a client's request. The servers in `keep` stay if they still qualify.

@@ -15,6 +15,7 @@ mod dead_letters;
 pub(crate) mod deletion;
 mod departures;
 mod federated;
+pub(crate) mod import;
 mod leaders;
 mod messages;
 mod missing;
@@ -53,7 +54,7 @@ use replicas::meta::ReplyTo;
 use replicas::replica::{Replica, Undecided};
 use serde::Serialize;
 pub(crate) use streams::Infos;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 pub(crate) use workers::start as serve_requests;
 
 use crate::recovery::streams::Losses;
@@ -69,6 +70,7 @@ pub struct Api {
     pub(crate) mqtt_stores: Stores,
     pub(crate) membership: Arc<MembershipChanges>,
     pub(crate) infos: Arc<Infos>,
+    pub(crate) import_finished: Notify,
     changes: changes::StreamChanges,
     consumers: consumers::ConsumerRequests,
     moves: moves::Moves,
@@ -95,6 +97,7 @@ impl Api {
             cluster,
             accounts,
             losses,
+            import_finished: Notify::new(),
             mqtt_stores: Stores::default(),
             backups: backup::slots::Slots::default(),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),

@@ -221,7 +221,7 @@ impl Engine {
         tasks.spawn(clocks.run(votes));
         let engine = self.clone();
         tasks.spawn(async move { engine.announce_leadership().await });
-        tasks.spawn(relocation::Relocator::new(cluster, self.uplinks.clone()).run());
+        self.spawn_after_import(relocation::Relocator::new(cluster, self.uplinks.clone()).run());
         tasks.spawn(ReplicaRecovery::new(cluster).run());
         tasks.spawn(repacking::run(cluster.registry.clone()));
         if self.env().is_clustered() {
@@ -234,7 +234,7 @@ impl Engine {
         tasks.spawn(archiving::Archiver::new(cluster).run());
         let copies =
             copied::CopyConsumers::new(cluster, api.accounts.clone(), api.federation.clone());
-        tasks.spawn(copies.run(changed()));
+        self.spawn_after_import(copies.run(changed()));
         tasks.spawn(checkpoints::Checkpointer::new(cluster).run());
         tasks.spawn(upgrade::LevelRaiser::new(cluster).run());
     }

@@ -3,7 +3,7 @@
 //! The folders alone do not say what exists: a server that was down keeps those of deleted streams, and a memory stream
 //! has none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,13 @@ const UPDATE_STREAM: u8 = 11;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Catalog {
+    /// Each system account has a meta group of its own, and their positions cannot be compared.
+    pub(crate) system_account: String,
+    /// Whether the user has named that account.
+    pub(crate) is_configured: bool,
     pub(crate) position: Position,
+    /// Each `ACCOUNT/STREAM` that the log removes.
+    pub(crate) removed: BTreeSet<String>,
     /// How many servers the meta group has.
     pub(crate) servers: usize,
     /// By account and name.
@@ -44,6 +50,15 @@ pub(crate) struct Assignment {
     pub(crate) created: String,
     pub(crate) config: Value,
     pub(crate) group: Group,
+}
+
+impl Assignment {
+    /// Whether both are the same stream or consumer. Scaling changes the group, and on 2.10 declaring it again changes
+    /// the creation time.
+    pub(crate) fn is_same(&self, other: &Assignment) -> bool {
+        self.created == other.created
+            || !self.group.name.is_empty() && self.group.name == other.group.name
+    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -90,6 +105,14 @@ impl Encoded {
     }
 }
 
+pub(crate) fn several_system_accounts(accounts: &[String]) -> String {
+    format!(
+        "nats-server has run with the system accounts {}; name the last one in `system_account`, or with \
+         `weir import --system-account`",
+        accounts.join(" and ")
+    )
+}
+
 fn json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     serde_json::from_slice(bytes).map_err(|error| format!("invalid assignment: {error}"))
 }
@@ -119,6 +142,8 @@ impl Catalog {
             }
             Item::Command([REMOVE_STREAM, text @ ..]) => {
                 let stream: Encoded = json(text)?;
+                self.removed
+                    .insert(format!("{}/{}", stream.account(), stream.stream_name()));
                 if let Some(streams) = self.streams.get_mut(&stream.account()) {
                     streams.remove(&stream.stream_name());
                 }

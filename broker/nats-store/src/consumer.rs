@@ -36,6 +36,15 @@ pub(crate) fn read(folder: &Folder, log: Option<&Log>) -> Result<ConsumerReplica
     })
 }
 
+/// The subject filters in a consumer's configuration; none if it reads the whole stream.
+pub(crate) fn filters(config: &Value) -> impl Iterator<Item = &str> {
+    let several = config["filter_subjects"].as_array().into_iter().flatten();
+    several
+        .chain([&config["filter_subject"]])
+        .filter_map(Value::as_str)
+        .filter(|it| !it.is_empty())
+}
+
 /// Applies an item of the consumer's log. The state may have some of the log already.
 pub fn apply(
     state: &mut Option<ConsumerState>,

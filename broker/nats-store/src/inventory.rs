@@ -7,8 +7,10 @@ use serde_json::Value;
 use stream_snapshot::legacy::ConsumerState;
 
 use crate::catalog::Catalog;
+use crate::content::Content;
 use crate::messages::Messages;
 use crate::raft::Position;
+use crate::sequences::Sequences;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Inventory {
@@ -25,12 +27,6 @@ impl Inventory {
     pub fn is_empty(&self) -> bool {
         self.catalog.is_none() && self.streams.is_empty()
     }
-
-    /// Records that a replica has turned out to be unreadable, so that the next plan chooses another.
-    pub fn reject(&mut self, account: &str, stream: &str, reason: impl ToString) {
-        let streams = self.streams.entry(account.to_owned()).or_default();
-        streams.insert(stream.to_owned(), Err(reason.to_string()));
-    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -38,9 +34,15 @@ pub(crate) struct StreamReplica {
     pub(crate) created: String,
     pub(crate) config: Value,
     pub(crate) state: StreamState,
-    pub(crate) source_positions: BTreeMap<String, u64>,
-    /// Of the Raft log's last entry.
-    pub(crate) term: u64,
+    pub(crate) live: Sequences,
+    /// What the commands in its Raft log delete.
+    pub(crate) deleted: Sequences,
+    /// Empty until the store is verified.
+    pub(crate) content: Content,
+    pub(crate) sources: BTreeMap<String, SourcePosition>,
+    /// The time of the last message, even if it was removed.
+    pub(crate) last_time_ns: i64,
+    pub(crate) position: Position,
     /// How many messages were found only in the Raft log.
     pub(crate) logged_messages: u64,
     /// The size of an incomplete write at the end of the last block.
@@ -57,8 +59,6 @@ pub struct StreamState {
     pub last_seq: u64,
     /// The size of the blocks that hold the messages.
     pub file_bytes: u64,
-    /// A checksum of the messages' sequences.
-    pub(crate) digest: u32,
 }
 
 impl StreamState {
@@ -77,9 +77,15 @@ impl StreamState {
             file_bytes: (0..messages.batch_count())
                 .map(|it| messages.file_bytes(it))
                 .sum(),
-            digest: crc32fast::hash(&live.to_bytes()),
         }
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourcePosition {
+    /// The source has copied its origin at least up to here.
+    pub(crate) seq: u64,
+    pub(crate) is_exact: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

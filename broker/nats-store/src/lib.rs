@@ -9,6 +9,7 @@
 
 pub mod catalog;
 pub mod consumer;
+mod content;
 mod encryption;
 mod error;
 mod folder;
@@ -17,14 +18,18 @@ mod live;
 mod messages;
 mod plan;
 pub mod raft;
+mod sequences;
 pub mod sources;
 mod store;
 mod stream;
 pub mod stream_log;
 
+pub use content::{Digest, has_expired};
 pub use encryption::Keys;
 pub use error::Error;
 pub use inventory::{Inventory, StreamState};
 pub use messages::Messages;
-pub use plan::{Note, Plan, PlannedStream};
-pub use store::{Fingerprints, Store, fingerprints};
+pub use plan::{Note, Plan, PlannedConsumer, PlannedStream};
+pub use store::{
+    Fingerprints, Mode, Store, cluster_stream, combined, fingerprints, meta_fingerprint,
+};

@@ -1,24 +1,32 @@
 //! Merges the inventories of a cluster's servers into what is imported. Pure: every server computes the same plan.
 
+mod choice;
 mod consumers;
+mod report;
+mod stream;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use jetstream::StreamConfig;
+use jetstream::config::Storage;
+use jetstream::config::source::short_hash;
 use jetstream::consumer::CreateLimits;
-use jetstream::snapshot::Restoring;
 use jetstream::stream::lineages::start_time_key;
-use jetstream::{ApiError, StreamConfig};
-use serde_json::{Value, json};
-use stream_snapshot::{Entry, Item};
+use serde::Serialize;
 
-use crate::catalog::{AssignedStream, Catalog};
-use crate::inventory::{Inventory, StreamReplica, StreamState};
+use crate::catalog::{AssignedStream, Catalog, several_system_accounts};
+use crate::inventory::{Inventory, StreamReplica};
+use choice::Candidate;
+pub use stream::{PlannedConsumer, PlannedStream};
 
 const MQTT_STREAMS: &str = "$MQTT_";
+/// What Weir's indexes take on disk for each message, and for each subject besides its name.
+const MESSAGE_INDEX_BYTES: u64 = 16;
+const SUBJECT_INDEX_BYTES: u64 = 32;
+const MARGIN_PERCENT: u64 = 10;
 
 /// A remark about `ACCOUNT/STREAM` or `ACCOUNT/STREAM/CONSUMER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,90 +50,23 @@ impl fmt::Display for Note {
     }
 }
 
-#[derive(Debug, Clone)]
-pub struct PlannedStream {
-    pub account: String,
+/// What an import in place puts on one server.
+#[derive(Debug, Default, Serialize)]
+pub struct PlannedServer {
     pub name: String,
-    /// The index of the inventory whose replica is imported. A memory stream has no messages there.
-    pub store: usize,
-    pub created: String,
-    pub config: Value,
-    pub state: StreamState,
-    pub source_positions: BTreeMap<String, u64>,
-    /// Names, and the files of a backup.
-    pub consumers: Vec<(String, Value)>,
-}
-
-impl PlannedStream {
-    pub fn label(&self) -> String {
-        format!("{}/{}", self.account, self.name)
-    }
-
-    /// Streams that copy others follow them. Those that could capture the import's own requests and advisories come last.
-    pub fn phase(&self) -> (bool, bool) {
-        let mut subjects = self.config["subjects"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str);
-        let captures_api =
-            subjects.any(|it| matches!(it.split('.').next(), Some("$JS" | "*" | ">")));
-        (
-            captures_api,
-            self.config["mirror"].is_object() || self.config["sources"].is_array(),
-        )
-    }
-
-    /// The source positions in the format of a backup. The identities are empty, because imported origins get new
-    /// creation times.
-    pub fn positions(&self) -> Value {
-        let positions = self.source_positions.iter();
-        positions
-            .map(|(source, seq)| json!({"source": source, "seq": seq, "identity": ""}))
-            .collect()
-    }
-
-    /// The entries of a backup that precede the messages.
-    pub fn files(&self) -> Vec<Entry> {
-        let state = json!({
-            "messages": self.state.messages,
-            "bytes": self.state.bytes,
-            "first_seq": self.state.first_seq,
-            "last_seq": self.state.last_seq,
-            "consumer_count": self.consumers.len(),
-            "weir_positions": self.positions(),
-        });
-        let file = |name: String, content: &Value| Entry {
-            name: name.into(),
-            payload: content.to_string().into(),
-            ..Entry::default()
-        };
-        let consumers = self.consumers.iter();
-        let consumers = consumers.map(|(name, content)| file(format!("consumers/{name}"), content));
-        std::iter::once(file("state.json".to_owned(), &state))
-            .chain(consumers)
-            .collect()
-    }
-
-    /// Whether a restore would take the configuration and the consumers. `admit` checks the configuration further, and
-    /// returns the consumers' limits.
-    pub fn validate(
-        &self,
-        admit: impl FnOnce(&StreamConfig) -> Result<CreateLimits, ApiError>,
-    ) -> Result<(), String> {
-        let config = serde_json::from_value::<StreamConfig>(self.config.clone());
-        let config = config.map_err(|error| format!("unsupported configuration: {error}"))?;
-        let limits = admit(&config).map_err(|error| error.to_string())?;
-        let mut restoring = Restoring::new(config, limits);
-        let mut files = self.files().into_iter();
-        let checked = files.try_for_each(|file| restoring.item(Item::Entry(file)).map(drop));
-        checked.map_err(|error| error.to_string())
-    }
+    /// The estimated size of its replicas on disk.
+    pub disk_bytes: u64,
+    /// The size of its file streams' messages, and the sum of their `max_bytes`.
+    pub stored_bytes: u64,
+    pub reserved_bytes: u64,
 }
 
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// In the order of their [phases](PlannedStream::phase).
+    /// In the order of the inventories.
+    pub servers: Vec<PlannedServer>,
+    /// How many servers the cluster had, as far as its meta group shows.
+    pub cluster_size: usize,
     pub streams: Vec<PlannedStream>,
     pub left_out: Vec<Note>,
     /// Disagreements between replicas, and what was recovered after a kill.
@@ -139,40 +80,79 @@ struct Found<'a> {
     label: String,
     /// `None` on a standalone server.
     assigned: Option<&'a AssignedStream>,
-    /// With the index of each one's inventory.
-    replicas: Vec<(usize, &'a StreamReplica)>,
+    replicas: Vec<Candidate<'a>>,
+    /// How many replicas the user has excluded.
+    skipped: usize,
     unreadable: Vec<&'a str>,
+}
+
+impl<'a> Found<'a> {
+    fn peers(&self) -> &'a [String] {
+        self.assigned
+            .and_then(|it| it.assignment.group.peers.as_deref())
+            .unwrap_or_default()
+    }
+
+    /// Whether most of the replicas that the stream should have are there, with messages.
+    fn has_quorum(&self) -> bool {
+        let mut replicas = self.replicas.iter().map(|it| it.replica);
+        replicas.any(|it| {
+            it.state.messages > 0
+                && it.config["num_replicas"].as_u64() < Some(2 * self.replicas.len() as u64)
+        })
+    }
 }
 
 struct Planner<'a> {
     inventories: &'a [Inventory],
     skipped: &'a [String],
-    /// The most advanced one, with the index of its inventory.
-    catalog: Option<(usize, &'a Catalog)>,
+    /// The most advanced one.
+    catalog: Option<&'a Catalog>,
     /// In a super-cluster the catalog also has the streams of other clusters.
     own_clusters: BTreeSet<&'a str>,
     plan: Plan,
 }
 
 impl Plan {
-    /// `skipped` has entries of the forms `ACCOUNT`, `ACCOUNT/STREAM` and `ACCOUNT/STREAM/CONSUMER`.
+    /// `skipped` has entries of the forms `ACCOUNT`, `ACCOUNT/STREAM`, `ACCOUNT/STREAM/CONSUMER`, `ACCOUNT/STREAM@SERVER`
+    /// for one replica, and `ACCOUNT/STREAM/>` for the backlog of sources without a known position.
     pub fn new(inventories: &[Inventory], skipped: &[String]) -> Plan {
-        let catalogs = inventories.iter().enumerate();
-        let catalogs = catalogs.filter_map(|(store, it)| Some((store, it.catalog.as_ref()?)));
-        let catalog = catalogs.max_by_key(|(_, catalog)| catalog.position);
+        let catalogs = inventories.iter().filter_map(|it| it.catalog.as_ref());
+        let catalog = catalogs
+            .clone()
+            .max_by_key(|it| (it.is_configured, it.position));
+        let servers = inventories.iter().map(|it| PlannedServer {
+            name: it.name.clone(),
+            ..PlannedServer::default()
+        });
+        let mut plan = Plan {
+            servers: servers.collect(),
+            ..Plan::default()
+        };
+        let rivals = catalogs
+            .filter(|it| catalog.is_some_and(|best| best.is_configured == it.is_configured));
+        let accounts = Vec::from_iter(BTreeSet::from_iter(
+            rivals.map(|it| it.system_account.clone()),
+        ));
+        if accounts.len() > 1 {
+            plan.blockers
+                .push(Note::new("the cluster", several_system_accounts(&accounts)));
+            return plan;
+        }
         let on_disk = inventories.iter().flat_map(|it| keys(&it.streams));
         let mut names: BTreeSet<(&str, &str)> = on_disk.collect();
         let assigned = names
             .iter()
-            .filter_map(|(account, name)| catalog?.1.stream(account, name));
+            .filter_map(|(account, name)| catalog?.stream(account, name));
         let mut planner = Planner {
             inventories,
             skipped,
             catalog,
             own_clusters: assigned.map(|it| &*it.assignment.group.cluster).collect(),
-            plan: Plan::default(),
+            plan,
         };
-        names.extend(catalog.iter().flat_map(|(_, it)| keys(&it.streams)));
+        planner.plan.cluster_size = planner.cluster_size();
+        names.extend(catalog.iter().flat_map(|it| keys(&it.streams)));
         for (account, name) in names {
             planner.add_stream(account, name);
         }
@@ -182,7 +162,6 @@ impl Plan {
         plan.warnings.extend(
             unused.map(|entry| Note::new(entry, "it is to be skipped, but does not exist")),
         );
-        plan.streams.sort_by_key(PlannedStream::phase);
         plan
     }
 }
@@ -209,51 +188,138 @@ impl<'a> Planner<'a> {
         if let Some(reason) = self.reason_to_leave_out(name, &found) {
             return self.plan.left_out.push(Note::new(&found.label, reason));
         }
-        let stream = self.choose(&found).and_then(|(store, replica)| {
-            let assigned = found.assigned.map(|it| &it.assignment);
-            let stream = PlannedStream {
-                account: account.to_owned(),
-                name: name.to_owned(),
-                store,
-                created: assigned.map_or(&replica.created, |it| &it.created).clone(),
-                config: assigned.map_or(&replica.config, |it| &it.config).clone(),
-                state: replica.state,
-                consumers: self.consumers(&found, account, name, &replica.state),
-                source_positions: replica.source_positions,
-            };
-            stream
-                .validate(|_| Ok(CreateLimits::default()))
-                .map(|()| stream)
-        });
-        match stream {
+        match self.stream(account, name, &found) {
             Ok(stream) => self.plan.streams.push(stream),
             Err(reason) => self.plan.blockers.push(Note::new(&found.label, reason)),
         }
     }
 
+    fn stream(
+        &mut self,
+        account: &str,
+        name: &str,
+        found: &Found<'a>,
+    ) -> Result<PlannedStream, String> {
+        let (assigned, empty) = (
+            found.assigned.map(|it| &it.assignment),
+            StreamReplica::default(),
+        );
+        let furthest = found
+            .replicas
+            .iter()
+            .map(|it| it.replica)
+            .max_by_key(|it| it.state.last_seq);
+        let furthest = furthest.unwrap_or(&empty);
+        let fields = assigned.map_or(&furthest.config, |it| &it.config);
+        if fields["storage"] != "memory" {
+            self.check_presence(found)?;
+        }
+        let config = serde_json::from_value::<StreamConfig>(fields.clone());
+        let config = config.map_err(|error| format!("unsupported configuration: {error}"))?;
+        let mut consumers = self.consumers(found, account, name, &furthest.state);
+        let (store, replica, reason) = if config.storage == Storage::Memory {
+            let text = "the messages of a memory stream were never on disk; it is created empty";
+            self.plan.left_out.push(Note::new(&found.label, text));
+            (None, &empty, "it is a memory stream")
+        } else {
+            let is_whole = found.replicas.len() >= found.peers().len();
+            let chosen = choice::choose(&found.replicas, is_whole, &config, &consumers);
+            let (chosen, reason) = chosen.ok_or_else(|| self.conflict(found))?;
+            self.report(found, &chosen);
+            (Some(chosen.store), chosen.replica, reason)
+        };
+        // After a kill, a consumer can have delivered messages that its stream has lost. Their sequences will be used again.
+        for delivered in consumers
+            .iter_mut()
+            .map(|it| &mut it.state.delivered)
+            .filter(|it| it.consumer_seq > 0)
+        {
+            delivered.stream_seq = delivered.stream_seq.min(replica.state.last_seq);
+        }
+        let placement = self.place(found, store, &config, replica);
+        let stream = PlannedStream {
+            account: account.to_owned(),
+            name: name.to_owned(),
+            store: placement[0],
+            reason,
+            placement,
+            created: assigned.map_or(&replica.created, |it| &it.created).clone(),
+            config: fields.clone(),
+            state: replica.state,
+            digest: replica.content.digest,
+            consumers,
+            source_positions: self.source_positions(found, replica),
+        };
+        stream
+            .validate(|_| Ok(CreateLimits::default()))
+            .map(|()| stream)
+    }
+
     /// Passes over the folders of an earlier stream of this name, which a server that was down still has.
-    fn find(&self, account: &str, name: &str) -> Found<'a> {
-        let assigned = self.catalog.and_then(|(_, it)| it.stream(account, name));
+    fn find(&mut self, account: &str, name: &str) -> Found<'a> {
         let mut found = Found {
             label: format!("{account}/{name}"),
-            assigned,
+            assigned: self.catalog.and_then(|it| it.stream(account, name)),
             replicas: Vec::new(),
+            skipped: 0,
             unreadable: Vec::new(),
         };
+        let assigned = found.assigned.map(|it| &it.assignment);
         for (store, inventory) in self.inventories.iter().enumerate() {
-            let created = |it: Option<&'a AssignedStream>| it.map(|it| &it.assignment.created);
-            let own = inventory
-                .catalog
-                .as_ref()
-                .and_then(|it| it.stream(account, name));
-            let replica = inventory.streams.get(account).and_then(|it| it.get(name));
-            match replica.filter(|_| created(own) == created(assigned)) {
-                Some(Ok(replica)) => found.replicas.push((store, replica)),
-                Some(Err(reason)) => found.unreadable.push(reason),
-                None => {}
+            let Some(replica) = inventory.streams.get(account).and_then(|it| it.get(name)) else {
+                continue;
+            };
+            let catalog = inventory.catalog.as_ref();
+            let own = catalog.and_then(|it| Some(&it.stream(account, name)?.assignment));
+            let is_same = match (own, assigned) {
+                (Some(own), Some(assigned)) => own.is_same(assigned),
+                (None, Some(assigned)) => replica
+                    .as_ref()
+                    .is_ok_and(|it| it.created == assigned.created),
+                (Some(_), None) => {
+                    catalog.map(|it| &it.system_account)
+                        != self.catalog.map(|it| &it.system_account)
+                }
+                (None, None) => catalog.is_none_or(|it| !it.removed.contains(&found.label)),
+            };
+            let has_log = own.map(|it| &it.group.name) == assigned.map(|it| &it.group.name);
+            let label = format!("{}@{}", found.label, inventory.name);
+            match replica {
+                _ if !is_same => {}
+                _ if self.skipped.contains(&label) => {
+                    found.skipped += 1;
+                    self.plan.left_out.push(Note::new(&label, "skipped"));
+                }
+                Ok(replica) => {
+                    let position = if has_log { replica.position } else { (0, 0) };
+                    found.replicas.push(Candidate {
+                        store,
+                        replica,
+                        position,
+                    });
+                }
+                Err(reason) => found.unreadable.push(reason),
             }
         }
+        // A server that the stream has left has no vote, unless it has newer messages than the stream's servers.
+        let peers = found.peers();
+        let members = found
+            .replicas
+            .iter()
+            .filter(|it| self.is_among(it.store, peers));
+        let last_seq = members.map(|it| it.replica.state.last_seq).max();
+        found.replicas.retain(|it| {
+            self.is_among(it.store, peers) || Some(it.replica.state.last_seq) > last_seq
+        });
+        // This spreads the reading of equal replicas over the servers, whichever other streams there are.
+        let turn = crc32fast::hash(found.label.as_bytes()) as usize % found.replicas.len().max(1);
+        found.replicas.rotate_left(turn);
         found
+    }
+
+    /// nats-server's peer IDs are hashes of server names.
+    fn is_among(&self, store: usize, peers: &[String]) -> bool {
+        peers.contains(&short_hash(self.inventories[store].name.as_bytes()))
     }
 
     fn reason_to_leave_out(&self, name: &str, found: &Found<'_>) -> Option<String> {
@@ -264,8 +330,8 @@ impl<'a> Planner<'a> {
             Some("skipped".to_owned())
         } else if name.starts_with(MQTT_STREAMS) {
             Some("MQTT sessions and retained messages are not imported".to_owned())
-        } else if self.catalog.is_some() && found.assigned.is_none() {
-            Some("the cluster has deleted it, or never had it".to_owned())
+        } else if self.catalog.is_some() && found.assigned.is_none() && !found.has_quorum() {
+            Some("the cluster has deleted it".to_owned())
         } else {
             cluster
                 .filter(is_foreign)
@@ -273,9 +339,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// How many servers the cluster had, as far as the catalog shows.
     fn cluster_size(&self) -> usize {
-        let Some((_, catalog)) = self.catalog else {
+        let Some(catalog) = self.catalog else {
             return 0;
         };
         let groups = catalog
@@ -293,82 +358,132 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// The most advanced replica, without its consumers.
-    fn choose(&mut self, found: &Found<'a>) -> Result<(usize, StreamReplica), String> {
-        let assigned = found.assigned.map(|it| &it.assignment);
-        if let Some((store, _)) = self.catalog
-            && assigned.is_some_and(|it| it.config["storage"] == "memory")
-        {
-            let text = "the messages of a memory stream were never on disk; it is created empty";
-            self.plan.left_out.push(Note::new(&found.label, text));
-            return Ok((store, StreamReplica::default()));
-        }
-        let expected = assigned
-            .and_then(|it| it.group.peers.as_ref())
-            .map_or(0, Vec::len);
-        let (present, given) = (
-            found.replicas.len() + found.unreadable.len(),
+    /// Fails unless there are replicas to choose from, and no other server can have more.
+    fn check_presence(&self, found: &Found<'_>) -> Result<(), String> {
+        let present = found.replicas.len() + found.unreadable.len();
+        let (expected, given, size) = (
+            found.peers().len(),
             self.inventories.len(),
+            self.plan.cluster_size,
         );
-        if present < expected && given < self.cluster_size() {
-            let size = self.cluster_size();
-            return Err(format!(
+        Err(if present + found.skipped < expected && given < size {
+            format!(
                 "{present} of its {expected} replicas were found, in the stores of {given} of {size} servers; \
                  for a server that is lost, add an empty store"
-            ));
-        }
-        if assigned.is_none() && present > 1 {
-            return Err(
-                "several standalone servers have a stream of this name; import them one by one"
-                    .to_owned(),
-            );
-        }
-        // Prefer a replica without uncommitted entries: those that only a former leader's log has were never committed.
-        // With the same last sequence, the replica with fewer messages has applied more deletions. Ties rotate among
-        // the stores, which spreads the work.
-        let term = found.replicas.iter().map(|(_, it)| it.term).max();
-        let rank = |(store, replica): &&(usize, &StreamReplica)| {
-            let is_committed = replica.logged_messages == 0 || Some(replica.term) == term;
-            let turn = (store + self.plan.streams.len()) % given;
-            (
-                is_committed,
-                replica.state.last_seq,
-                Reverse(replica.state.messages),
-                turn,
             )
-        };
-        let Some(&(store, best)) = found.replicas.iter().max_by_key(rank) else {
-            return Err(match found.unreadable.is_empty() {
-                true => "none of the stores has a replica of it".to_owned(),
-                false => found.unreadable.join("; "),
-            });
-        };
-        self.report(found, store, best);
-        let replica = StreamReplica {
-            created: best.created.clone(),
-            config: best.config.clone(),
-            source_positions: best.source_positions.clone(),
-            state: best.state,
-            ..StreamReplica::default()
-        };
-        Ok((store, replica))
+        } else if found.assigned.is_none() && self.catalog.is_some() {
+            "it has messages, but the cluster neither lists it nor has a record of deleting it; it may be from a \
+             standalone server or another system account".to_owned()
+        } else if found.assigned.is_none() && present > 1 {
+            "several standalone servers have a stream of this name; import them one by one"
+                .to_owned()
+        } else if present == 0 {
+            "none of the stores has a replica of it".to_owned()
+        } else if found.replicas.is_empty() {
+            found.unreadable.join("; ")
+        } else {
+            return Ok(());
+        })
     }
 
-    fn report(&mut self, found: &Found<'_>, store: usize, best: &StreamReplica) {
-        let describe = |store: usize, replica: &StreamReplica| {
-            let (name, state) = (&self.inventories[store].name, &replica.state);
-            format!(
-                "{name} has {} messages, sequences {} to {}",
-                state.messages, state.first_seq, state.last_seq
+    /// Keeps the stream on its servers, where the volumes were sized for it. The emptiest replace those that are gone.
+    fn place(
+        &mut self,
+        found: &Found<'_>,
+        chosen: Option<usize>,
+        config: &StreamConfig,
+        replica: &StreamReplica,
+    ) -> Vec<usize> {
+        let mut stores = Vec::from_iter(0..self.inventories.len());
+        stores.sort_by_cached_key(|&store| {
+            let has_replica = found.replicas.iter().any(|it| it.store == store);
+            let bytes = self.plan.servers[store].disk_bytes;
+            (
+                Some(store) != chosen,
+                !self.is_among(store, found.peers()),
+                !has_replica,
+                bytes,
             )
+        });
+        stores.truncate(config.num_replicas.max(1) as usize);
+        stores[1..].sort_unstable();
+        let (state, content) = (&replica.state, &replica.content);
+        let bytes = match replica.config["compression"] == "s2" {
+            true => state.bytes.min(state.file_bytes),
+            false => state.bytes,
         };
-        let content = |it: &StreamReplica| (it.state.last_seq, it.state.digest, it.state.bytes);
-        let others = found
-            .replicas
-            .iter()
-            .filter(|(_, it)| content(it) != content(best));
-        let mut texts = Vec::from_iter(others.map(|(other, replica)| {
-            let (other, chosen) = (describe(*other, replica), describe(store, best));
+        let bytes = bytes
+            + state.messages * MESSAGE_INDEX_BYTES
+            + content.subjects * SUBJECT_INDEX_BYTES
+            + content.subject_bytes;
+        for store in stores.iter().filter(|_| config.storage == Storage::File) {
+            let server = &mut self.plan.servers[*store];
+            server.disk_bytes += bytes + bytes / 100 * MARGIN_PERCENT;
+            server.stored_bytes += state.bytes;
+            server.reserved_bytes = server
+                .reserved_bytes
+                .saturating_add_signed(config.max_bytes.max(0));
+        }
+        stores
+    }
+
+    /// The entries of Weir's position table.
+    fn source_positions(
+        &mut self,
+        found: &Found<'_>,
+        replica: &StreamReplica,
+    ) -> BTreeMap<String, u64> {
+        let (mut entries, backlog) = (BTreeMap::new(), format!("{}/>", found.label));
+        for (key, position) in &replica.sources {
+            let (origin, mut seq) = (key.split(' ').next().unwrap_or_default(), position.seq);
+            if !position.is_exact && self.is_skipped(&backlog) && replica.last_time_ns > 0 {
+                entries.insert(start_time_key(key), replica.last_time_ns.unsigned_abs());
+                // This overrides the position that a restore takes from the header of an old copy.
+                seq = 0;
+                let text = format!(
+                    "the source {origin} continues at the time of the stream's last message"
+                );
+                self.plan.left_out.push(Note::new(&backlog, text));
+            } else if !position.is_exact {
+                let text = format!(
+                    "no exact position in the source {origin} is stored; it continues after sequence {seq}, and may repeat \
+                     messages. If it had no lag, skip {backlog}"
+                );
+                self.plan.warnings.push(Note::new(&found.label, text));
+            }
+            entries.insert(key.clone(), seq);
+        }
+        entries
+    }
+
+    fn describe(&self, candidate: &Candidate<'_>) -> String {
+        let StreamReplica { state, content, .. } = candidate.replica;
+        format!(
+            "{} has {} messages, sequences {} to {}, digest {}",
+            self.inventories[candidate.store].name,
+            state.messages,
+            state.first_seq,
+            state.last_seq,
+            content.digest
+        )
+    }
+
+    fn conflict(&self, found: &Found<'_>) -> String {
+        let replicas = Vec::from_iter(found.replicas.iter().map(|it| self.describe(it)));
+        format!(
+            "the replicas conflict, and neither evidence nor a majority decides: {}. Choose one by skipping each other as {}@SERVER",
+            replicas.join("; "),
+            found.label
+        )
+    }
+
+    fn report(&mut self, found: &Found<'_>, chosen: &Candidate<'_>) {
+        let (best, others) = (
+            chosen.replica,
+            found.replicas.iter().filter(|it| !it.equals(chosen)),
+        );
+        let mut texts = Vec::from_iter(others.map(|other| {
+            let (other, chosen) = (self.describe(other), self.describe(chosen));
             format!("the replicas disagree: {other}; {chosen}, and is used")
         }));
         let unreadable = found.unreadable.iter();
@@ -382,14 +497,6 @@ impl<'a> Planner<'a> {
                 best.logged_messages
             ));
         }
-        let by_time = start_time_key("");
-        let sources = best
-            .source_positions
-            .keys()
-            .filter_map(|key| key.strip_prefix(&by_time)?.split(' ').next());
-        texts.extend(sources.map(|source| {
-            format!("no position in the source {source} is stored; it continues at the time of the stream's last message")
-        }));
         if best.torn_bytes > 0 {
             texts.push(format!(
                 "an incomplete write of {} bytes at its end is ignored",

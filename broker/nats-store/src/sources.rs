@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use jetstream::StreamConfig;
 use jetstream::config::StreamSource;
-use jetstream::stream::lineages::start_time_key;
 use stream_snapshot::Entry;
 use stream_snapshot::legacy::{number, take};
 
-use crate::inventory::StreamState;
+use crate::inventory::{SourcePosition, StreamState};
 use crate::raft::little_endian;
 
 const VERSION: u8 = 1;
@@ -19,6 +18,10 @@ pub struct Positions {
     by_source: BTreeMap<String, u64>,
     /// The stream's first sequence that the positions do not reflect.
     next_seq: u64,
+    /// The last sequence before `next_seq` that has left no record, and may have been a copy from any source.
+    unrecorded_seq: u64,
+    /// The sequence of each source's last recorded copy.
+    copied_at: BTreeMap<String, u64>,
 }
 
 impl Positions {
@@ -40,6 +43,7 @@ impl Positions {
         Ok(Positions {
             by_source,
             next_seq,
+            ..Positions::default()
         })
     }
 
@@ -48,39 +52,50 @@ impl Positions {
         let header = wire::headers::get(&message.headers, "Nats-Stream-Source");
         let header = header.and_then(|header| std::str::from_utf8(header).ok());
         let is_new = message.seq >= self.next_seq;
+        if message.seq > self.next_seq {
+            self.unrecorded_seq = message.seq - 1;
+        }
         self.next_seq = self.next_seq.max(message.seq + 1);
         if let Some(header) = header.filter(|_| is_new)
             && let [origin, seq, filters, destinations, ..] =
                 header.split(' ').collect::<Vec<_>>()[..]
             && let Ok(seq) = seq.parse()
         {
-            self.by_source
-                .insert(format!("{origin} {filters} {destinations}"), seq);
+            let key = format!("{origin} {filters} {destinations}");
+            self.copied_at.insert(key.clone(), message.seq);
+            self.by_source.insert(key, seq);
         }
     }
 
-    /// The entries of Weir's position table. Like nats-server, a source without a position continues at `last_time_ns` if
-    /// the stream has removed its first messages, which may have been that source's.
-    pub(crate) fn entries(
-        mut self,
+    /// The position that each source has certainly reached. `is_unchanged` means that the stream has had this
+    /// configuration since its last recorded message.
+    pub(crate) fn finish(
+        &self,
         config: &StreamConfig,
         state: &StreamState,
-        last_time_ns: i64,
-    ) -> BTreeMap<String, u64> {
-        let Some(start_ns) = u64::try_from(last_time_ns).ok().filter(|ns| *ns > 0) else {
-            return self.by_source;
-        };
-        let has_removed = state.first_seq > config.first_seq.max(1);
-        // With only one input, messages that left no record are later copies from it.
-        let has_one_input = config.sources.len() == 1 && config.subjects.is_empty();
-        let is_outdated = has_one_input && self.next_seq <= state.last_seq;
-        for key in config.sources.iter().map(StreamSource::key) {
-            if is_outdated || has_removed && !self.by_source.contains_key(&key) {
-                self.by_source.insert(start_time_key(&key), start_ns);
-                // This overrides the position that a restore takes from the header of an old copy.
-                self.by_source.insert(key, 0);
+        is_unchanged: bool,
+    ) -> BTreeMap<String, SourcePosition> {
+        let before_first = config.first_seq.saturating_sub(1);
+        let unrecorded = state
+            .last_seq
+            .saturating_sub(self.next_seq.saturating_sub(1).max(before_first));
+        let has_one_input = is_unchanged
+            && config.sources.len() == 1
+            && config.subjects.is_empty()
+            && config.subject_delete_marker_ttl_ns == 0;
+        let position = |source: &StreamSource| {
+            let key = source.key();
+            let mut seq = self.by_source.get(&key).copied().unwrap_or(0);
+            // With one input, each message that has left no record has advanced the source by at least one.
+            if has_one_input && unrecorded > 0 && (seq > 0 || source.opt_start_time.is_none()) {
+                seq = seq
+                    .max(source.opt_start_seq.saturating_sub(1))
+                    .saturating_add(unrecorded);
             }
-        }
-        self.by_source
+            let copied_at = self.copied_at.get(&key).copied().unwrap_or(before_first);
+            let is_exact = unrecorded == 0 && self.unrecorded_seq <= copied_at;
+            (key, SourcePosition { seq, is_exact })
+        };
+        config.sources.iter().map(position).collect()
     }
 }

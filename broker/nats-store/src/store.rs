@@ -4,15 +4,19 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use jetstream::StreamConfig;
+use jetstream::config::Retention;
 use stream_snapshot::legacy::FILE_BYTES_MAX;
 
-use crate::catalog::{Assignment, Catalog};
+use crate::catalog::{Assignment, Catalog, several_system_accounts};
+use crate::content::Content;
 use crate::encryption::Keys;
 use crate::error::{AtPath as _, Error};
 use crate::folder::{Folder, list, read_file};
 use crate::inventory::{Inventory, StreamReplica};
 use crate::messages::Messages;
 use crate::raft::Log;
+use crate::sequences::Sequences;
 use crate::{consumer, stream};
 
 const META_GROUP: &str = "_meta_";
@@ -39,11 +43,8 @@ fn stream_folders(dir: &Path) -> Result<Vec<(String, String, PathBuf)>, Error> {
 pub fn fingerprints(dir: &Path) -> Result<Fingerprints, Error> {
     let mut fingerprints = Fingerprints::new();
     for (account, name, folder) in stream_folders(dir)? {
-        let (mut checksum, blocks) = (crc32fast::Hasher::new(), folder.join("msgs"));
-        for file in list(&blocks)?.iter().filter(|file| file.ends_with(".blk")) {
-            let path = blocks.join(file);
-            checksum.update(format!("{file} {} ", path.metadata().at(&path)?.len()).as_bytes());
-        }
+        let mut checksum = crc32fast::Hasher::new();
+        add_blocks(&mut checksum, &folder)?;
         for consumer in list(&folder.join("obs"))? {
             checksum.update(consumer.as_bytes());
             let state = folder.join("obs").join(consumer).join("o.dat");
@@ -54,6 +55,62 @@ pub fn fingerprints(dir: &Path) -> Result<Fingerprints, Error> {
     Ok(fingerprints)
 }
 
+/// One checksum of all fingerprints.
+pub fn combined(fingerprints: &Fingerprints) -> u32 {
+    crc32fast::hash(&serde_json::to_vec(fingerprints).unwrap_or_default())
+}
+
+fn add_blocks(checksum: &mut crc32fast::Hasher, folder: &Path) -> Result<(), Error> {
+    let blocks = folder.join("msgs");
+    for file in list(&blocks)?.iter().filter(|file| file.ends_with(".blk")) {
+        let path = blocks.join(file);
+        checksum.update(format!("{file} {} ", path.metadata().at(&path)?.len()).as_bytes());
+    }
+    Ok(())
+}
+
+fn groups_of(dir: &Path, system_account: &str) -> PathBuf {
+    dir.join(system_account).join("_js_")
+}
+
+/// The accounts that have a meta group.
+fn system_accounts(dir: &Path) -> Result<Vec<String>, Error> {
+    let mut accounts = list(dir)?;
+    accounts.retain(|account| groups_of(dir, account).join(META_GROUP).is_dir());
+    Ok(accounts)
+}
+
+/// Changes whenever nats-server runs here as a member of a cluster with a leader. `None` without a meta group.
+pub fn meta_fingerprint(dir: &Path) -> Result<Option<u32>, Error> {
+    let (accounts, mut checksum) = (system_accounts(dir)?, crc32fast::Hasher::new());
+    for account in &accounts {
+        let folder = groups_of(dir, account).join(META_GROUP);
+        add_blocks(&mut checksum, &folder)?;
+        checksum.update(list(&folder.join("snapshots"))?.concat().as_bytes());
+    }
+    Ok((!accounts.is_empty()).then(|| checksum.finalize()))
+}
+
+/// One `ACCOUNT/STREAM` of this server's cluster, on whichever server it is.
+pub fn cluster_stream(dir: &Path, keys: &Keys, mode: Mode<'_>) -> Result<Option<String>, Error> {
+    let mut accounts = read_catalog(dir, keys, mode)?
+        .unwrap_or_default()
+        .streams
+        .into_iter();
+    Ok(accounts
+        .find_map(|(account, streams)| Some(format!("{account}/{}", streams.keys().next()?))))
+}
+
+/// How nats-server last ran.
+#[derive(Clone, Copy)]
+pub enum Mode<'a> {
+    /// It ignored any Raft logs.
+    Standalone,
+    /// With its system account, if that is known.
+    Clustered(Option<&'a str>),
+}
+
+#[derive(Default)]
 pub struct Store {
     pub inventory: Inventory,
     messages: BTreeMap<(String, String), Arc<Messages>>,
@@ -61,24 +118,20 @@ pub struct Store {
 
 impl Store {
     /// Surveys the directory that holds the accounts' folders, and calls `on_stream` with each `ACCOUNT/STREAM` before
-    /// reading it. Unless `is_clustered`, Raft logs are ignored, as a standalone nats-server ignores them.
+    /// reading it.
     ///
     /// # Errors
     /// The directory or the meta group cannot be read. The problems of single streams are in the inventory.
     pub fn open(
         dir: &Path,
         keys: &Keys,
-        is_clustered: bool,
+        mode: Mode<'_>,
         mut on_stream: impl FnMut(&str),
     ) -> Result<Store, Error> {
-        let groups = list(dir)?
-            .into_iter()
-            .map(|account| dir.join(account).join("_js_"));
-        let groups = groups.filter(|groups| is_clustered && groups.join(META_GROUP).is_dir());
-        let catalogs = groups.map(|groups| Ok((read_catalog(&groups, keys)?, groups)));
-        let catalogs = catalogs.collect::<Result<Vec<_>, Error>>()?.into_iter();
-        // A server whose system account was renamed has two.
-        let (catalog, groups) = catalogs.max_by_key(|(catalog, _)| catalog.position).unzip();
+        let catalog = read_catalog(dir, keys, mode)?;
+        let groups = catalog
+            .as_ref()
+            .map(|it| groups_of(dir, &it.system_account));
         let survey = Survey {
             keys,
             catalog: catalog.as_ref(),
@@ -109,24 +162,54 @@ impl Store {
             .cloned()
     }
 
-    /// Reads every message, and rejects the replicas that are corrupt.
-    pub fn verify(&mut self, mut on_stream: impl FnMut(&str)) {
+    /// Reads every message, which finds corrupt replicas, and gives the plan its digests and its evidence.
+    pub fn verify(&mut self, now_ns: i64, mut on_stream: impl FnMut(&str)) {
+        let Inventory {
+            catalog, streams, ..
+        } = &mut self.inventory;
         for ((account, name), messages) in &self.messages {
             on_stream(&format!("{account}/{name}"));
-            if let Err(error) = messages.verify() {
-                self.inventory.reject(account, name, error);
+            let Some(entry) = streams.get_mut(account).and_then(|it| it.get_mut(name)) else {
+                continue;
+            };
+            let Ok(replica) = entry else { continue };
+            let assigned = catalog.as_ref().and_then(|it| it.stream(account, name));
+            let config: StreamConfig =
+                serde_json::from_value(replica.config.clone()).unwrap_or_default();
+            // Filters show which differences between replicas are due to acknowledgements.
+            let assigned = assigned
+                .filter(|_| config.retention != Retention::Limits && config.num_replicas > 1);
+            let consumers = assigned.into_iter().flat_map(|it| it.consumers.values());
+            let filters = consumers.flat_map(|it| consumer::filters(&it.config));
+            match Content::read(messages, &config, filters.collect(), now_ns) {
+                Ok(content) => replica.content = content,
+                Err(error) => *entry = Err(error.to_string()),
             }
         }
     }
 }
 
-fn read_catalog(groups: &Path, keys: &Keys) -> Result<Catalog, Error> {
-    let mut catalog = Catalog::default();
-    if let Some(log) = Log::find(groups, META_GROUP, keys)? {
+fn read_catalog(dir: &Path, keys: &Keys, mode: Mode<'_>) -> Result<Option<Catalog>, Error> {
+    let Mode::Clustered(configured) = mode else {
+        return Ok(None);
+    };
+    let accounts = system_accounts(dir)?;
+    let configured = accounts.iter().find(|it| Some(it.as_str()) == configured);
+    let account = match (configured, &accounts[..]) {
+        (Some(account), _) | (None, [account]) => account,
+        (None, []) => return Ok(None),
+        (None, _) => return Err(Error::new(dir, several_system_accounts(&accounts))),
+    };
+    let mut catalog = Catalog {
+        system_account: account.clone(),
+        is_configured: configured.is_some(),
+        ..Catalog::default()
+    };
+    if let Some(log) = Log::find(&groups_of(dir, account), META_GROUP, keys)? {
         catalog.position = log.replay(|item| catalog.apply(item))?;
         catalog.servers = log.size()?;
     }
-    Ok(catalog)
+    Ok(Some(catalog))
 }
 
 struct Survey<'a> {
@@ -154,6 +237,7 @@ impl Survey<'_> {
         let folder = Folder::new(path, account, name, self.keys)?;
         let log = self.log(assigned.map(|it| &it.assignment))?;
         let (mut replica, messages) = stream::read(&folder, log.as_ref())?;
+        replica.live = Sequences(messages.live().clone());
         for name in list(&folder.path.join("obs"))? {
             let own = folder.consumer(&name)?;
             if name.starts_with('.') || list(&own.path)?.is_empty() {

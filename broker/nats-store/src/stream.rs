@@ -3,10 +3,12 @@
 //! After a clean stop the index says so. Otherwise the index is the starting point, and the later records of the blocks
 //! and of the Raft log are applied to it.
 
+use std::ops::RangeInclusive;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use jetstream::StreamConfig;
+use jetstream::timestamp::Timestamp;
 use serde_json::{Map, Value};
 use stream_snapshot::legacy::{FILE_BYTES_MAX, Index, Record};
 use stream_snapshot::{Entry, SequenceSet};
@@ -16,12 +18,15 @@ use crate::folder::{Folder, read_file};
 use crate::inventory::{StreamReplica, StreamState};
 use crate::live::{Limits, Live, stored_size};
 use crate::messages::Messages;
-use crate::raft::Log;
+use crate::raft::{Log, Position};
+use crate::sequences::Sequences;
 use crate::sources::Positions;
 use crate::stream_log::{Command, Decoder};
 
 /// The most that is held in memory of the messages that only the Raft log has.
 const LOGGED_BYTES_MAX: u64 = 256 << 20;
+/// A configuration that was written this soon after the stream's creation is its first.
+const CREATION_NS: i64 = 1_000_000_000;
 
 /// The replica has no consumers yet.
 pub(crate) fn read(folder: &Folder, log: Option<&Log>) -> Result<(StreamReplica, Messages), Error> {
@@ -40,8 +45,9 @@ pub(crate) fn read(folder: &Folder, log: Option<&Log>) -> Result<(StreamReplica,
         .map_err(|error| format!("unsupported configuration: {error}"))
         .at(&path)?;
     let stored = Stored::open(folder)?;
-    let outline = log.map(outline).transpose()?.unwrap_or_default();
-    replica.term = outline.term;
+    let mut outline = log.map(outline).transpose()?.unwrap_or_default();
+    replica.position = outline.position;
+    replica.deleted = Sequences::of(std::mem::take(&mut outline.deleted));
     if stored.is_complete && !outline.has_commands && config.sources.is_empty() {
         let blocks = stored.indexed_blocks.into_iter();
         let messages = Messages::new(folder.clone(), stored.live, blocks, None, Vec::new())?;
@@ -128,23 +134,33 @@ fn live_sequences(index: Index) -> SequenceSet {
 /// What must be known of the Raft log before the blocks are read.
 #[derive(Default)]
 struct Outline {
-    term: u64,
+    position: Position,
+    deleted: Vec<RangeInclusive<u64>>,
     has_commands: bool,
     purges_subjects: bool,
 }
 
-fn commands(log: &Log, mut visit: impl FnMut(Command) -> Result<(), String>) -> Result<u64, Error> {
+fn commands(
+    log: &Log,
+    mut visit: impl FnMut(Command) -> Result<(), String>,
+) -> Result<Position, Error> {
     let mut decoder = Decoder::default();
-    let position = log.replay(|item| decoder.decode(item)?.into_iter().try_for_each(&mut visit))?;
-    Ok(position.0)
+    log.replay(|item| decoder.decode(item)?.into_iter().try_for_each(&mut visit))
 }
 
 fn outline(log: &Log) -> Result<Outline, Error> {
     let mut outline = Outline::default();
-    outline.term = commands(log, |command| {
+    outline.position = commands(log, |command| {
         outline.has_commands |= !matches!(command, Command::Snapshot { .. });
-        outline.purges_subjects |=
-            matches!(command, Command::Purge { filter, .. } if !filter.is_empty());
+        match command {
+            Command::Delete(seq) => outline.deleted.push(seq..=seq),
+            Command::Purge {
+                filter,
+                through_seq,
+            } if filter.is_empty() => outline.deleted.push(1..=through_seq),
+            Command::Purge { .. } => outline.purges_subjects = true,
+            _ => {}
+        }
         Ok(())
     })?;
     Ok(outline)
@@ -154,9 +170,10 @@ fn outline(log: &Log) -> Result<Outline, Error> {
 struct History<'a> {
     folder: &'a Folder,
     config: &'a StreamConfig,
-    /// The time at which the configuration was written. It is cleared at the first later message. Earlier messages may
-    /// have been subject to other limits.
-    configured_ns: Option<i64>,
+    /// The time at which the configuration was written. Earlier messages may have been subject to other limits.
+    configured_ns: i64,
+    /// Whether a message after that time was appended.
+    has_limits: bool,
     live: Live,
     positions: Positions,
     last_seq: u64,
@@ -180,7 +197,8 @@ impl<'a> History<'a> {
         Ok(History {
             folder,
             config,
-            configured_ns: Some(i64::try_from(modified.as_nanos()).unwrap_or(i64::MAX)),
+            configured_ns: i64::try_from(modified.as_nanos()).unwrap_or(i64::MAX),
+            has_limits: false,
             live: Live::new(Limits::of(config), outline.purges_subjects),
             positions: positions
                 .map_err(|it| Error::needs_recovery(&path, it))?
@@ -214,8 +232,7 @@ impl<'a> History<'a> {
                         self.last_seq = self.last_seq.max(seq);
                     }
                     Record::Erased { seq, bytes } => {
-                        let is_replayed =
-                            seq > stored_seq.max(stored.last_seq) && self.configured_ns.is_none();
+                        let is_replayed = seq > stored_seq.max(stored.last_seq) && self.has_limits;
                         if counts_erased
                             && is_replayed
                             && bytes > 0
@@ -251,15 +268,12 @@ impl<'a> History<'a> {
     }
 
     fn append(&mut self, message: &Entry) {
-        if self
-            .configured_ns
-            .take_if(|since| message.time_ns > *since)
-            .is_some()
-        {
+        if !self.has_limits && message.time_ns > self.configured_ns {
+            self.has_limits = true;
             self.live.trim();
         }
         self.live.add(message);
-        if self.configured_ns.is_none() {
+        if self.has_limits {
             self.live.apply_limits(message);
         }
     }
@@ -369,13 +383,19 @@ impl<'a> History<'a> {
         let messages = Messages::new(self.folder.clone(), live, blocks, torn_block, self.logged)?;
         let last_seq = self.last_seq.max(stored.last_seq);
         replica.state = StreamState::of(&messages, messages.verify()?, last_seq);
-        let last_time_ns = stored
+        replica.last_time_ns = stored
             .last_time_ns
             .max(self.deleted_time_ns)
             .max(self.newest.time_ns);
-        replica.source_positions =
-            self.positions
-                .entries(self.config, &replica.state, last_time_ns);
+        let created_ns = Timestamp::parse(&replica.created).map_or(0, |it| it.0);
+        let is_first = self.configured_ns
+            < created_ns
+                .saturating_add(CREATION_NS)
+                .min(replica.last_time_ns);
+        let is_unchanged = is_first || self.configured_ns < self.newest.time_ns;
+        replica.sources = self
+            .positions
+            .finish(self.config, &replica.state, is_unchanged);
         Ok(messages)
     }
 }

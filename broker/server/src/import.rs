@@ -1,130 +1,120 @@
 //! Imports the store that nats-server has left, before the server takes clients.
 //!
-//! Each server surveys its own files and publishes the result. From all surveys, each computes the same plan, and
-//! restores the streams whose best replica it has. No server takes clients until all have finished, so an incomplete
-//! import is never served, and a stream that a client deletes cannot be imported again.
+//! Each server surveys its own files. From all surveys each computes the same plan, and together they go through the
+//! [steps](Step) that carry it out. Only the last step is recorded: after any restart all servers plan again, and keep a
+//! copy only if it equals the new plan.
 
+mod compare;
+mod copies;
+mod members;
 mod survey;
 mod upload;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use engine::Engine;
 use engine::peer::ImportTopic;
-use engine::{Engine, ImportReadError};
-use futures::{StreamExt as _, TryStreamExt as _};
-use nats_store::{Fingerprints, Keys, Plan, Store, fingerprints};
+use nats_store::{Plan, Store};
 use resolver::Resolver;
-use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use settings::Options;
+use settings::options::{JetStream, SyncInterval};
 
 use crate::routes;
-use crate::store_location::{Stage, StoreLocation};
+use crate::store_location::{Record, Stage, StoreLocation, as_nats_server};
+use copies::Copies;
+use members::{Interruption, Members, State, Step};
 use survey::Survey;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How often a blocked import reads the surveys again.
+/// How often the other servers are polled, and how often this server's own state.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LOCAL_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a blocked import plans again.
 const REPLAN_INTERVAL: Duration = Duration::from_secs(2);
 /// How often progress, or an unchanged reason to wait, is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-const CONCURRENT_STREAMS: usize = 4;
+/// How long the client ports wait for the streams' leaders to start.
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(10);
+const PLAN_FILE: &str = "import-plan.json";
+const REPORT_FILE: &str = "import-report.json";
 
 pub struct Import {
     location: StoreLocation,
-    stage: Stage,
-    fingerprints: Fingerprints,
-    /// `None` once the import is done.
-    store: Option<Store>,
-    skipped: Vec<String>,
+    record: Record,
+    /// Empty once the import is done.
+    store: Store,
+    options: JetStream,
     /// `None` on a standalone server.
     expected_servers: Option<usize>,
 }
 
-/// Tells health checks and the log what the import is doing or waiting for.
-struct Status<'a> {
-    publish: &'a (dyn Fn(&str) + Sync),
-    logged: Option<(String, Instant)>,
-}
-
-impl Status<'_> {
-    async fn wait(&mut self, reason: String, duration: Duration) {
-        (self.publish)(&reason);
-        let is_logged =
-            |(logged, at): &(String, Instant)| *logged == reason && at.elapsed() < LOG_INTERVAL;
-        if !self.logged.as_ref().is_some_and(is_logged) {
-            match duration == REPLAN_INTERVAL {
-                true => tracing::error!("import: {reason}"),
-                false => tracing::info!("import: {reason}"),
-            }
-            self.logged = Some((reason, Instant::now()));
-        }
-        tokio::time::sleep(duration).await;
-    }
+pub enum Outcome {
+    Done,
+    /// The plan was logged, and the server must exit.
+    DryRun,
 }
 
 impl Import {
     /// Reads and verifies nats-server's files, which blocks. `None` if this store has no import and needs none.
     pub fn prepare(options: &Options) -> anyhow::Result<Option<Import>> {
-        let jetstream = &options.jetstream;
-        if !jetstream.enabled {
-            return Ok(None);
+        let import = match options.jetstream.enabled {
+            true => Import::find(options)?,
+            false => None,
+        };
+        match import {
+            Some(import) if !import.is_done() => import.begin(options).map(Some),
+            _ if options.jetstream.import_dry_run => {
+                anyhow::bail!("there is no import to plan; remove the option import_dry_run")
+            }
+            import => Ok(import),
         }
-        let location = StoreLocation::of(&jetstream.data_dir(&std::env::temp_dir()));
-        let stage = location.record()?.map(|record| record.stage);
-        let mut import = Import {
-            stage: stage.unwrap_or(Stage::Begun),
-            fingerprints: fingerprints(&location.original)?,
-            store: None,
-            skipped: jetstream.import_skip.clone(),
+    }
+
+    fn find(options: &Options) -> anyhow::Result<Option<Import>> {
+        let jetstream = &options.jetstream;
+        let location = StoreLocation::of(&jetstream.data_dir(&std::env::temp_dir()))?;
+        let record = match location.record()? {
+            Some(mut record) if record.stage == Stage::Done => {
+                // 0.3.0 did not record the meta group. If the disk is full now, a later start does.
+                if record.meta.is_none()
+                    && let Some(meta) = nats_store::meta_fingerprint(&location.original)?
+                {
+                    record.meta = Some(meta);
+                    location.write_record(&record).ok();
+                }
+                record
+            }
+            _ if !jetstream.import && !jetstream.import_dry_run => return Ok(None),
+            None if location.has_own_streams() => {
+                ensure!(
+                    location.new_record()?.streams.is_empty(),
+                    "{} has streams of both Weir and nats-server; move Weir's `identity`, `meta`, `streams` and `wal` away",
+                    location.original.display()
+                );
+                return Ok(None);
+            }
+            _ => location.new_record()?,
+        };
+        Ok(Some(Import {
+            location,
+            record,
+            store: Store::default(),
+            options: jetstream.clone(),
             expected_servers: options
                 .cluster
                 .port
                 .map(|_| routes::expected_servers(options)),
-            location,
-        };
-        if stage == Some(Stage::Done) || !jetstream.import {
-            return Ok((stage == Some(Stage::Done)).then_some(import));
-        }
-        if stage.is_none() && import.location.has_own_streams() {
-            ensure!(
-                import.fingerprints.is_empty(),
-                "{} has streams of both Weir and nats-server; move Weir's `identity`, `meta`, `streams` and `wal` away",
-                import.location.original.display()
-            );
-            return Ok(None);
-        }
-        let store = import.survey(options)?;
-        if store.inventory.is_empty() {
-            tracing::warn!(
-                "import: {} has no data of nats-server",
-                import.location.original.display()
-            );
-            import.stage = Stage::Copied;
-        }
-        if import.expected_servers.is_none() {
-            survey::check(&Plan::new(
-                std::slice::from_ref(&store.inventory),
-                &import.skipped,
-            ))?;
-        }
-        import.store = Some(store);
-        import.location.write(import.stage, &import.fingerprints)?;
-        Ok(Some(import))
+        }))
     }
 
-    fn survey(&self, options: &Options) -> anyhow::Result<Store> {
-        let (dir, jetstream) = (&self.location.original, &options.jetstream);
-        let keys = [
-            &jetstream.encryption_key,
-            &jetstream.previous_encryption_key,
-        ];
-        let keys = Keys(keys.into_iter().flatten().cloned().collect());
+    fn begin(mut self, options: &Options) -> anyhow::Result<Import> {
+        let dir = &self.location.original;
         tracing::info!(
             "import: verifying {} streams in {}",
-            self.fingerprints.len(),
+            self.record.streams.len(),
             dir.display()
         );
         let mut logged = Instant::now();
@@ -134,244 +124,267 @@ impl Import {
                 tracing::info!("import: verifying {stream}");
             }
         };
-        let mut store = Store::open(dir, &keys, self.expected_servers.is_some(), &mut progress)?;
-        store.verify(progress);
+        self.store = as_nats_server(options, |keys, mode| {
+            Store::open(dir, keys, mode, &mut progress)
+        })?;
+        self.store
+            .verify(i64::try_from(UNIX_EPOCH.elapsed()?.as_nanos())?, progress);
         self.ensure_unchanged()?;
-        store.inventory.name = options.server_name.clone().unwrap_or_default();
-        Ok(store)
+        let inventory = &mut self.store.inventory;
+        inventory.name = options
+            .server_name
+            .as_deref()
+            .unwrap_or("this server")
+            .to_owned();
+        if inventory.is_empty() {
+            tracing::warn!("import: {} has no data of nats-server", dir.display());
+        }
+        if self.expected_servers.is_none() {
+            survey::check(&Plan::new(
+                std::slice::from_ref(inventory),
+                &self.options.import_skip,
+            ))?;
+        }
+        self.location.write_record(&self.record)?;
+        Ok(self)
     }
 
     fn ensure_unchanged(&self) -> anyhow::Result<()> {
-        let dir = &self.location.original;
+        let now = self.location.new_record()?;
         ensure!(
-            fingerprints(dir)? == self.fingerprints,
+            now.streams == self.record.streams && now.meta == self.record.meta,
             "{} is changing; stop nats-server first",
-            dir.display()
-        );
-        Ok(())
-    }
-
-    pub fn is_done(&self) -> bool {
-        self.stage == Stage::Done
-    }
-
-    /// Lets the other servers read this one's state. Call it before routes are opened.
-    pub fn publish(&self, engine: &Engine) -> anyhow::Result<()> {
-        if !self.is_done() {
-            engine.env().opened_ns.store(i64::MAX, Ordering::Relaxed);
-        }
-        engine.publish_import(
-            ImportTopic::Stage,
-            Some(serde_json::to_string(&self.stage)?),
-        );
-        let survey = self.own_survey(engine).map(|it| serde_json::to_string(&it));
-        engine.publish_import(ImportTopic::Survey, survey.transpose()?);
-        Ok(())
-    }
-
-    fn own_survey(&self, engine: &Engine) -> Option<Survey> {
-        Some(Survey::new(
-            &self.store.as_ref()?.inventory,
-            &self.skipped,
-            engine.env(),
-        ))
-    }
-
-    /// Returns once the server may take clients. `on_status` gets a description of each step.
-    pub async fn run(
-        mut self,
-        engine: &Engine,
-        resolver: &Arc<Resolver>,
-        on_status: &(dyn Fn(&str) + Sync),
-    ) -> anyhow::Result<()> {
-        let mut status = Status {
-            publish: on_status,
-            logged: None,
-        };
-        on_status("waiting for the JetStream cluster to form");
-        engine.ready().await;
-        let mut plan = None;
-        loop {
-            let stages = read_all::<Stage>(engine, ImportTopic::Stage).await;
-            if stages
-                .documents
-                .iter()
-                .any(|(_, stage)| *stage == Stage::Done)
-            {
-                break;
-            }
-            let is_empty = self
-                .store
-                .as_ref()
-                .is_some_and(|it| it.inventory.is_empty());
-            if is_empty && !stages.not_importing.is_empty() {
-                // This is a new, empty server that joins a cluster which is not importing. If that cluster was meant to
-                // import, its other servers keep waiting.
-                return Ok(());
-            }
-            if let Some(reason) = stages.reason_to_wait() {
-                status.wait(reason, POLL_INTERVAL).await;
-            } else if plan.is_none() {
-                match self.plan(engine, resolver).await {
-                    Ok(found) => plan = Some(found),
-                    Err(error) if self.expected_servers.is_none() => return Err(error),
-                    // The other servers still need this one's survey.
-                    Err(error) => status.wait(format!("{error:#}"), REPLAN_INTERVAL).await,
-                }
-            } else if let (Stage::Begun, Some((plan, own))) = (self.stage, &plan) {
-                on_status("copying streams");
-                self.copy(engine, plan, *own).await?;
-                self.advance(Stage::Copied, engine)?;
-            } else if let Some((name, _)) = stages
-                .documents
-                .iter()
-                .find(|(_, stage)| *stage == Stage::Begun)
-            {
-                status
-                    .wait(
-                        format!("waiting for {name} to copy its streams"),
-                        POLL_INTERVAL,
-                    )
-                    .await;
-            } else {
-                break;
-            }
-        }
-        self.advance(Stage::Done, engine)?;
-        tracing::info!(
-            "import: done. Weir's store is in {}; nats-server's files in {} are unchanged and no longer used",
-            self.location.imported.display(),
             self.location.original.display()
         );
         Ok(())
     }
 
-    fn advance(&mut self, stage: Stage, engine: &Engine) -> anyhow::Result<()> {
-        self.location.write(stage, &self.fingerprints)?;
-        self.stage = stage;
-        engine.publish_import(ImportTopic::Stage, Some(serde_json::to_string(&stage)?));
-        if stage == Stage::Done {
-            engine.publish_import(ImportTopic::Survey, None);
-        }
-        Ok(())
+    pub fn is_done(&self) -> bool {
+        self.record.stage == Stage::Done
     }
 
-    /// The plan, and this server's index in it.
-    async fn plan(
-        &self,
+    /// Lets the other servers read this one's state. Call it before routes are opened.
+    pub fn publish(&self, engine: &Engine) -> anyhow::Result<()> {
+        if !self.is_done() {
+            return Members::new(engine, !self.store.inventory.is_empty(), &|_| ())
+                .announce(Step::Started);
+        }
+        members::publish(engine, ImportTopic::Survey, &self.record.stores)?;
+        members::publish(engine, ImportTopic::Stage, &State::Done)
+    }
+
+    /// Returns once the server may take clients, or must exit. `on_status` gets a description of each step.
+    pub async fn run(
+        mut self,
         engine: &Engine,
         resolver: &Arc<Resolver>,
-    ) -> anyhow::Result<(Plan, usize)> {
-        let others = read_all::<Survey>(engine, ImportTopic::Survey).await;
-        if let Some(reason) = others.reason_to_wait() {
-            bail!(reason);
+        on_status: &(dyn Fn(&str) + Sync),
+    ) -> anyhow::Result<Outcome> {
+        let inventory = std::mem::take(&mut self.store.inventory);
+        let mut members = Members::new(engine, !inventory.is_empty(), on_status);
+        while tokio::time::timeout(POLL_INTERVAL, engine.ready())
+            .await
+            .is_err()
+        {
+            members.wait_for("the JetStream cluster to form").await;
         }
-        let own = self
-            .own_survey(engine)
-            .context("the store was not surveyed")?;
-        let name = own.inventory.name.clone();
-        let mut surveys = Vec::from_iter(
-            others
-                .documents
-                .into_iter()
-                .map(|(_, survey)| survey)
-                .chain([own]),
+        let survey = Survey::new(
+            inventory,
+            self.record.store_id(),
+            &self.options,
+            engine.env(),
         );
-        surveys.sort_by(|a, b| a.inventory.name.cmp(&b.inventory.name));
-        let index = surveys.partition_point(|it| it.inventory.name < name);
-        let expected = engine
-            .env()
-            .peers
-            .expected_servers()
-            .or(self.expected_servers);
-        ensure!(
-            surveys.iter().any(|it| !it.inventory.is_empty()) || Some(surveys.len()) >= expected,
-            "no server has data of nats-server so far; waiting for the other servers of the cluster"
-        );
-        let mut plan = survey::plan(surveys, engine)?;
-        for account in BTreeSet::from_iter(plan.streams.iter().map(|it| &it.account)) {
-            let has_jetstream = || engine.accounts().account_limits(account).is_some();
-            ensure!(
-                has_jetstream() || resolver.fetch(account).await && has_jetstream(),
-                "account {account} has streams, but does not exist or has no JetStream; enable it, or add it to import_skip"
-            );
+        members::publish(engine, ImportTopic::Survey, &survey)?;
+        self.record.stores = loop {
+            match self.attempt(&survey, &mut members, resolver).await {
+                Ok(None) => return Ok(Outcome::DryRun),
+                Ok(stores) => break stores,
+                Err(Interruption::Serving(stores)) => {
+                    self.check_joining(stores.as_ref())?;
+                    break stores;
+                }
+                Err(Interruption::Changed) => {
+                    members
+                        .wait_for("a new plan, because the servers have changed")
+                        .await
+                }
+                // The other servers still need this one's survey.
+                Err(Interruption::Blocked(error)) if self.expected_servers.is_some() => {
+                    if members.report(&format!("{error:#}")) {
+                        tracing::error!("import: {error:#}");
+                    }
+                    tokio::time::sleep(REPLAN_INTERVAL).await;
+                }
+                Err(Interruption::Blocked(error) | Interruption::Failed(error)) => {
+                    return Err(error);
+                }
+            }
+        };
+        self.finish(&members).await.map(|()| Outcome::Done)
+    }
+
+    /// Makes a plan and carries it out. Returns the IDs of the imported stores, or `None` after a dry run.
+    async fn attempt(
+        &self,
+        own: &Survey,
+        members: &mut Members<'_>,
+        resolver: &Arc<Resolver>,
+    ) -> Result<Option<BTreeSet<u32>>, Interruption> {
+        let (engine, mut surveys) = (members.engine, vec![own.clone()]);
+        for node in members.gather().await? {
+            let survey = members::read(engine, node, ImportTopic::Survey).await;
+            surveys.push(survey.map_err(|_| Interruption::Changed)?);
         }
-        survey::check_limits(&mut plan, engine)?;
-        plan.left_out
-            .iter()
-            .for_each(|note| tracing::warn!("import: left out: {note}"));
-        plan.warnings
-            .iter()
-            .for_each(|note| tracing::warn!("import: {note}"));
+        let plan = self
+            .plan(&mut surveys, engine, resolver)
+            .await
+            .map_err(Interruption::Blocked)?;
+        members.complete(Step::Planned).await?;
+        if surveys.iter().any(|it| it.is_dry_run) {
+            members.announce(Step::Cleared)?;
+            members.wait_until_beyond(Step::Planned).await;
+            tracing::info!("import: the dry run found no obstacle, and copied nothing");
+            return Ok(None);
+        }
+
+        let nodes = Vec::from_iter(surveys.iter().map(|it| it.node));
+        let is_known = |node| engine.meta().read(|meta| meta.servers().contains_key(node));
+        // A new cluster starts at a level at which a restore drops the positions of sources.
+        let has_level = || {
+            surveys
+                .iter()
+                .any(|it| it.level <= engine.env().level.get())
+        };
+        while engine.env().is_clustered() && !(nodes.iter().all(is_known) && has_level()) {
+            members.wait_for("all servers to become members").await;
+            members.others().await?;
+        }
+        let copies = Copies {
+            engine,
+            store: &self.store,
+            plan: &plan,
+            nodes,
+        };
+        let (earlier, mut report) = (self.location.read::<Value>(PLAN_FILE)?, plan.to_json());
+        catch_up(members).await;
+        copies.clear(&earlier.unwrap_or_default(), &report).await?;
+        self.location.write(PLAN_FILE, &report)?;
+        members.complete(Step::Cleared).await?;
+
+        catch_up(members).await;
+        members.report("copying streams");
+        members.own.copies = copies.copy_all().await?;
+        self.ensure_unchanged()?;
+        let others = members.complete(Step::Copied).await?;
+
+        catch_up(members).await;
+        members.report("comparing streams");
+        let mut compared = members.own.copies.clone();
+        compared.extend(others.into_values().flat_map(|it| it.copies));
+        copies.check_unplanned(&compared)?;
+        copies.compare_all(&mut compared, members).await?;
+        self.sync(engine).await?;
+        report["compared"] = json!(compared);
+        self.location.write(REPORT_FILE, &report)?;
+        tracing::info!(
+            "import: {} streams equal the plan; see {}",
+            compared.len(),
+            self.location.imported.join(REPORT_FILE).display()
+        );
+        members.complete(Step::Compared).await?;
+        Ok(Some(surveys.iter().map(|it| it.store_id).collect()))
+    }
+
+    async fn plan(
+        &self,
+        surveys: &mut [Survey],
+        engine: &Engine,
+        resolver: &Arc<Resolver>,
+    ) -> anyhow::Result<Plan> {
+        let expected = self
+            .expected_servers
+            .map(|configured| engine.env().peers.expected_servers().unwrap_or(configured));
+        let mut plan = survey::plan(surveys, expected.unwrap_or(1))?;
+        survey::check_space(&plan, surveys)?;
+        survey::check_accounts(&mut plan, engine, resolver).await?;
+        for line in plan.lines() {
+            tracing::info!("import: plan: {line}");
+        }
+        for (kind, notes) in [("left out: ", &plan.left_out), ("", &plan.warnings)] {
+            notes
+                .iter()
+                .for_each(|note| tracing::warn!("import: {kind}{note}"));
+        }
         let messages: u64 = plan.streams.iter().map(|it| it.state.messages).sum();
         tracing::info!(
             "import: {} streams with {messages} messages",
             plan.streams.len()
         );
-        Ok((plan, index))
+        Ok(plan)
     }
 
-    async fn copy(&self, engine: &Engine, plan: &Plan, own: usize) -> anyhow::Result<()> {
-        let store = self.store.as_ref().context("the store was not surveyed")?;
-        for phase in plan.streams.chunk_by(|a, b| a.phase() == b.phase()) {
-            let streams = phase.iter().filter(|stream| stream.store == own);
-            let uploads = streams.map(|stream| {
-                let messages = store.messages(&stream.account, &stream.name);
-                upload::upload(
-                    engine,
-                    stream,
-                    messages.filter(|_| stream.state.messages > 0),
-                )
-            });
-            let uploads = futures::stream::iter(uploads).buffer_unordered(CONCURRENT_STREAMS);
-            uploads.try_collect::<()>().await?;
+    /// With a `sync_interval`, a power failure could otherwise keep the record of the import and lose its end.
+    async fn sync(&self, engine: &Engine) -> anyhow::Result<()> {
+        if matches!(self.options.sync_interval, SyncInterval::Every(_)) {
+            let groups = engine
+                .replicas()
+                .into_iter()
+                .filter_map(|it| it.replica.group().cloned());
+            for group in groups.chain(engine.meta().group()) {
+                group
+                    .checkpoint()
+                    .await
+                    .context("cannot sync the imported streams")?;
+            }
         }
-        self.ensure_unchanged()
+        Ok(())
+    }
+
+    /// A cluster that takes clients imports nothing more, so it must have imported this server's streams.
+    fn check_joining(&self, stores: Option<&BTreeSet<u32>>) -> anyhow::Result<()> {
+        ensure!(
+            !self.options.import_dry_run,
+            "there is no import to plan, because the cluster already takes clients"
+        );
+        ensure!(
+            self.record.streams.is_empty()
+                || stores.is_none_or(|it| it.contains(&self.record.store_id())),
+            "the cluster already takes clients, and has not imported the streams that are in {original} now. To import \
+             again, delete {imported} on every server, and with it what Weir has stored. To join without these streams, \
+             delete it only here, and move */streams and */_js_ out of {original}",
+            original = self.location.original.display(),
+            imported = self.location.imported.display()
+        );
+        Ok(())
+    }
+
+    async fn finish(&mut self, members: &Members<'_>) -> anyhow::Result<()> {
+        let engine = members.engine;
+        self.record.stage = Stage::Done;
+        self.location.write_record(&self.record)?;
+        engine.finish_import();
+        let leaders = async {
+            for local in engine.replicas() {
+                while local.replica.is_leader() && local.leadership().is_none() {
+                    tokio::time::sleep(LOCAL_POLL_INTERVAL).await;
+                }
+            }
+        };
+        tokio::time::timeout(LEADERS_TIMEOUT, leaders).await.ok();
+        self.publish(engine)?;
+        members.wait_until_beyond(Step::Compared).await;
+        tracing::info!(
+            "import: done. Weir's store is in {}; nats-server's */streams and */_js_ in {} are unchanged and no longer used",
+            self.location.imported.display(),
+            self.location.original.display()
+        );
+        Ok(())
     }
 }
 
-/// What the other servers have published on one topic.
-struct Documents<T> {
-    /// With the servers' names.
-    documents: Vec<(String, T)>,
-    unreachable: Vec<String>,
-    not_importing: Vec<String>,
-}
-
-impl<T> Documents<T> {
-    fn reason_to_wait(&self) -> Option<String> {
-        match (self.not_importing.first(), self.unreachable.first()) {
-            (Some(name), _) => Some(format!(
-                "waiting for {name}, which was started without the option `import`"
-            )),
-            (None, Some(name)) => Some(format!("waiting for {name}")),
-            (None, None) => None,
-        }
+/// Waits until this server knows what the others have created and deleted.
+async fn catch_up(members: &mut Members<'_>) {
+    while !members.engine.catch_up().await {
+        members.wait_for("a meta leader").await;
     }
-}
-
-async fn read_all<T: DeserializeOwned>(engine: &Engine, topic: ImportTopic) -> Documents<T> {
-    let mut all = Documents {
-        documents: Vec::new(),
-        unreachable: Vec::new(),
-        not_importing: Vec::new(),
-    };
-    for node in engine
-        .other_servers()
-        .into_iter()
-        .filter(|_| engine.env().is_clustered())
-    {
-        let name = engine.server_name(node);
-        // A server that restarts between two pages gives a text that does not parse.
-        match engine
-            .read_import(node, topic)
-            .await
-            .map(|text| serde_json::from_str(&text))
-        {
-            Ok(Ok(document)) => all.documents.push((name, document)),
-            Err(ImportReadError::NotPublished) => all.not_importing.push(name),
-            Ok(Err(_)) | Err(ImportReadError::Unreachable) => all.unreachable.push(name),
-        }
-    }
-    all
 }

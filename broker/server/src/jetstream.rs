@@ -66,6 +66,7 @@ impl JetStream {
         options: &Options,
         hub: &Arc<Hub>,
         store_dir: PathBuf,
+        is_importing: bool,
         superseded: &Superseded,
     ) -> anyhow::Result<Self> {
         let cluster = match (&options.cluster.port, &options.server_name) {
@@ -139,7 +140,7 @@ impl JetStream {
             contention: Default::default(),
             latencies: Default::default(),
             executions: Default::default(),
-            opened_ns: 0.into(),
+            opened_ns: if is_importing { i64::MAX } else { 0 }.into(),
             random: Random::new(rand::random()),
             level,
             // The system account must be known before any stream has a leader, because session stores and the targets

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::claims::Claims;
 use crate::files::{self, Files, Ports};
-use crate::import::Import;
+use crate::import::{Import, Outcome};
 use crate::listeners::Listeners;
 use crate::logging::Log;
 use crate::monitoring::Endpoint;
@@ -89,9 +88,9 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         let outcome = signals
             .unless_stopped(run_import(import, reloader.parts()))
             .await;
-        if !matches!(outcome, Some(Ok(()))) {
+        if !matches!(outcome, Some(Ok(Outcome::Done))) {
             shut_down(&system, reloader.parts()).await;
-            return outcome.unwrap_or(Ok(())).context("import");
+            return outcome.transpose().map(drop).context("import");
         }
         let listeners = listeners.listen()?;
         jetstream.set_import_status(None);
@@ -141,19 +140,14 @@ async fn start_jetstream(
     Ok(import.filter(|_| is_importing))
 }
 
-async fn run_import(import: Import, parts: &Parts) -> anyhow::Result<()> {
+async fn run_import(import: Import, parts: &Parts) -> anyhow::Result<Outcome> {
     let engine = parts
         .jetstream
         .running()
         .get()
         .context("JetStream is off")?;
     let on_status = |status: &str| parts.jetstream.set_import_status(Some(status));
-    import
-        .run(&engine, &parts.trust.resolver, &on_status)
-        .await?;
-    let env = engine.env();
-    env.opened_ns.store(env.now_ns(), Ordering::Relaxed);
-    Ok(())
+    import.run(&engine, &parts.trust.resolver, &on_status).await
 }
 
 async fn shut_down(system: &OnceLock<SystemServices>, parts: &Parts) {

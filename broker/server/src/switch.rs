@@ -48,7 +48,7 @@ struct State {
 impl State {
     fn store_dir(&mut self, options: &Options, is_importing: bool) -> anyhow::Result<PathBuf> {
         let dir = options.jetstream.data_dir(&std::env::temp_dir());
-        if let Some(imported) = StoreLocation::of(&dir).resolve(is_importing)? {
+        if let Some(imported) = StoreLocation::of(&dir)?.resolve(options, is_importing)? {
             return Ok(imported);
         }
         if options.jetstream.store_dir.is_some() {
@@ -109,8 +109,16 @@ impl Switch {
             bail!("store files are still in use from before JetStream was disabled");
         }
         tracing::info!("Starting JetStream");
-        let store_dir = state.store_dir(options, self.import_status().is_some())?;
-        let jetstream = JetStream::start(options, &self.hub, store_dir, &self.superseded).await?;
+        let is_importing = self.import_status().is_some();
+        let store_dir = state.store_dir(options, is_importing)?;
+        let jetstream = JetStream::start(
+            options,
+            &self.hub,
+            store_dir,
+            is_importing,
+            &self.superseded,
+        )
+        .await?;
         log_settings(options, &jetstream);
         accounts::admit(options, &jetstream.engine);
         federate(options, &jetstream.engine);

@@ -68,6 +68,7 @@ pub struct Flags {
     pub jetstream: Option<bool>,
     pub store_dir: Option<PathBuf>,
     pub import: Option<bool>,
+    pub import_dry_run: Option<bool>,
     pub user: Option<String>,
     pub pass: Option<String>,
     pub auth: Option<String>,

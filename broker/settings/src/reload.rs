@@ -190,6 +190,7 @@ impl Options {
             recovery: self.jetstream.recovery.clone(),
             // They only matter at a start, and are removed once the import is done.
             import: self.jetstream.import,
+            import_dry_run: self.jetstream.import_dry_run,
             import_skip: self.jetstream.import_skip.clone(),
             ..jetstream
         };

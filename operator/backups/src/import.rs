@@ -18,19 +18,6 @@ use crate::safety::protected_series;
 /// Batches that are read at once, each by a thread. With their size, this bounds memory.
 const READERS_MAX: usize = 4;
 
-#[derive(Debug)]
-pub enum ImportFailure {
-    /// Another replica of the stream may still be imported.
-    Store(nats_store::Error),
-    Repository(anyhow::Error),
-}
-
-impl From<anyhow::Error> for ImportFailure {
-    fn from(error: anyhow::Error) -> Self {
-        ImportFailure::Repository(error)
-    }
-}
-
 /// A backup in progress. It does not exist before [`Import::commit`]. Run it within a [`Repository::session`].
 pub struct Import {
     repository: Repository,
@@ -109,7 +96,7 @@ impl Import {
         account: &str,
         stream: &PlannedStream,
         messages: Option<Arc<Messages>>,
-    ) -> Result<(), ImportFailure> {
+    ) -> Result<()> {
         let (state, is_compressed) = (stream.state, stream.config["compression"] == "s2");
         let batches = messages
             .iter()
@@ -121,9 +108,7 @@ impl Import {
         let mut progress = Progress::new(&stream.label(), "importing", state.messages, "messages");
         let (mut segments, mut done) = (Vec::new(), 0);
         while let Some(read) = reads.next().await {
-            let encoded = read
-                .map_err(anyhow::Error::from)?
-                .map_err(ImportFailure::Store)?;
+            let encoded = read??;
             segments.push(Segment {
                 object: self.uploads.add(encoded.content).await?,
                 messages: encoded.messages,
@@ -134,7 +119,7 @@ impl Import {
             done += encoded.messages;
             progress.set(done);
         }
-        let index = index_of(stream, messages.as_deref()).map_err(anyhow::Error::from)?;
+        let index = index_of(stream, messages.as_deref())?;
         self.manifest.streams.push(Stream {
             account: account.to_owned(),
             name: stream.name.clone(),
@@ -162,8 +147,12 @@ impl Import {
 
 fn index_of(stream: &PlannedStream, messages: Option<&Messages>) -> serde_json::Result<Vec<u8>> {
     let consumers = stream.consumers.iter();
-    let consumers =
-        consumers.map(|(name, file)| Ok((name.clone(), serde_json::value::to_raw_value(file)?)));
+    let consumers = consumers.map(|it| {
+        Ok((
+            it.name.clone(),
+            serde_json::value::to_raw_value(&it.file())?,
+        ))
+    });
     serde_json::to_vec(&Index {
         config: stream.config.clone(),
         consumers: consumers.collect::<serde_json::Result<_>>()?,

@@ -40,7 +40,7 @@ pub use account::Account;
 pub use catalog::{Chosen, Selector, Summary};
 pub use client::Login;
 pub use create::{Request, create};
-pub use import::{Import, ImportFailure};
+pub use import::Import;
 pub use proof::prove;
 pub use prune::{Expiry, Pruned, Retention, prune};
 pub use repository::{Repository, verify};

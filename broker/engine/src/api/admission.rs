@@ -97,16 +97,14 @@ pub fn check(
     Ok(())
 }
 
-/// Whether the account's limits and the servers' tags would let a backup of `bytes` be restored, after the streams in
-/// `earlier`, which has their reservations and their sizes. Adds the stream to those,
-/// and returns the limits of its consumers. It reserves nothing.
+/// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are
+/// in `earlier`. Adds the stream to those, and returns the limits of its consumers. It reserves nothing.
 pub fn try_restore(
     cluster: &Cluster,
     accounts: &Accounts,
     account: &str,
     config: &StreamConfig,
-    bytes: u64,
-    earlier: &mut [Promises; 2],
+    earlier: &mut Promises,
 ) -> Result<CreateLimits, ApiError> {
     let (env, replicas) = (&cluster.env, replicas_of(config));
     let sized = |max_bytes| StreamConfig {
@@ -127,18 +125,14 @@ pub fn try_restore(
     if is_new && !required_tags(config).is_empty() {
         probe(&cluster.servers, &sized(-1), &[]).map_err(ApiError::cluster_no_peers)?;
     }
-    // As on a running server, the reservations and the stored bytes must each fit the quota.
-    let stored = sized(i64::try_from(bytes).unwrap_or(i64::MAX));
-    for (config, earlier) in [config, &stored].into_iter().zip(earlier) {
-        decide(
-            &allowance_of(accounts, account),
-            earlier,
-            None,
-            config,
-            None,
-        )?;
-        earlier.entry(replicas).or_default().add(config);
-    }
+    decide(
+        &allowance_of(accounts, account),
+        earlier,
+        None,
+        config,
+        None,
+    )?;
+    earlier.entry(replicas).or_default().add(config);
     Ok(consumers::limits(env, accounts, account, replicas, false))
 }
 

@@ -14,6 +14,7 @@ use replicas::meta::{Assignment, MetaCommand, Ownership};
 use replicas::replica::advisory::Transfer;
 
 use super::changes::StreamChanges;
+use super::import::Inherited;
 use super::{Job, Outcome, admission, changes};
 use crate::api::{Api, backup};
 
@@ -146,10 +147,20 @@ impl StreamChanges {
             level::forget_base_level(&mut config.metadata);
         }
         self.check_space(plan, &job.account, &config, live.as_ref(), body.state.bytes)?;
+        // A replacement is told from the live stream by its creation time.
+        let inherited = match ownership {
+            None => Inherited::read(&self.env, &job.payload),
+            Some(_) => Inherited::default(),
+        };
+        let stream = match inherited.weir_replicas {
+            Some(replicas) => assignment::assign_to(&self.servers, &job.account, config, replicas),
+            None => assignment::assign(&self.servers, plan, &job.account, config)?,
+        };
         Ok(Assignment {
             is_restored: true,
             ownership,
-            ..assignment::assign(&self.servers, plan, &job.account, config)?
+            created_ns: inherited.weir_created.map_or(stream.created_ns, |it| it.0),
+            ..stream
         })
     }
 

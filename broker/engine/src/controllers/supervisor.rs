@@ -16,8 +16,8 @@ use replicas::meta::MetaState;
 use replicas::replica::Replica;
 
 use super::{convergence, dead_letters};
-use crate::api::Api;
 use crate::api::backup::restore;
+use crate::api::{Api, import};
 use crate::router::StreamRoutes;
 
 pub(crate) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
@@ -80,6 +80,9 @@ async fn lead(
     }
     // A stream that awaits its backup serves nothing until the restore is complete.
     let restored = restore::run(api, local).await;
+    // An import gets its confirmation now, and compares the stream before a leader expires, copies or delivers anything.
+    let restored = restored.filter(|_| !import::is_running(&api.cluster.env));
+    import::finished(api).await;
     let leader = leader.insert(Leader::start(local, role_count));
     routes.lead(leader.leadership()).await;
     drop(restored);

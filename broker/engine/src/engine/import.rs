@@ -1,19 +1,29 @@
-//! Lets the servers of a cluster read each other's documents while they import nats-server's stores.
+//! What an import of nats-server's store needs of the engine: documents between the servers, and access to the copies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::NodeId;
 use jetstream::consumer::CreateLimits;
+use jetstream::snapshot::message_entry;
 use jetstream::{ApiError, StreamConfig};
+use messages::ReadLimits;
 use parking_lot::RwLock;
-use replicas::meta::Promises;
+use replicas::meta::{Assignment, Promises};
 use replicas::peer::{ImportPage, ImportTopic, rpc};
+use replicas::replica::Replica;
+use stream_snapshot::Entry;
 
 use super::Engine;
 
 const PAGE_BYTES: usize = 1024 * 1024;
 const RPC_TIMEOUT: Duration = Duration::from_secs(10);
+/// Messages that are read back under one lock.
+const BATCH: ReadLimits = ReadLimits {
+    messages_max: 4096,
+    bytes_max: 1024 * 1024,
+};
 
 #[derive(Default)]
 pub(super) struct ImportDocuments(RwLock<BTreeMap<ImportTopic, String>>);
@@ -50,17 +60,51 @@ impl Engine {
         &self,
         account: &str,
         config: &StreamConfig,
-        bytes: u64,
-        earlier: &mut [Promises; 2],
+        earlier: &mut Promises,
     ) -> Result<CreateLimits, ApiError> {
-        crate::api::try_restore(
-            &self.cluster,
-            self.accounts(),
-            account,
-            config,
-            bytes,
-            earlier,
-        )
+        crate::api::try_restore(&self.cluster, self.accounts(), account, config, earlier)
+    }
+
+    /// Starts a controller that must not act on a part of an import.
+    pub(super) fn spawn_after_import(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let (api, work) = (self.api.clone(), Box::pin(work));
+        self.cluster.tasks.spawn(async move {
+            crate::api::import::finished(&api).await;
+            drop(api);
+            work.await;
+        });
+    }
+
+    /// Starts the leaders and controllers that have waited for the import.
+    pub fn finish_import(&self) {
+        let env = self.env();
+        env.opened_ns.store(env.now_ns(), Ordering::Relaxed);
+        self.api.import_finished.notify_waiters();
+    }
+
+    /// Waits until this server knows every stream that the cluster has now. False if there is no meta leader.
+    pub async fn catch_up(&self) -> bool {
+        cluster::read_index::catch_up(&self.cluster.servers).await
+    }
+
+    /// Requests the deletion of an imported stream. Repeat it until the stream is gone.
+    pub async fn discard_import(&self, stream: &Assignment) {
+        let ((account, name), servers) = (stream.key(), &self.cluster.servers);
+        servers.abandon_restore(account, name, stream.group).await;
+    }
+
+    /// The next messages of a replica from `from_seq` on; none at its end.
+    pub async fn read_back(replica: &Replica, from_seq: u64) -> Result<Vec<Entry>, String> {
+        loop {
+            let batch = replica.read_in_background(|it| it.store().read_batch(from_seq, BATCH));
+            match batch.await {
+                Ok(batch) => return Ok(batch.into_iter().map(message_entry).collect()),
+                Err(messages::Error::Archived { seq }) => {
+                    replica.bring_back(seq).await.map_err(|it| it.to_string())?;
+                }
+                Err(error) => return Err(error.to_string()),
+            }
+        }
     }
 
     /// The other members of the cluster, and the connected servers that are about to join.

@@ -3,30 +3,30 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use stream_snapshot::legacy::ConsumerState;
 
-use super::{Found, Note, Planner};
+use super::{Found, Note, PlannedConsumer, Planner};
+use crate::consumer::filters;
 use crate::inventory::{ConsumerReplica, StreamState};
 
 impl Planner<'_> {
-    /// The names of a stream's consumers, and their files in a backup.
     pub(super) fn consumers(
         &mut self,
         found: &Found<'_>,
         account: &str,
         stream: &str,
         state: &StreamState,
-    ) -> Vec<(String, Value)> {
+    ) -> Vec<PlannedConsumer> {
         let names: BTreeSet<&String> = match found.assigned {
             Some(assigned) => assigned.consumers.keys().collect(),
             None => found
                 .replicas
                 .iter()
-                .flat_map(|(_, it)| it.consumers.keys())
+                .flat_map(|it| it.replica.consumers.keys())
                 .collect(),
         };
-        let mut files = Vec::new();
+        let mut planned = Vec::new();
         for name in names {
             let label = format!("{}/{name}", found.label);
             if self.is_skipped(&label) {
@@ -34,20 +34,22 @@ impl Planner<'_> {
                 continue;
             }
             let assigned = found.assigned.and_then(|it| it.consumers.get(name));
-            let replicas = found.replicas.iter().filter_map(|(store, replica)| {
-                let catalog = self.inventories[*store].catalog.as_ref();
+            let replicas = found.replicas.iter().filter_map(|candidate| {
+                let catalog = self.inventories[candidate.store].catalog.as_ref();
                 let own = catalog.and_then(|it| it.stream(account, stream)?.consumers.get(name));
-                let is_same = own.map(|it| &it.created) == assigned.map(|it| &it.created);
+                let is_same =
+                    assigned.is_none_or(|assigned| own.is_some_and(|it| it.is_same(assigned)));
                 // The log of a group that was replaced says nothing about which replica is newer.
                 let has_log = own.map(|it| &it.group.name) == assigned.map(|it| &it.group.name);
                 Some((
-                    *store,
-                    replica.consumers.get(name).filter(|_| is_same)?,
+                    candidate.store,
+                    candidate.replica.consumers.get(name).filter(|_| is_same)?,
                     has_log,
                 ))
             });
-            let best = match self.choose_consumer(&label, replicas.collect()) {
-                Ok(best) => best,
+            let (store, best, reason) = match self.choose_consumer(&label, replicas.collect()) {
+                Ok(Some((store, best, reason))) => (Some(store), Some(best), reason),
+                Ok(None) => (None, None, "it has no files"),
                 Err(reason) => {
                     self.plan.blockers.push(Note::new(&label, reason));
                     continue;
@@ -63,12 +65,15 @@ impl Planner<'_> {
                 None if best.is_none() && config["durable_name"].is_null() => None,
                 None => self.initial_state(&label, config, state, best.is_some() || is_in_memory),
             };
-            if let Some(delivered) = delivered {
-                let delivered = limited_to(delivered, state.last_seq);
-                files.push((name.clone(), json!({"config": config, "state": delivered})));
-            }
+            planned.extend(delivered.map(|state| PlannedConsumer {
+                name: name.clone(),
+                config: config.clone(),
+                state,
+                store,
+                reason,
+            }));
         }
-        files
+        planned
     }
 
     /// `replicas` have the index of their inventory, and whether their Raft log is that of the current group.
@@ -76,7 +81,7 @@ impl Planner<'_> {
         &mut self,
         label: &str,
         replicas: Vec<(usize, &'r Result<ConsumerReplica, String>, bool)>,
-    ) -> Result<Option<&'r ConsumerReplica>, String> {
+    ) -> Result<Option<(usize, &'r ConsumerReplica, &'static str)>, String> {
         let progress = |replica: &ConsumerReplica| {
             let state = replica.state.as_ref()?;
             let delivered = (state.delivered.consumer_seq, state.delivered.stream_seq);
@@ -85,9 +90,20 @@ impl Planner<'_> {
         let readable = replicas
             .iter()
             .filter_map(|(store, it, has_log)| Some((*store, it.as_ref().ok()?, *has_log)));
-        let best = readable
-            .clone()
-            .max_by_key(|(_, it, has_log)| (has_log.then_some(it.position), progress(it)));
+        // Equal logs hold equal acknowledgements, so any further difference has no evidence: follow the majority, and then
+        // the replica that has most left to deliver.
+        let best = readable.clone().max_by_key(|(_, it, has_log)| {
+            let votes = readable
+                .clone()
+                .filter(|(_, other, _)| progress(other) == progress(it))
+                .count();
+            let rank = progress(it).map(|((deliveries, seq), Reverse(pending))| {
+                // A follower may not know where a consumer starts before its first delivery.
+                let has_start = seq > 0 || it.config["deliver_policy"] == "all";
+                (deliveries, has_start, votes, pending, Reverse(seq))
+            });
+            (has_log.then_some(it.position), rank)
+        });
         let mut unreadable = replicas.iter().filter_map(|(_, it, _)| it.as_ref().err());
         let Some((store, best, _)) = best else {
             return unreadable.next().cloned().map_or(Ok(None), Err);
@@ -107,6 +123,11 @@ impl Planner<'_> {
             let (other, chosen) = (describe(other, replica), describe(store, best));
             format!("the replicas disagree: {other}; {chosen}, and is used")
         }));
+        let reason = match (replicas.len(), texts.len()) {
+            (1, _) => "it is the only replica",
+            (_, 0) => "the replicas agree",
+            _ => "it is the most advanced replica",
+        };
         texts.extend(
             unreadable
                 .map(|reason| format!("a replica is unreadable, and another is used: {reason}")),
@@ -114,7 +135,7 @@ impl Planner<'_> {
         self.plan
             .warnings
             .extend(texts.into_iter().map(|text| Note::new(label, text)));
-        Ok(Some(best))
+        Ok(Some((store, best, reason)))
     }
 
     /// The state to import for a consumer that has no stored state. `is_expected` means that this is normal, because
@@ -131,10 +152,7 @@ impl Planner<'_> {
             self.plan.blockers.push(note);
             return None;
         }
-        let is_filtered = config["filter_subject"]
-            .as_str()
-            .is_some_and(|it| !it.is_empty())
-            || config["filter_subjects"].is_array();
+        let is_filtered = filters(config).next().is_some();
         let start_seq = match config["deliver_policy"].as_str() {
             Some("by_start_sequence") => config["opt_start_seq"].as_u64().unwrap_or(1),
             _ if stream.last_seq == 0 => return Some(ConsumerState::default()),
@@ -154,12 +172,4 @@ impl Planner<'_> {
         state.ack_floor = state.delivered;
         Some(state)
     }
-}
-
-/// After a kill, a consumer can have delivered messages that its stream has lost. Their sequences will be used again.
-fn limited_to(mut state: ConsumerState, last_seq: u64) -> ConsumerState {
-    if state.delivered.consumer_seq > 0 {
-        state.delivered.stream_seq = state.delivered.stream_seq.min(last_seq);
-    }
-    state
 }

@@ -1,17 +1,31 @@
+use std::ops::RangeInclusive;
+
+use serde_json::{Value, json};
+use stream_snapshot::legacy::ConsumerState;
+
 use super::*;
 use crate::catalog::{Assignment, Group};
+use crate::inventory::{SourcePosition, StreamState};
+use crate::sequences::Sequences;
 
+/// It has the last `messages` up to `last_seq`.
 fn replica(last_seq: u64, messages: u64) -> StreamReplica {
+    holding([last_seq + 1 - messages..=last_seq])
+}
+
+fn holding(runs: impl IntoIterator<Item = RangeInclusive<u64>>) -> StreamReplica {
+    let live = Sequences::of(runs);
     let state = StreamState {
-        last_seq,
-        messages,
-        first_seq: 1,
-        bytes: messages,
+        last_seq: live.last(),
+        messages: live.count(),
+        first_seq: live.first().unwrap(),
+        bytes: live.count(),
         ..StreamState::default()
     };
     StreamReplica {
         config: json!({"name": "S"}),
         state,
+        live,
         ..StreamReplica::default()
     }
 }
@@ -48,6 +62,7 @@ fn server(replica: StreamReplica) -> Inventory {
         position: (1, 1),
         servers: 6,
         streams: [("A".to_owned(), streams.into())].into(),
+        ..Catalog::default()
     };
     Inventory {
         name: "n".to_owned(),
@@ -66,20 +81,197 @@ fn chosen(replicas: [StreamReplica; 3]) -> usize {
     plan.streams[0].store
 }
 
+/// The number of messages in the chosen replica, which must not depend on the order of the replicas.
+fn imported(
+    config: Value,
+    consumers: &[PlannedConsumer],
+    replicas: &[StreamReplica],
+) -> Option<u64> {
+    let config = serde_json::from_value(config).unwrap();
+    let candidates = replicas.iter().enumerate();
+    let mut candidates = Vec::from_iter(candidates.map(|(store, replica)| Candidate {
+        store,
+        replica,
+        position: replica.position,
+    }));
+    let mut results = BTreeSet::from_iter(replicas.iter().map(|_| {
+        candidates.rotate_left(1);
+        choice::choose(&candidates, true, &config, consumers)
+            .map(|(it, _)| it.replica.state.messages)
+    }));
+    assert_eq!(results.len(), 1);
+    results.pop_first().unwrap()
+}
+
+fn worker(filter: &str, acknowledged_seq: u64) -> PlannedConsumer {
+    let mut state = ConsumerState::default();
+    state.delivered.stream_seq = acknowledged_seq;
+    PlannedConsumer {
+        name: "w".to_owned(),
+        config: json!({"filter_subject": filter}),
+        state,
+        store: None,
+        reason: "",
+    }
+}
+
 #[test]
-fn the_highest_sequence_wins_and_then_the_most_deletions() {
+fn without_evidence_the_majority_decides() {
+    let of = |counts: [u64; 3]| imported(json!({}), &[], &counts.map(|it| replica(10, it)));
+    assert_eq!(of([10, 9, 10]), Some(10));
+    assert_eq!(of([10, 9, 9]), Some(9));
     assert_eq!(chosen([replica(10, 10), replica(9, 1), replica(9, 9)]), 0);
-    assert_eq!(
-        chosen([replica(10, 10), replica(10, 9), replica(10, 10)]),
+    let mut altered = replica(10, 10);
+    altered.content.digest = 1;
+    assert_ne!(
+        chosen([replica(10, 10), altered.clone(), replica(10, 10)]),
         1
+    );
+    assert_eq!(imported(json!({}), &[], &[altered, replica(10, 10)]), None);
+}
+
+#[test]
+fn deletions_expiry_and_limits_are_evidence() {
+    let against =
+        |config, one, others: StreamReplica| imported(config, &[], &[one, others.clone(), others]);
+    let (mut purged, mut aged) = (replica(10, 7), replica(10, 10));
+    purged.deleted = Sequences::of([1..=3]);
+    aged.content.expired = purged.deleted.clone();
+    assert_eq!(against(json!({}), purged, replica(10, 10)), Some(7));
+    assert_eq!(against(json!({}), replica(10, 7), aged.clone()), Some(7));
+    assert_eq!(against(json!({}), replica(10, 6), aged), Some(10));
+    for config in [
+        json!({"max_msgs": 10}),
+        json!({"max_bytes": 10}),
+        json!({"max_msgs_per_subject": 1}),
+    ] {
+        assert_eq!(
+            against(config.clone(), replica(12, 10), replica(10, 10)),
+            Some(10)
+        );
+        assert_eq!(against(config, replica(12, 3), replica(10, 10)), None);
+    }
+}
+
+#[test]
+fn an_idle_consumer_of_other_subjects_does_not_hide_acknowledgements() {
+    let mut behind = replica(10, 10);
+    behind.content.matching = [
+        ("busy".to_owned(), behind.live.clone()),
+        ("idle".to_owned(), Sequences::default()),
+    ]
+    .into();
+    let replicas = [replica(11, 6), behind.clone(), behind];
+    let of = |seq| {
+        imported(
+            json!({"retention": "workqueue"}),
+            &[worker("busy", seq), worker("idle", 0)],
+            &replicas,
+        )
+    };
+    assert_eq!((of(5), of(4)), (Some(6), None));
+}
+
+#[test]
+fn one_complete_replica_saves_every_unfinished_job() {
+    for (acknowledged, first, second) in (0..216).map(|it| (it / 36, it / 6 % 6 + 1, it % 6 + 1)) {
+        let replicas = [6, first, second].map(|it| replica(6, it));
+        let kept = imported(
+            json!({"retention": "interest"}),
+            &[worker("", acknowledged)],
+            &replicas,
+        );
+        assert!(
+            kept >= Some(6 - acknowledged),
+            "{acknowledged} {first} {second}"
+        );
+    }
+}
+
+#[test]
+fn a_conflict_names_the_choice_and_a_skip_makes_it() {
+    let mut inventories = [
+        server(holding([1..=3, 5..=9])),
+        server(holding([1..=6, 8..=9])),
+        Inventory::default(),
+    ];
+    inventories[0].name = "first".to_owned();
+    let blockers = Plan::new(&inventories, &[]).blockers;
+    assert!(blockers[0].text.ends_with("A/S@SERVER"), "{blockers:?}");
+    let plan = Plan::new(&inventories, &["A/S@first".to_owned()]);
+    assert_eq!((plan.streams[0].store, plan.warnings), (1, Vec::new()));
+}
+
+#[test]
+fn meta_groups_of_different_system_accounts_are_not_compared() {
+    let mut inventories = [1, 1, 1].map(|it| server(replica(it, it)));
+    inventories[0].catalog = Some(Catalog {
+        system_account: "OLD".to_owned(),
+        position: (9, 9),
+        ..Catalog::default()
+    });
+    assert!(
+        Plan::new(&inventories, &[]).blockers[0]
+            .text
+            .contains("system accounts")
+    );
+    inventories[1].catalog.as_mut().unwrap().is_configured = true;
+    assert_eq!(Plan::new(&inventories, &[]).streams.len(), 1);
+}
+
+#[test]
+fn an_unlisted_stream_is_left_out_only_if_it_was_deleted() {
+    let mut inventories = [Inventory {
+        catalog: Some(Catalog::default()),
+        ..server(replica(1, 1))
+    }];
+    assert_eq!(Plan::new(&inventories, &[]).blockers.len(), 1);
+    inventories[0]
+        .catalog
+        .as_mut()
+        .unwrap()
+        .removed
+        .insert("A/S".to_owned());
+    assert_eq!(Plan::new(&inventories, &[]).blockers, []);
+}
+
+#[test]
+fn a_source_skips_its_backlog_only_on_request() {
+    let key = "O > >".to_owned();
+    let sources = [(
+        key.clone(),
+        SourcePosition {
+            seq: 3,
+            is_exact: false,
+        },
+    )]
+    .into();
+    let inventories = [Inventory {
+        catalog: None,
+        ..server(StreamReplica {
+            sources,
+            last_time_ns: 7,
+            ..replica(1, 1)
+        })
+    }];
+    let positions = |skipped: &[String]| {
+        Plan::new(&inventories, skipped)
+            .streams
+            .remove(0)
+            .source_positions
+    };
+    assert_eq!(positions(&[]), [(key.clone(), 3)].into());
+    assert_eq!(
+        positions(&["A/S/>".to_owned()]),
+        [(start_time_key(&key), 7), (key, 0)].into()
     );
 }
 
 #[test]
 fn the_uncommitted_entries_of_a_former_leader_lose() {
-    let logged = |last_seq, term| StreamReplica {
-        logged_messages: 1,
-        term,
+    let logged = |last_seq: u64, term| StreamReplica {
+        logged_messages: last_seq - 10,
+        position: (term, last_seq),
         ..replica(last_seq, last_seq)
     };
     assert_eq!(chosen([logged(20, 1), logged(12, 2), logged(11, 2)]), 1);
@@ -97,13 +289,19 @@ fn a_lost_server_must_be_replaced_by_an_empty_store() {
 #[test]
 fn a_corrupt_replica_blocks_only_if_there_is_no_other() {
     let mut inventories = [replica(3, 3), replica(2, 2), replica(1, 1)].map(server);
+    let corrupt = |it: &mut Inventory| {
+        it.streams
+            .get_mut("A")
+            .unwrap()
+            .insert("S".to_owned(), Err("corrupt".to_owned()))
+    };
     for store in 0..2 {
-        inventories[store].reject("A", "S", "corrupt");
+        corrupt(&mut inventories[store]);
         let plan = Plan::new(&inventories, &[]);
         assert_eq!(plan.streams[0].store, store + 1);
         assert!(plan.warnings.iter().any(|it| it.text.ends_with("corrupt")));
     }
-    inventories[2].reject("A", "S", "corrupt");
+    corrupt(&mut inventories[2]);
     assert_eq!(Plan::new(&inventories, &[]).blockers.len(), 1);
     for (skipped, blockers) in [("A", 0), ("A/S", 0), ("A/", 1), ("A/S/c", 1)] {
         let plan = Plan::new(&inventories, &[skipped.to_owned()]);

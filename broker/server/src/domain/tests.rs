@@ -38,7 +38,7 @@ async fn all_of_jetstream_is_reached_through_its_domain() {
     let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
     accounts::create(&options, &hub).unwrap();
     let store_dir = options.jetstream.data_dir(&std::env::temp_dir());
-    let jetstream = JetStream::start(&options, &hub, store_dir, &Default::default())
+    let jetstream = JetStream::start(&options, &hub, store_dir, false, &Default::default())
         .await
         .unwrap();
     accounts::grant_jetstream(&options, &jetstream.engine);

@@ -1,39 +1,73 @@
 //! What a server reports before an import, and the checks that all servers make of all reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
+use consensus::NodeId;
 use engine::Engine;
 use engine::env::Env;
-use nats_store::{Inventory, Note, Plan, PlannedStream};
+use engine::level::Level;
+use jetstream::ApiError;
+use nats_store::{Inventory, Note, Plan};
+use resolver::Resolver;
 use serde::{Deserialize, Serialize};
+use settings::options::JetStream;
+use storage::wal;
 
-/// Space beyond the messages, for their indexes and the WAL.
-const MARGIN_PERCENT: u64 = 10;
-/// A disk with less free space than one WAL segment counts as full.
-const RESERVE_BYTES: u64 = 64 << 20;
+use crate::sizing::Sizing;
+
+/// The WAL's open and spare segments, and the free one without which a disk counts as full.
+const RESERVED_SEGMENTS: u64 = 3;
 /// The maximum number of problems that one error message lists.
 const LISTED_MAX: usize = 20;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Survey {
-    pub(super) inventory: Inventory,
+    inventory: Inventory,
+    pub(super) node: NodeId,
+    pub(super) store_id: u32,
+    pub(super) is_dry_run: bool,
+    /// The highest feature level that the server accepts.
+    pub(super) level: Level,
     skipped: Vec<String>,
-    /// The free space of the volume, and what an interrupted import has written there.
+    /// The free space of the volume beyond its reserve, and what an interrupted import has written there.
     disk_bytes: u64,
+    /// How much the WAL can hold of messages that are also in their streams.
+    wal_bytes: u64,
     /// `max_file_store`, or its default.
     offered_bytes: u64,
 }
 
 impl Survey {
-    pub(super) fn new(inventory: &Inventory, skipped: &[String], env: &Env) -> Survey {
+    pub(super) fn new(
+        inventory: Inventory,
+        store_id: u32,
+        options: &JetStream,
+        env: &Env,
+    ) -> Survey {
         let dir = &env.options.store_dir;
-        let free = env.fs.space(dir).map_or(u64::MAX, |space| space.free);
+        let space = env.fs.space(dir).ok().filter(|it| it.total > 0);
+        let (free, volume_bytes) = space.map_or((u64::MAX, u64::MAX), |it| (it.free, it.total));
+        let sizing = Sizing {
+            memory_bytes: u64::MAX,
+            volume_bytes,
+            max_file_store: options.max_store_bytes,
+        };
+        let mut wal = wal::Options::new(wal::monotonic_clock());
+        sizing.size_wal(&mut wal);
         Survey {
-            inventory: inventory.clone(),
-            skipped: skipped.to_vec(),
-            disk_bytes: free.saturating_add(size_of_tree(dir)),
+            inventory,
+            node: env.node(),
+            store_id,
+            is_dry_run: options.import_dry_run,
+            level: env.offer().ceilings.max_feature_level.min(Level::NEWEST),
+            skipped: options.import_skip.clone(),
+            disk_bytes: free
+                .saturating_add(size_of_tree(dir))
+                .saturating_sub(RESERVED_SEGMENTS * wal.segment_size_bytes),
+            wal_bytes: wal.size_limit_bytes,
             offered_bytes: env.offer().max_file_bytes,
         }
     }
@@ -66,113 +100,95 @@ pub(super) fn check(plan: &Plan) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fails with all streams that their accounts' limits or the servers' tags would refuse. The accounts must be loaded.
-pub(super) fn check_limits(plan: &mut Plan, engine: &Engine) -> anyhow::Result<()> {
-    let mut by_account = BTreeMap::new();
-    for stream in &plan.streams {
-        let (account, bytes) = (&stream.account, stream.state.bytes);
-        let earlier = by_account.entry(account).or_default();
-        let checked = stream.validate(|config| engine.try_import(account, config, bytes, earlier));
-        plan.blockers.extend(
-            checked
-                .err()
-                .map(|reason| Note::new(&stream.label(), reason)),
-        );
-    }
-    check(plan)
-}
-
-/// `surveys` are those of all servers, in the order of their names.
-pub(super) fn plan(surveys: Vec<Survey>, engine: &Engine) -> anyhow::Result<Plan> {
-    let skipped = Vec::from_iter(surveys.iter().flat_map(|it| it.skipped.clone()));
-    let disks = Vec::from_iter(
+/// Plans the import, and puts the surveys into the order of the plan's servers. `expected` is how many servers the routes
+/// lead to.
+pub(super) fn plan(surveys: &mut [Survey], expected: usize) -> anyhow::Result<Plan> {
+    surveys.sort_by(|a, b| a.inventory.name.cmp(&b.inventory.name));
+    let skipped = Vec::from_iter(BTreeSet::from_iter(
+        surveys.iter().flat_map(|it| it.skipped.clone()),
+    ));
+    let inventories = Vec::from_iter(
         surveys
-            .iter()
-            .map(|it| it.disk_bytes.saturating_sub(RESERVE_BYTES)),
+            .iter_mut()
+            .map(|it| std::mem::take(&mut it.inventory)),
     );
-    let offers = Vec::from_iter(surveys.iter().map(|it| it.offered_bytes));
-    let inventories = Vec::from_iter(surveys.into_iter().map(|it| it.inventory));
     let plan = Plan::new(&inventories, &skipped);
+    // Either number can include servers that were retired long ago.
+    let expected = if plan.cluster_size > 0 {
+        expected.min(plan.cluster_size)
+    } else {
+        expected
+    };
+    ensure!(
+        surveys.len() >= expected,
+        "only {} of {expected} servers are running; for a server that is lost, start one with an empty store",
+        surveys.len()
+    );
     check(&plan)?;
-    if let Some(stream) = plan
-        .streams
-        .iter()
-        .find(|it| replicas(it) > inventories.len())
-    {
-        let servers = match engine.env().is_clustered() {
-            true => format!("only {} servers are running", inventories.len()),
-            false => "this server is not part of a cluster".to_owned(),
-        };
-        anyhow::bail!(
-            "{} has {} replicas, but {servers}",
-            stream.label(),
-            replicas(stream)
-        );
-    }
-    let on_disk = |stream: &PlannedStream| {
-        let bytes = stream.state.bytes.min(stream.state.file_bytes);
-        bytes + bytes * MARGIN_PERCENT / 100
-    };
-    let reserved = |stream: &PlannedStream| {
-        stream
-            .state
-            .bytes
-            .max(stream.config["max_bytes"].as_u64().unwrap_or(0))
-    };
-    let limits = [
-        (
-            shortage(&plan, on_disk, &disks),
-            "free disk space beyond a reserve of 64 MiB",
-            "enlarge the volume, or use `weir import`",
-        ),
-        (
-            shortage(&plan, reserved, &offers),
-            "storage",
-            "raise max_file_store",
-        ),
-    ];
-    for (shortage, what, remedy) in limits {
-        if let Some((needed, available)) = shortage {
-            anyhow::bail!(
-                "the streams need {needed} bytes of {what}, but there are {available}; {remedy}"
-            );
-        }
-    }
     Ok(plan)
 }
 
-fn replicas(stream: &PlannedStream) -> usize {
-    stream.config["num_replicas"]
-        .as_u64()
-        .map_or(1, |count| count.max(1) as usize)
+/// Fails unless each server has space for its replicas.
+pub(super) fn check_space(plan: &Plan, surveys: &[Survey]) -> anyhow::Result<()> {
+    for stream in &plan.streams {
+        let replicas = stream.config["num_replicas"].as_u64().unwrap_or(1);
+        let servers = match surveys.len() {
+            count if count as u64 >= replicas => continue,
+            1 => "this server is not part of a cluster".to_owned(),
+            count => format!("only {count} servers are running"),
+        };
+        bail!("{} has {replicas} replicas, but {servers}", stream.label());
+    }
+    for (server, survey) in plan.servers.iter().zip(surveys) {
+        let (name, needed) = (
+            &server.name,
+            server.disk_bytes + server.disk_bytes.min(survey.wal_bytes),
+        );
+        ensure!(
+            needed <= survey.disk_bytes,
+            "{name} needs {needed} bytes of free disk space for its replicas and its WAL, but has {}; enlarge the volume, or use `weir import`",
+            survey.disk_bytes
+        );
+        let needed = server.stored_bytes.max(server.reserved_bytes);
+        ensure!(
+            needed <= survey.offered_bytes,
+            "{name} needs {needed} bytes of storage, but offers {}; raise max_file_store",
+            survey.offered_bytes
+        );
+    }
+    Ok(())
 }
 
-/// The needed and the available bytes, if the file streams do not fit. It first checks the streams that every server
-/// holds against the smallest server, and then all replicas against the whole cluster.
-fn shortage(
-    plan: &Plan,
-    size: impl Fn(&PlannedStream) -> u64,
-    capacities: &[u64],
-) -> Option<(u128, u128)> {
-    let streams = plan
-        .streams
-        .iter()
-        .filter(|it| it.config["storage"] != "memory");
-    let everywhere = streams
-        .clone()
-        .filter(|it| replicas(it) == capacities.len());
-    let capacities = capacities.iter().map(|bytes| u128::from(*bytes));
-    let on_server = (
-        everywhere.map(|it| u128::from(size(it))).sum(),
-        capacities.clone().min()?,
-    );
-    let in_cluster = (
-        streams
-            .map(|it| u128::from(size(it)) * replicas(it) as u128)
-            .sum(),
-        capacities.sum(),
-    );
-    [on_server, in_cluster]
-        .into_iter()
-        .find(|(needed, available)| needed > available)
+/// Fails with all streams that their accounts' limits or the servers' tags would refuse.
+pub(super) async fn check_accounts(
+    plan: &mut Plan,
+    engine: &Engine,
+    resolver: &Arc<Resolver>,
+) -> anyhow::Result<()> {
+    let mut by_account = BTreeMap::new();
+    for stream in &plan.streams {
+        let account = &stream.account;
+        let has_jetstream = || engine.accounts().account_limits(account).is_some();
+        ensure!(
+            has_jetstream() || resolver.fetch(account).await && has_jetstream(),
+            "account {account} has streams, but does not exist or has no JetStream; enable it, or add it to import_skip"
+        );
+        let (earlier, mut limit) = (by_account.entry(account).or_default(), String::new());
+        let checked = stream.validate(|config| {
+            engine.try_import(account, config, earlier).inspect_err(|error| {
+                let quota = match error {
+                    _ if *error == ApiError::STORAGE_RESOURCES_EXCEEDED => "max_file",
+                    _ if *error == ApiError::MEMORY_RESOURCES_EXCEEDED => "max_mem",
+                    _ => return,
+                };
+                limit = format!(": the quota {quota} of account {account} cannot reserve {} more bytes for each replica", config.max_bytes.max(1));
+            })
+        });
+        plan.blockers.extend(
+            checked
+                .err()
+                .map(|reason| Note::new(&stream.label(), reason + &limit)),
+        );
+    }
+    check(plan)
 }

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
+use consensus::NodeId;
 use engine::Engine;
 use engine::bus::{Bus, Handler, Incoming, Outgoing};
 use engine::listening::Listening;
-use jetstream::ApiError;
+use jetstream::timestamp::Timestamp;
 use nats_store::{Messages, PlannedStream};
 use serde_json::{Value, json};
 use stream_snapshot::{BackupWriter, PADDING};
@@ -25,70 +26,23 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the confirmation of a chunk. That of the last waits until the stream's limits are applied.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
-/// Elections and restarts of other servers interrupt a restore. The delay doubles after each failure.
-const ATTEMPTS_MAX: u32 = 12;
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// Does nothing if an earlier start has imported the stream.
 pub(super) async fn upload(
     engine: &Engine,
     stream: &PlannedStream,
-    messages: Option<Arc<Messages>>,
-) -> anyhow::Result<()> {
-    let (mut attempts, mut delay) = (1..ATTEMPTS_MAX, RETRY_DELAY_MIN);
-    while let Err(error) = attempt(engine, stream, messages.clone()).await {
-        if attempts.next().is_none() {
-            return Err(error.context(format!(
-                "cannot import {}, which import_skip can leave out",
-                stream.label()
-            )));
-        }
-        tracing::warn!("import: {} will be tried again: {error:#}", stream.label());
-        tokio::time::sleep(delay).await;
-        delay = (delay * 2).min(RETRY_DELAY_MAX);
-    }
-    tracing::info!(
-        "import: {} is complete, with {} messages",
-        stream.label(),
-        stream.state.messages
-    );
-    Ok(())
-}
-
-async fn attempt(
-    engine: &Engine,
-    stream: &PlannedStream,
+    placement: &[NodeId],
     messages: Option<Arc<Messages>>,
 ) -> anyhow::Result<()> {
     let mut api = Requester::new(engine.env().bus.clone(), &stream.account);
-    // A stream whose restore was interrupted refuses this request until it is removed.
-    api.send(
-        &format!("$JS.API.CONSUMER.NAMES.{}", stream.name),
-        Bytes::new(),
-    );
-    match api.response(REQUEST_TIMEOUT).await? {
-        Err(error) if error["err_code"] == ApiError::STREAM_NOT_FOUND.err_code => {}
-        Err(error) => return Err(refusal(error)),
-        Ok(_) => {
-            let assignment = engine
-                .meta()
-                .assignment(&(stream.account.clone(), stream.name.clone()));
-            ensure!(
-                assignment.is_some_and(|it| it.is_restored),
-                "another stream of this name exists"
-            );
-            return Ok(());
-        }
-    }
     // The plan has checked the sizes. A declared size would count as a reservation on top of those of other streams.
-    let size = json!({"messages": stream.state.messages});
-    let request = json!({"config": stream.config, "state": size}).to_string();
+    let state =
+        json!({"weir_created": Timestamp::parse(&stream.created), "weir_replicas": placement});
+    let request = json!({"config": stream.config, "state": state}).to_string();
     api.send(
         &format!("$JS.API.STREAM.RESTORE.{}", stream.name),
         request.into(),
     );
-    let response = api.response(REQUEST_TIMEOUT).await?.map_err(refusal)?;
+    let response = api.response(REQUEST_TIMEOUT).await?;
     let subject = response["deliver_subject"]
         .as_str()
         .context("the response has no subject")?;
@@ -147,10 +101,6 @@ fn encode(
     Ok(to.blocking_send((writer.take(usize::MAX), count))?)
 }
 
-fn refusal(error: Value) -> anyhow::Error {
-    anyhow!("{}", error["description"].as_str().unwrap_or("refused"))
-}
-
 /// Makes requests in an account, whose responses come in order.
 struct Requester {
     bus: Arc<dyn Bus>,
@@ -202,22 +152,22 @@ impl Requester {
     }
 
     /// The next response, or the error in it.
-    async fn response(&mut self, limit: Duration) -> anyhow::Result<Result<Value, Value>> {
+    async fn response(&mut self, limit: Duration) -> anyhow::Result<Value> {
         let Ok(Some(payload)) = timeout(limit, self.responses.recv()).await else {
             bail!("no response within {} s", limit.as_secs());
         };
         self.outstanding -= 1;
-        let mut response: Value = serde_json::from_slice(&payload).unwrap_or_default();
-        Ok(match response.get_mut("error") {
-            Some(error) => Err(error.take()),
+        let response: Value = serde_json::from_slice(&payload).unwrap_or_default();
+        match response.get("error") {
+            Some(error) => bail!("{}", error["description"].as_str().unwrap_or("refused")),
             None => Ok(response),
-        })
+        }
     }
 
     /// Waits until no more than this many chunks are unconfirmed.
     async fn confirm(&mut self, outstanding_max: usize) -> anyhow::Result<()> {
         while self.outstanding > outstanding_max {
-            self.response(CHUNK_TIMEOUT).await?.map_err(refusal)?;
+            self.response(CHUNK_TIMEOUT).await?;
         }
         Ok(())
     }

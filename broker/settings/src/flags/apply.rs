@@ -75,6 +75,9 @@ fn apply_server(flags: &Flags, options: &mut Options, problems: &mut Vec<Problem
         options.jetstream.enabled = enabled;
     }
     options.jetstream.import = flags.import.unwrap_or(options.jetstream.import);
+    if let Some(is_dry_run) = flags.import_dry_run {
+        options.jetstream.import_dry_run = is_dry_run;
+    }
     set_text(&mut options.server_name, &flags.server_name);
     set_text(&mut options.client_advertise, &flags.client_advertise);
     set_path(&mut options.pid_file, &flags.pid_file);

@@ -305,6 +305,14 @@ pub const TABLE: &[Definition] = &[
             p.flags.import = Some(v);
         },
     ),
+    switch(
+        JetStream,
+        &["import_dry_run"],
+        "log the plan of an import and exit",
+        |p, v| {
+            p.flags.import_dry_run = Some(v);
+        },
+    ),
     text(
         Authorization,
         &["user"],

@@ -27,6 +27,8 @@ pub struct JetStream {
     pub recovery: Recovery,
     /// Imports the streams that nats-server has left in the store directory. Weir only.
     pub import: bool,
+    /// Logs the plan of an import, and exits. Weir only.
+    pub import_dry_run: bool,
     /// The accounts, streams and consumers that the import leaves out. Weir only.
     pub import_skip: Vec<String>,
     /// The feature level is not raised above this, so that a rollback stays possible. Weir only.
@@ -76,6 +78,7 @@ impl Default for JetStream {
             archive: None,
             recovery: Recovery::default(),
             import: false,
+            import_dry_run: false,
             import_skip: Vec::new(),
             max_feature_level: None,
             max_rtt: None,

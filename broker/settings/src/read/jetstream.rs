@@ -71,6 +71,7 @@ impl Reader<'_> {
             "archive" => set(&mut jetstream.archive, self.archive(entry).map(Some)),
             "recovery" => set(&mut jetstream.recovery, self.recovery(entry)),
             "import" => set(&mut jetstream.import, self.boolean(entry)),
+            "import_dry_run" => set(&mut jetstream.import_dry_run, self.boolean(entry)),
             "import_skip" => set(&mut jetstream.import_skip, self.strings(entry)),
             "max_rtt" => set(
                 &mut jetstream.max_rtt,

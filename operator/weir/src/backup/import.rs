@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, ensure};
-use backups::{Import, ImportFailure};
+use backups::Import;
 use clap::Args;
 use client::progress::Progress;
-use nats_store::{Fingerprints, Inventory, Keys, Note, Plan, Store, fingerprints};
+use nats_store::{Fingerprints, Inventory, Keys, Mode, Note, Plan, Store, fingerprints};
 use serde_json::json;
 
 use super::places::{DEFAULT_ACCOUNT, Location, read};
@@ -32,7 +33,7 @@ pub struct Options {
     /// File with the `key` of an encrypted store. Repeat it for a `prev_key`, or for servers with different keys.
     #[arg(long, value_name = "FILE")]
     key_file: Vec<PathBuf>,
-    /// Leave out an ACCOUNT, an ACCOUNT/STREAM or an ACCOUNT/STREAM/CONSUMER.
+    /// Leave out an ACCOUNT, an ACCOUNT/STREAM, an ACCOUNT/STREAM/CONSUMER, or the replica ACCOUNT/STREAM@DIR.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     skip: Vec<String>,
     /// Give an account another name in the backup. `$G` is `default` unless it is named here.
@@ -41,6 +42,9 @@ pub struct Options {
     /// Ignore the Raft logs, for a server that has left its cluster and last ran alone.
     #[arg(long)]
     standalone: bool,
+    /// The cluster's last system account, if it has had several.
+    #[arg(long, value_name = "NAME", conflicts_with = "standalone")]
+    system_account: Option<String>,
     /// The series that the backup belongs to.
     #[arg(long, value_name = "NAME", default_value = DEFAULT_SERIES)]
     series: String,
@@ -60,7 +64,6 @@ struct Source {
     directories: Vec<(PathBuf, Fingerprints)>,
     stores: Vec<Store>,
     inventories: Vec<Inventory>,
-    skipped: Vec<String>,
 }
 
 impl Source {
@@ -74,6 +77,11 @@ impl Source {
             )
         });
         let keys = Keys(keys.collect::<Result<_>>()?);
+        let mode = match options.standalone {
+            true => Mode::Standalone,
+            false => Mode::Clustered(options.system_account.as_deref()),
+        };
+        let now_ns = i64::try_from(UNIX_EPOCH.elapsed()?.as_nanos())?;
         let (mut directories, mut stores) = (Vec::<(PathBuf, _)>::new(), Vec::new());
         for given in &options.directories {
             let nested = given.join("jetstream");
@@ -87,14 +95,21 @@ impl Source {
             );
             let streams = fingerprints(&dir)?;
             let name = given.display().to_string();
-            let (mut progress, mut done) = (
-                Progress::new(&name, "reading", streams.len() as u64, "streams"),
-                0,
-            );
-            let mut store = Store::open(&dir, &keys, !options.standalone, |_| {
-                progress.set(done);
-                done += 1;
-            })?;
+            let progress = |step| {
+                let (mut progress, mut done) = (
+                    Progress::new(&name, step, streams.len() as u64, "streams"),
+                    0,
+                );
+                move |_: &str| {
+                    progress.set(done);
+                    done += 1;
+                }
+            };
+            let mut store = Store::open(&dir, &keys, mode, progress("reading"))?;
+            // With one store there is no replica to choose, and its messages are verified as they are copied.
+            if options.dry_run || options.directories.len() > 1 {
+                store.verify(now_ns, progress("verifying"));
+            }
             if store.inventory.is_empty() {
                 eprintln!("weir: warning: {name} has no data of nats-server");
             }
@@ -109,45 +124,7 @@ impl Source {
                 .map(|it| std::mem::take(&mut it.inventory))
                 .collect(),
             stores,
-            skipped: options.skip.clone(),
         })
-    }
-
-    fn plan(&self) -> Plan {
-        Plan::new(&self.inventories, &self.skipped)
-    }
-
-    /// Reads the chosen replicas, and chooses others in place of those that are corrupt.
-    fn verified_plan(&mut self) -> Plan {
-        let mut verified = BTreeSet::new();
-        loop {
-            let (plan, mut is_intact) = (self.plan(), true);
-            let total = plan.streams.iter().map(|it| it.state.messages).sum();
-            let (mut progress, mut done) =
-                (Progress::new("dry run", "verifying", total, "messages"), 0);
-            for stream in plan
-                .streams
-                .iter()
-                .filter(|it| verified.insert((it.store, it.label())))
-            {
-                let Some(messages) =
-                    self.stores[stream.store].messages(&stream.account, &stream.name)
-                else {
-                    continue;
-                };
-                let read = (0..messages.batch_count()).try_for_each(|batch| {
-                    progress.set(done);
-                    messages.read(batch, |_| done += 1)
-                });
-                if let Err(error) = read {
-                    self.inventories[stream.store].reject(&stream.account, &stream.name, error);
-                    is_intact = false;
-                }
-            }
-            if is_intact {
-                return plan;
-            }
-        }
     }
 
     fn ensure_unchanged(&self) -> Result<()> {
@@ -163,11 +140,8 @@ impl Source {
 }
 
 pub async fn run(options: Options) -> Result<()> {
-    let mut source = Source::open(&options)?;
-    let mut plan = match options.dry_run {
-        true => source.verified_plan(),
-        false => source.plan(),
-    };
+    let source = Source::open(&options)?;
+    let plan = Plan::new(&source.inventories, &options.skip);
     source.ensure_unchanged()?;
     let names = account_names(&plan, &options.account)?;
     show(&plan, &names)?;
@@ -176,25 +150,22 @@ pub async fn run(options: Options) -> Result<()> {
         check_destination(directory, &source, &plan)?;
     }
     if options.dry_run {
+        record(json!({"plan": plan.to_json()}));
+        for line in plan.lines() {
+            print(format!("Plan: {line}\n"))?;
+        }
         return print("Dry run: every message was verified, and nothing was written.\n");
     }
     let repository = options.location.open_or_create()?;
     let work = async {
         let mut import = Import::begin(&repository, &options.series).await?;
-        let mut next = 0;
-        while let Some(stream) = plan.streams.get(next) {
+        for stream in &plan.streams {
             let messages = source.stores[stream.store].messages(&stream.account, &stream.name);
             let messages = messages.filter(|_| stream.state.messages > 0);
-            match import.add(&names[&stream.account], stream, messages).await {
-                Ok(()) => next += 1,
-                Err(ImportFailure::Repository(error)) => return Err(error),
-                Err(ImportFailure::Store(error)) => {
-                    source.inventories[stream.store].reject(&stream.account, &stream.name, error);
-                    let earlier = std::mem::replace(&mut plan, source.plan());
-                    show_notes(&plan, &earlier)?;
-                    ensure_importable(&plan)?;
-                }
-            }
+            import
+                .add(&names[&stream.account], stream, messages)
+                .await
+                .with_context(|| format!("nothing was imported: cannot copy {}", stream.label()))?;
         }
         source.ensure_unchanged()?;
         let manifest = import.commit().await?;
@@ -273,21 +244,16 @@ fn show(plan: &Plan, names: &BTreeMap<String, String>) -> Result<()> {
         })
     });
     record(json!({"streams": Vec::from_iter(streams)}));
-    show_notes(plan, &Plan::default())
-}
-
-/// Prints the notes that the `earlier` plan did not have.
-fn show_notes(plan: &Plan, earlier: &Plan) -> Result<()> {
     let texts = |notes: &[Note]| Vec::from_iter(notes.iter().map(Note::to_string));
     record(
         json!({"left_out": texts(&plan.left_out), "warnings": texts(&plan.warnings), "blockers": texts(&plan.blockers)}),
     );
-    for (heading, notes, known) in [
-        ("Left out", &plan.left_out, &earlier.left_out),
-        ("Warning", &plan.warnings, &earlier.warnings),
-        ("Cannot import", &plan.blockers, &earlier.blockers),
+    for (heading, notes) in [
+        ("Left out", &plan.left_out),
+        ("Warning", &plan.warnings),
+        ("Cannot import", &plan.blockers),
     ] {
-        for note in notes.iter().filter(|note| !known.contains(note)) {
+        for note in notes {
             print(format!("{heading}: {note}\n"))?;
         }
     }

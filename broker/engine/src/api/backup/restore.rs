@@ -34,7 +34,7 @@ use replicas::replica::advisory::{self, Transfer};
 use stream_snapshot::{BackupReader, Item};
 use tokio::sync::mpsc;
 
-use crate::api::{Api, consumer_limits};
+use crate::api::{Api, consumer_limits, import};
 
 /// How long a client may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -437,7 +437,10 @@ async fn propose(
     replica: &Replica,
     part: Restore,
 ) -> Result<BoxFuture<'static, Result<(), Failure>>, Failure> {
-    if let Err(reason) = replica.check_copying() {
+    // An import keeps what nats-server has stored, even above the account's quota.
+    if let Err(reason) = replica.check_copying()
+        && !(reason == Reason::AccountStorage && import::is_running(&replica.env))
+    {
         let error = replica.refusal(reason, 1);
         return Err(Failure::Refused(match reason {
             Reason::AccountStorage | Reason::ServerStorage => {

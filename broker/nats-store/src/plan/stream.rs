@@ -1,0 +1,110 @@
+//! One stream of a plan, and its form as a backup.
+
+use std::collections::BTreeMap;
+
+use jetstream::consumer::CreateLimits;
+use jetstream::snapshot::Restoring;
+use jetstream::{ApiError, StreamConfig};
+use serde_json::{Value, json};
+use stream_snapshot::legacy::ConsumerState;
+use stream_snapshot::{Entry, Item};
+
+use crate::consumer::filters;
+use crate::inventory::StreamState;
+
+#[derive(Debug, Clone)]
+pub struct PlannedConsumer {
+    pub name: String,
+    pub config: Value,
+    pub state: ConsumerState,
+    /// The index of the inventory whose replica is imported; `None` if there is no replica.
+    pub store: Option<usize>,
+    /// Why that replica was chosen.
+    pub reason: &'static str,
+}
+
+impl PlannedConsumer {
+    /// Its file in a backup.
+    pub fn file(&self) -> Value {
+        json!({"config": self.config, "state": self.state})
+    }
+
+    /// Whether it has yet to deliver this message, or awaits its acknowledgement.
+    pub fn needs(&self, message: &Entry) -> bool {
+        let mut filters = filters(&self.config).peekable();
+        (message.seq > self.state.delivered.stream_seq
+            || self.state.pending.contains_key(&message.seq))
+            && (filters.peek().is_none()
+                || filters.any(|it| subject::matches(it.as_bytes(), &message.name)))
+    }
+}
+
+#[derive(Debug, Clone)]
+pub struct PlannedStream {
+    pub account: String,
+    pub name: String,
+    /// The index of the inventory whose replica is imported. A memory stream has no messages there.
+    pub store: usize,
+    /// Why that replica was chosen.
+    pub reason: &'static str,
+    /// The indexes of the servers that hold it after an import in place. The first is `store`.
+    pub placement: Vec<usize>,
+    pub created: String,
+    pub config: Value,
+    pub state: StreamState,
+    /// The [`Digest`](crate::Digest) of its messages, if the store was verified.
+    pub digest: u32,
+    pub source_positions: BTreeMap<String, u64>,
+    pub consumers: Vec<PlannedConsumer>,
+}
+
+impl PlannedStream {
+    pub fn label(&self) -> String {
+        format!("{}/{}", self.account, self.name)
+    }
+
+    /// The source positions in the format of a backup. The identities are empty, so each source adopts its origin's.
+    pub fn positions(&self) -> Value {
+        let positions = self.source_positions.iter();
+        positions
+            .map(|(source, seq)| json!({"source": source, "seq": seq, "identity": ""}))
+            .collect()
+    }
+
+    /// The entries of a backup that precede the messages.
+    pub fn files(&self) -> Vec<Entry> {
+        let state = json!({
+            "messages": self.state.messages,
+            "bytes": self.state.bytes,
+            "first_seq": self.state.first_seq,
+            "last_seq": self.state.last_seq,
+            "consumer_count": self.consumers.len(),
+            "weir_positions": self.positions(),
+        });
+        let file = |name: String, content: &Value| Entry {
+            name: name.into(),
+            payload: content.to_string().into(),
+            ..Entry::default()
+        };
+        let consumers = self.consumers.iter();
+        let consumers = consumers.map(|it| file(format!("consumers/{}", it.name), &it.file()));
+        std::iter::once(file("state.json".to_owned(), &state))
+            .chain(consumers)
+            .collect()
+    }
+
+    /// Whether a restore would take the configuration and the consumers. `admit` checks the configuration further, and
+    /// returns the consumers' limits.
+    pub fn validate(
+        &self,
+        admit: impl FnOnce(&StreamConfig) -> Result<CreateLimits, ApiError>,
+    ) -> Result<(), String> {
+        let config = serde_json::from_value::<StreamConfig>(self.config.clone());
+        let config = config.map_err(|error| format!("unsupported configuration: {error}"))?;
+        let limits = admit(&config).map_err(|error| error.to_string())?;
+        let mut restoring = Restoring::new(config, limits);
+        let mut files = self.files().into_iter();
+        let checked = files.try_for_each(|file| restoring.item(Item::Entry(file)).map(drop));
+        checked.map_err(|error| error.to_string())
+    }
+}
