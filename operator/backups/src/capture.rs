@@ -271,6 +271,7 @@ async fn finish(
         positions,
         lineage,
         taken_ns,
+        is_imported: false,
     })?;
     Ok(Stream {
         account: account.name.clone(),

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::progress::Progress;
 use client::snapshot::Upload;
+use client::{code, codes};
 use futures::TryStreamExt as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -47,7 +48,18 @@ pub(crate) async fn replay(
     chunk_bytes: usize,
 ) -> Result<Upload> {
     let size = size_of(stream, index, last_seq);
-    let upload = Upload::begin(&account.api, &stream.name, &index.config, &size).await?;
+    let mut state = size.clone();
+    if index.is_imported && last_seq == stream.last_seq {
+        state["weir_created"] = stream.created.as_str().into();
+    }
+    let begin = |state| Upload::begin(&account.api, &stream.name, &index.config, state);
+    let upload = match begin(&state).await {
+        // nats-server refuses fields that it does not know.
+        Err(error) if state != size && code(&error) == Some(codes::INVALID_JSON) => {
+            begin(&size).await?
+        }
+        begun => begun?,
+    };
     send(repository, upload, stream, index, last_seq, chunk_bytes).await
 }
 
