@@ -13,6 +13,7 @@ mod flux;
 mod full_volume;
 mod gitops;
 mod imported;
+mod imported_backup;
 mod install;
 mod isolation;
 mod links;
@@ -167,6 +168,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("backups of a shared Cluster", |world| {
         Box::pin(shared_backups::with_tenant(world))
+    }),
+    shown("imported backup", |world| {
+        Box::pin(imported_backup::restored(world))
     }),
     // Last, because it retires the key that signed the API tokens of all earlier pods.
     shown("ServiceAccount login", |world| {

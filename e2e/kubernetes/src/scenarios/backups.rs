@@ -314,12 +314,12 @@ async fn replace_after_approval(place: &Place<'_>, session: &Session) -> anyhow:
     Ok(())
 }
 
-fn repository(prefix: &str) -> Value {
+pub(super) fn repository(prefix: &str) -> Value {
     json!({"s3": {"bucket": s3::BUCKET, "prefix": prefix, "endpoint": s3::ENDPOINT, "secretName": "backup-s3"}})
 }
 
 /// The Account `audit` and its User `auditor`.
-async fn create_audit(place: &Place<'_>) -> anyhow::Result<()> {
+pub(super) async fn create_audit(place: &Place<'_>) -> anyhow::Result<()> {
     let account = json!({"jetstreamLimits": {"fileStore": "1Gi"}, "deletionPolicy": "Delete"});
     place.objects(ACCOUNT).create("audit", account).await?;
     let user = json!({"accountRef": {"name": "audit"}});
