@@ -1,6 +1,7 @@
 """Servers whose program can be exchanged while their stores stay."""
 
 import hashlib
+import json
 import os
 import shutil
 import signal
@@ -8,7 +9,7 @@ import subprocess
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from weirkit import HOST, Client, Cluster, Server, until
 
@@ -39,6 +40,13 @@ class Site:
 
     def __exit__(self, *_: object) -> None:
         self.cluster.kill()
+
+    def configure(self, old: str, new: str, servers: Sequence[Server] = ()) -> None:
+        """Replaces the first occurrence of a text in the configuration."""
+        for server in servers or self.servers:
+            text = server.config.read_text()
+            assert old in text, text
+            server.config.write_text(text.replace(old, new, 1))
 
     def launch(self, program: str, *flags: str, servers: Sequence[Server] = ()) -> None:
         """Does not wait for the client port, which an importing server opens last."""
@@ -85,6 +93,9 @@ class Site:
     def forget_import(self) -> None:
         for server in self.servers:
             shutil.rmtree(self.store(server) / "weir")
+
+    def report(self, server: Server) -> Any:
+        return json.loads((self.store(server) / "weir/import-report.json").read_text())
 
     def logs(self) -> str:
         return "".join(server.log.read_text() for server in self.servers)

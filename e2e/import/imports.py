@@ -14,10 +14,11 @@ import tempfile
 import threading
 import time
 import traceback
+import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from weirkit import Client, clean_up_on_sigterm, output, until
+from weirkit import HOST, Client, clean_up_on_sigterm, free_port, output, until
 
 import workload
 from import_rig import ACCOUNTS, WEIR_SERVER, Site, weir
@@ -86,6 +87,7 @@ def random_workload(directory: Path, program: str, servers: int, end: str, ciphe
         work.run(client, STEPS)
         wait_for_copies(client)
         before, other = dump(client), dump(site.client("b"))
+        created = client.call("$JS.API.STREAM.INFO.ORIGIN")["created"]
         site.stop() if end == "stopped" else site.kill_when_flushed()
         files = site.checksums()
 
@@ -94,11 +96,13 @@ def random_workload(directory: Path, program: str, servers: int, end: str, ciphe
         target.start(WEIR_SERVER)
         target.restore(site, "A")
         restored = dump(target.client())
+        assert target.client().call("$JS.API.STREAM.INFO.ORIGIN")["created"] == created
         target.kill()
 
         site.start(WEIR_SERVER, "--import")
         client = site.client()
         imported = dump(client)
+        assert client.call("$JS.API.STREAM.INFO.ORIGIN")["created"] == created
         assert_equal(restored, imported, "the restored backup")
         assert_equal(dump(site.client("b")), other, "the other account")
         for number in range(3):
@@ -258,21 +262,129 @@ def unfinished_job(directory: Path, program: str) -> None:
 
 
 def quota(directory: Path, program: str) -> None:
-    """Reservations and stored bytes each have the whole quota."""
-    with Site(directory, program, settings=ACCOUNTS.replace("jetstream: enabled", "jetstream: {max_file: 1000000}", 1)) as site:
+    """Reservations must fit the quota. Stored bytes need not."""
+    with Site(directory, program, settings=ACCOUNTS.replace("jetstream: enabled", "jetstream: {max_file: 2000000}", 1)) as site:
         site.start(program)
         client = site.client()
         for name in "YZ":
             client.call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name]})
-            client.call(name, os.urandom(300_000))
+            client.call(name, os.urandom(600_000))
         client.call("$JS.API.STREAM.CREATE.B", {"name": "B", "subjects": ["B"], "max_bytes": 400_000})
         client.call("$JS.API.STREAM.UPDATE.B", {"name": "B", "subjects": ["B"], "max_bytes": 1_000_000})
         before = dump(client)
         site.stop()
+        site.configure("2000000", "1000000")
         with changed(site.servers[0].config, lambda text: text.replace(b"1000000", b"500000")):
-            assert "A/Z: insufficient storage" in (report := site.refusal("--import")) and "is complete" not in report, report
+            assert "max_file of account A cannot reserve 1000000" in (report := site.refusal("--import")) and "is complete" not in report, report
         site.start(WEIR_SERVER, "--import")
         assert_equal(dump(site.client()), before, "the import")
+
+
+def lagging_source(directory: Path, program: str) -> None:
+    """A source has copied nothing yet, while its stream has stored and removed later messages."""
+    with Site(directory, program) as site:
+        site.start(program)
+        client = site.client()
+        client.call("$JS.API.STREAM.CREATE.ALL", {"name": "ALL", "subjects": ["own"], "sources": [{"name": "O"}]})
+        client.call("$JS.API.STREAM.CREATE.O", {"name": "O", "subjects": ["o"]})
+        client.call("o", b"older")
+        client.call("own", b"later")
+        client.call("$JS.API.STREAM.PURGE.ALL", {"filter": "own"})
+        site.kill_when_flushed()
+        site.start(WEIR_SERVER, "--import")
+        client = site.client()
+        until("the older message is copied", lambda: b"older" in [message[3] for message in workload.messages(client, "ALL").values()])
+
+
+def expiry(directory: Path, program: str) -> None:
+    """Messages expire between the stop and the import. The comparison must account for each."""
+    with Site(directory, program, 3) as site:
+        site.start(program)
+        client = site.client()
+        streams: dict[str, dict[str, int]] = {"AGED": {"max_age": 3 * 10**9}, "MARKED": {"max_age": 3 * 10**9, "subject_delete_marker_ttl": 10**9}, "TTL": {}}
+        for name, settings in streams.items():
+            config = {"name": name, "subjects": [f"{name}.*"], "num_replicas": 3, "allow_msg_ttl": True, **settings}
+            until("the stream is created", functools.partial(client.call, f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
+            create_consumer(client, name, "c")
+        for name in streams:
+            for number, ttl in enumerate(("3s", "1h", "never")):
+                publish(client, f"{name}.{number}", b"", ("Nats-TTL", ttl))
+            workload.fetch(client, name, "c", 1)
+        expired = time.time() + 3
+        site.stop()
+        until("the messages have expired", lambda: time.time() > expired)
+        site.start(WEIR_SERVER, "--import")
+        for server in site.servers:
+            compared = site.report(server)["compared"]
+            assert {label: found["messages"] for label, found in compared.items()} == {"A/AGED": 1, "A/MARKED": 1, "A/TTL": 2}, compared
+
+
+def altered_copies(directory: Path, program: str) -> None:
+    """An unfinished import has copies that differ from its plan, each in one way."""
+    with Site(directory, program) as site:
+        site.start(program)
+        client, altered = site.client(), ("SHORTER", "LONGER", "DELIVERED", "ACKNOWLEDGED", "UNREAD")
+        for name in (*altered, "DELETED", "EQUAL"):
+            client.call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name]})
+            create_consumer(client, name, "c", ack_wait=workload.HOUR_NS)
+            for _ in range(3):
+                client.call(name, b"message")
+        reply = workload.fetch(client, "ACKNOWLEDGED", "c", 1)[0]
+        before = dump(client)
+        site.stop()
+        site.start(WEIR_SERVER, "--import")
+        client = site.client()
+        client.call("$JS.API.STREAM.MSG.DELETE.SHORTER", {"seq": 2})
+        client.call("LONGER", b"message")
+        workload.fetch(client, "DELIVERED", "c", 1)
+        client.request(reply, b"+ACK")
+        client.call("$JS.API.CONSUMER.DELETE.UNREAD.c")
+        client.call("$JS.API.STREAM.DELETE.DELETED")
+        site.stop()
+        record = site.store(site.servers[0]) / "weir/import.json"
+        record.write_text(record.read_text().replace("done", "begun"))
+        site.start(WEIR_SERVER, "--import")
+        assert_equal(dump(site.client()), before, "the resumed import")
+        assert {name for name in before if f"A/{name} differs from the plan" in site.logs()} == set(altered)
+
+
+def one_server_with_streams(directory: Path, program: str) -> None:
+    """The other two have only the meta group, and are a majority."""
+    with Site(directory, program, 3) as site:
+        site.start(program)
+        client = site.client()
+        until("the stream is created", lambda: client.call("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]}), (AssertionError, TimeoutError))
+        for last_seq, text, flags in ((1, "such as A/S", []), (2, "two stores", ["--import"])):
+            site.start(program)
+            dump(client := site.client())
+            assert client.call("s", b"order")["seq"] == last_seq
+            site.stop()
+            site.launch(WEIR_SERVER, *flags)
+            until("all servers have refused", lambda: not any(server.running for server in site.servers))
+            assert all(text in server.tail() for server in site.servers)
+            if flags:
+                site.forget_import()
+            site.start(WEIR_SERVER, "--import")
+            assert dump(site.client())["S"]["last_seq"] == last_seq
+            site.stop()
+
+
+def linked_volume(directory: Path, program: str) -> None:
+    """Only `jetstream` is on the volume. Weir's store must be there too, and leave nats-server healthy."""
+    port = free_port()
+    with Site(directory, program, settings=f'{ACCOUNTS}\nhttp: "{HOST}:{port}"') as site:
+        (store := site.store(site.servers[0])).mkdir()
+        (directory / "volume").mkdir()
+        (store / "jetstream").symlink_to(directory / "volume")
+        for command, seq in (([program], 1), ([WEIR_SERVER, "--import"], 2), ([WEIR_SERVER], 3), ([program], 2)):
+            site.start(*command)
+            client = site.client()
+            if seq == 1:
+                client.call("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+            assert client.call("s", b"order")["seq"] == seq
+            until("the server is healthy", lambda: urllib.request.urlopen(f"http://{HOST}:{port}/healthz"), (OSError,))
+            site.stop()
+            assert list(store.iterdir()) == [store / "jetstream"]
 
 
 def create_consumer(client: Client, stream: str, name: str, **settings: object) -> None:
@@ -398,6 +510,8 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
         yield f"{version} stale server", functools.partial(stale_server, program=program)
     for servers in (1, 3):
         yield f"interrupted R{servers}", functools.partial(interrupted, program=programs[0], servers=servers)
+    for case in (lagging_source, expiry, altered_copies, one_server_with_streams, linked_volume):
+        yield case.__name__.replace("_", " "), functools.partial(case, program=programs[0])
     yield "quota", functools.partial(quota, program=programs[0])
     yield "slow stream", functools.partial(slow_stream, program=programs[0])
     yield "refusals", functools.partial(refusals, program=programs[0])

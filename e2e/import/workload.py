@@ -3,6 +3,7 @@
 import base64
 import json
 import random
+from collections.abc import Callable
 from typing import Any
 
 from weirkit import Client, until
@@ -157,12 +158,12 @@ def consumers(client: Client, stream: str) -> dict[str, dict[str, Any]]:
     return found
 
 
-def dump(client: Client) -> Dump:
+def dump(client: Client, includes: Callable[[str], bool] = bool) -> Dump:
     """Waits until every stream and consumer has a leader."""
 
     def read() -> Dump:
         found = {}
-        for name in client.call("$JS.API.STREAM.NAMES")["streams"] or []:
+        for name in filter(includes, client.call("$JS.API.STREAM.NAMES")["streams"] or []):
             info = client.call(f"$JS.API.STREAM.INFO.{name}")
             settings = ("subjects", "retention", "max_msgs", "max_bytes", "max_msgs_per_subject", "compression", "storage", "num_replicas")
             found[name] = {
