@@ -167,7 +167,7 @@ impl Plan {
 }
 
 /// Whether `entry` is this label, or its account or stream.
-fn covers(entry: &str, label: &str) -> bool {
+pub(crate) fn covers(entry: &str, label: &str) -> bool {
     label
         .strip_prefix(entry)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

@@ -15,6 +15,7 @@ use crate::error::{AtPath as _, Error};
 use crate::folder::{Folder, list, read_file};
 use crate::inventory::{Inventory, StreamReplica};
 use crate::messages::Messages;
+use crate::plan::covers;
 use crate::raft::Log;
 use crate::sequences::Sequences;
 use crate::{consumer, stream};
@@ -162,13 +163,17 @@ impl Store {
             .cloned()
     }
 
-    /// Reads every message, which finds corrupt replicas, and gives the plan its digests and its evidence.
-    pub fn verify(&mut self, now_ns: i64, mut on_stream: impl FnMut(&str)) {
+    /// Reads every stream that is not `skipped`, which finds corrupt replicas, and gives the plan its digests and its evidence.
+    pub fn verify(&mut self, skipped: &[String], now_ns: i64, mut on_stream: impl FnMut(&str)) {
         let Inventory {
             catalog, streams, ..
         } = &mut self.inventory;
         for ((account, name), messages) in &self.messages {
-            on_stream(&format!("{account}/{name}"));
+            let label = format!("{account}/{name}");
+            if skipped.iter().any(|entry| covers(entry, &label)) {
+                continue;
+            }
+            on_stream(&label);
             let Some(entry) = streams.get_mut(account).and_then(|it| it.get_mut(name)) else {
                 continue;
             };

@@ -127,8 +127,11 @@ impl Import {
         self.store = as_nats_server(options, |keys, mode| {
             Store::open(dir, keys, mode, &mut progress)
         })?;
-        self.store
-            .verify(i64::try_from(UNIX_EPOCH.elapsed()?.as_nanos())?, progress);
+        self.store.verify(
+            &self.options.import_skip,
+            i64::try_from(UNIX_EPOCH.elapsed()?.as_nanos())?,
+            progress,
+        );
         self.ensure_unchanged()?;
         let inventory = &mut self.store.inventory;
         inventory.name = options

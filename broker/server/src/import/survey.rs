@@ -121,7 +121,8 @@ pub(super) fn plan(surveys: &mut [Survey], expected: usize) -> anyhow::Result<Pl
     };
     ensure!(
         surveys.len() >= expected,
-        "only {} of {expected} servers are running; for a server that is lost, start one with an empty store",
+        "only {} of {expected} servers have joined; the others may still be verifying their files. Only for a server that \
+         is lost, start one with an empty store",
         surveys.len()
     );
     check(&plan)?;

@@ -108,7 +108,7 @@ impl Source {
             let mut store = Store::open(&dir, &keys, mode, progress("reading"))?;
             // With one store there is no replica to choose, and its messages are verified as they are copied.
             if options.dry_run || options.directories.len() > 1 {
-                store.verify(now_ns, progress("verifying"));
+                store.verify(&options.skip, now_ns, progress("verifying"));
             }
             if store.inventory.is_empty() {
                 eprintln!("weir: warning: {name} has no data of nats-server");
