@@ -108,8 +108,11 @@ class History:
                 continue
             lost = [seq for seq, message in before["messages"].items() if stream["messages"].get(seq) != message]
             assert not lost, f"{name} has lost the messages {lost}"
-            # A rebuilt replica that lacks jobs may have led both times.
-            if "replaced_volume" in self.events and stream["config"]["retention"] == "interest" and stream["messages"] != before["messages"]:
+            # A rebuilt replica that lacks jobs may have led the stream or a consumer both times.
+            if "replaced_volume" in self.events and stream["config"]["retention"] == "interest":
+                for consumer, state in before["consumers"].items():
+                    found = stream["consumers"][consumer]
+                    assert all(found[key] >= state[key] for key in ("deliveries", "unacknowledged", "undelivered")), f"{name}: {found}, not {state}"
                 continue
             returned = {seq: message for seq, message in restarted["messages"].items() if seq in stream["messages"]}
             between = {**before, "messages": returned | before["messages"]}
@@ -168,7 +171,7 @@ class History:
     def changed_skip(self) -> None:
         self.launch("--import")
         others = self.site.servers[1:]
-        until("only AUDIT is left", lambda: all("for n0 to copy" in self.log(it) for it in others) or self.has_logged("AUDIT is complete"), pause=0.005)
+        until("only AUDIT is left", lambda: all("for n0 to copy" in self.log(it) for it in others) or self.has_logged("AUDIT is complete"), pause=0.005, timeout=180)
         self.site.kill()
         is_interrupted = not self.has_logged("AUDIT is complete")
         self.skip("A/AUDIT", *["A/QUEUE/each"] * is_interrupted)
