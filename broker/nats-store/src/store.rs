@@ -28,7 +28,8 @@ pub type Fingerprints = BTreeMap<String, u32>;
 /// The account, name and folder of each stream. nats-server renames a folder to `.NAME` before it deletes it.
 fn stream_folders(dir: &Path) -> Result<Vec<(String, String, PathBuf)>, Error> {
     let mut found = Vec::new();
-    for account in list(dir)? {
+    // The root of a volume has this folder, which only root can read.
+    for account in list(dir)?.into_iter().filter(|it| it != "lost+found") {
         let streams = dir.join(&account).join("streams");
         for name in list(&streams)? {
             let path = streams.join(&name);

@@ -266,6 +266,8 @@ mod tests {
         let refusal = |is_importing| resolve(is_importing).unwrap_err().to_string();
         let create = |path| std::fs::create_dir_all(location.original.join(path)).unwrap();
         assert_eq!(resolve(false).unwrap(), None);
+        create("lost+found/streams/ORDERS");
+        assert_eq!(resolve(false).unwrap(), None);
         create("$G/streams/ORDERS/msgs");
         assert!(refusal(false).contains("such as $G/ORDERS"));
 
