@@ -248,7 +248,7 @@ impl<'a> Planner<'a> {
             state: replica.state,
             digest: replica.content.digest,
             consumers,
-            source_positions: self.source_positions(found, replica),
+            source_positions: self.source_positions(found, account, &config, replica),
         };
         stream
             .validate(|_| Ok(CreateLimits::default()))
@@ -427,16 +427,43 @@ impl<'a> Planner<'a> {
         stores
     }
 
+    /// Whether a stream exists, and will not use its sequences again for other messages.
+    fn keeps_sequences(&self, account: &str, name: &str) -> bool {
+        match self.catalog {
+            Some(catalog) => catalog
+                .stream(account, name)
+                .is_some_and(|it| stream::keeps_sequences(&it.assignment.config)),
+            None => self
+                .inventories
+                .iter()
+                .filter_map(|it| it.streams.get(account))
+                .any(|it| it.contains_key(name)),
+        }
+    }
+
     /// The entries of Weir's position table.
     fn source_positions(
         &mut self,
         found: &Found<'_>,
+        account: &str,
+        config: &StreamConfig,
         replica: &StreamReplica,
     ) -> BTreeMap<String, u64> {
         let (mut entries, backlog) = (BTreeMap::new(), format!("{}/>", found.label));
         for (key, position) in &replica.sources {
             let (origin, mut seq) = (key.split(' ').next().unwrap_or_default(), position.seq);
-            if !position.is_exact && self.is_skipped(&backlog) && replica.last_time_ns > 0 {
+            let is_lost = config.sources.iter().any(|it| {
+                it.external.is_none()
+                    && !self.keeps_sequences(account, &it.name)
+                    && it.key() == *key
+            });
+            if is_lost && seq > 0 {
+                seq = 0;
+                let text = format!(
+                    "the source {origin} starts again, because that stream was in memory or does not exist"
+                );
+                self.plan.warnings.push(Note::new(&found.label, text));
+            } else if !position.is_exact && self.is_skipped(&backlog) && replica.last_time_ns > 0 {
                 entries.insert(start_time_key(key), replica.last_time_ns.unsigned_abs());
                 // This overrides the position that a restore takes from the header of an old copy.
                 seq = 0;

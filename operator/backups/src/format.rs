@@ -140,7 +140,7 @@ pub(crate) struct Index {
     /// When the stream was read, by the server's clock; 0 in backups of releases up to 0.2.0.
     #[serde(default)]
     pub taken_ns: i64,
-    /// It was read from a stopped nats-server, so the restored stream continues that one and keeps its creation time.
+    /// Its messages are those of a stopped nats-server, so the restored stream continues that one and keeps its creation time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_imported: bool,
 }

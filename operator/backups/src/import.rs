@@ -160,6 +160,6 @@ fn index_of(stream: &PlannedStream, messages: Option<&Messages>) -> serde_json::
         positions: stream.positions(),
         lineage: Value::Null,
         taken_ns: 0,
-        is_imported: true,
+        is_imported: stream.keeps_sequences(),
     })
 }

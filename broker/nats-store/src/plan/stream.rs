@@ -58,7 +58,17 @@ pub struct PlannedStream {
     pub consumers: Vec<PlannedConsumer>,
 }
 
+/// A memory stream starts again at its first sequence. Only a mirror then gets the same messages as before.
+pub(super) fn keeps_sequences(config: &Value) -> bool {
+    config["storage"] != "memory" || config["mirror"].is_object()
+}
+
 impl PlannedStream {
+    /// Whether the positions of its readers stay valid, so that it may keep its creation time and its identity.
+    pub fn keeps_sequences(&self) -> bool {
+        keeps_sequences(&self.config)
+    }
+
     pub fn label(&self) -> String {
         format!("{}/{}", self.account, self.name)
     }

@@ -268,6 +268,36 @@ fn a_source_skips_its_backlog_only_on_request() {
 }
 
 #[test]
+fn a_source_starts_again_if_its_origin_will_reuse_sequences() {
+    for (origin, expected_seq) in [
+        (json!({"storage": "file"}), 3),
+        (json!({"storage": "memory", "mirror": {"name": "O"}}), 3),
+        (json!({"storage": "memory"}), 0),
+    ] {
+        let (key, mut copy) = ("FAR > >", replica(1, 1));
+        let config = json!({"name": "S", "sources": [{"name": "FAR"}]});
+        copy.config.clone_from(&config);
+        copy.sources.insert(
+            key.to_owned(),
+            SourcePosition {
+                seq: 3,
+                is_exact: true,
+            },
+        );
+        let mut inventories = [server(copy), Inventory::default(), Inventory::default()];
+        let catalog = inventories[0].catalog.as_mut().unwrap();
+        let streams = catalog.streams.get_mut("A").unwrap();
+        streams.get_mut("S").unwrap().assignment.config = config;
+        streams.get_mut("FAR").unwrap().assignment.config = origin;
+        let position = |all: &[Inventory]| Plan::new(all, &[]).streams[0].source_positions[key];
+        assert_eq!(position(&inventories), expected_seq);
+        // A standalone server has no record of a memory stream.
+        inventories[0].catalog = None;
+        assert_eq!(position(&inventories), 0);
+    }
+}
+
+#[test]
 fn the_uncommitted_entries_of_a_former_leader_lose() {
     let logged = |last_seq: u64, term| StreamReplica {
         logged_messages: last_seq - 10,

@@ -34,9 +34,9 @@ pub(super) async fn upload(
     messages: Option<Arc<Messages>>,
 ) -> anyhow::Result<()> {
     let mut api = Requester::new(engine.env().bus.clone(), &stream.account);
+    let created = Timestamp::parse(&stream.created).filter(|_| stream.keeps_sequences());
     // The plan has checked the sizes. A declared size would count as a reservation on top of those of other streams.
-    let state =
-        json!({"weir_created": Timestamp::parse(&stream.created), "weir_replicas": placement});
+    let state = json!({"weir_created": created, "weir_replicas": placement});
     let request = json!({"config": stream.config, "state": state}).to_string();
     api.send(
         &format!("$JS.API.STREAM.RESTORE.{}", stream.name),
