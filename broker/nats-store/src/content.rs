@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use stream_snapshot::Entry;
 
 use crate::error::Error;
+use crate::live::stored_size;
 use crate::messages::Messages;
 use crate::sequences::Sequences;
 
@@ -85,6 +86,8 @@ pub(crate) struct Content {
     /// The number of different subjects, and their total length. Both are estimates.
     pub(crate) subjects: u64,
     pub(crate) subject_bytes: u64,
+    /// The size of the largest message, as `max_bytes` counts it.
+    pub(crate) largest_bytes: u64,
     pub(crate) expired: Sequences,
     pub(crate) last_rollup_seq: u64,
     /// The messages that match each of the filters that it was read with.
@@ -110,6 +113,7 @@ impl Content {
             messages.read(batch, |message| {
                 let seq = message.seq;
                 digest.add(message);
+                content.largest_bytes = content.largest_bytes.max(stored_size(message));
                 if has_expired(config, message, now_ns) {
                     content.expired.0.push(seq..=seq);
                 }

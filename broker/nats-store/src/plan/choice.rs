@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 
 use jetstream::StreamConfig;
-use jetstream::config::Retention;
+use jetstream::config::{Discard, Retention};
 
 use super::PlannedConsumer;
 use crate::consumer::filters;
@@ -184,26 +184,32 @@ impl Evidence<'_> {
                 .without(&self.removed);
             self.may_have_displaced(
                 candidate.replica,
-                other.last_seq(),
+                other.replica,
                 self.voted(&lacking, passes),
             )
         })
     }
 
-    /// Whether the stream's limits explain that the replica's messages after `after_seq` have removed those in `lacking`.
+    /// Whether the stream's limits explain that the replica's messages beyond `other` have removed those in `lacking`.
     fn may_have_displaced(
         &self,
         replica: &StreamReplica,
-        after_seq: u64,
+        other: &StreamReplica,
         mut lacking: Sequences,
     ) -> bool {
         let (config, state) = (self.config, &replica.state);
+        let after_seq = other.state.last_seq;
         let added = state.last_seq.saturating_sub(after_seq);
-        // Messages differ in size, so a stream counts as full from half of `max_bytes`.
+        let added_bytes = added.saturating_mul(replica.content.largest_bytes);
+        // Messages differ in size, so half of `max_bytes` counts as full if the added ones can have reached the limit.
         let reaches = |limit: i64, amount: u64| limit > 0 && amount >= limit.unsigned_abs();
         let is_full = reaches(config.max_msgs, state.messages.saturating_add(added))
-            || reaches(config.max_bytes, state.bytes.saturating_mul(2));
-        if added > 0 && is_full {
+            || reaches(config.max_bytes, state.bytes.saturating_mul(2))
+                && reaches(
+                    config.max_bytes,
+                    other.state.bytes.saturating_add(added_bytes),
+                );
+        if added > 0 && is_full && config.discard == Discard::Old {
             lacking = lacking.within(&Sequences::of([state.first_seq..=u64::MAX]));
         }
         let replaces = config.max_msgs_per_subject > 0 || config.allow_msg_schedules;

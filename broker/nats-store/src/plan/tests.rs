@@ -154,6 +154,18 @@ fn deletions_expiry_and_limits_are_evidence() {
 }
 
 #[test]
+fn a_limit_that_has_displaced_nothing_is_no_evidence() {
+    let mut ahead = replica(81, 60);
+    ahead.logged_messages = 1;
+    for (largest_bytes, discard, expected) in [(1, "old", 80), (40, "new", 80), (40, "old", 60)] {
+        ahead.content.largest_bytes = largest_bytes;
+        let config = json!({"max_bytes": 100, "discard": discard});
+        let replicas = [ahead.clone(), replica(80, 80), replica(80, 80)];
+        assert_eq!(imported(config, &[], &replicas), Some(expected));
+    }
+}
+
+#[test]
 fn an_idle_consumer_of_other_subjects_does_not_hide_acknowledgements() {
     let mut behind = replica(10, 10);
     behind.content.matching = [
