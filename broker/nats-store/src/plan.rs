@@ -93,13 +93,14 @@ impl<'a> Found<'a> {
             .unwrap_or_default()
     }
 
-    /// Whether most of the replicas that the stream should have are there, with messages.
-    fn has_quorum(&self) -> bool {
+    /// Whether most of the replicas that the stream should have are there, with messages. An unreadable one may be all.
+    fn may_have_quorum(&self) -> bool {
         let mut replicas = self.replicas.iter().map(|it| it.replica);
-        replicas.any(|it| {
-            it.state.messages > 0
-                && it.config["num_replicas"].as_u64() < Some(2 * self.replicas.len() as u64)
-        })
+        !self.unreadable.is_empty()
+            || replicas.any(|it| {
+                it.state.messages > 0
+                    && it.config["num_replicas"].as_u64() < Some(2 * self.replicas.len() as u64)
+            })
     }
 }
 
@@ -330,7 +331,7 @@ impl<'a> Planner<'a> {
             Some("skipped".to_owned())
         } else if name.starts_with(MQTT_STREAMS) {
             Some("MQTT sessions and retained messages are not imported".to_owned())
-        } else if self.catalog.is_some() && found.assigned.is_none() && !found.has_quorum() {
+        } else if self.catalog.is_some() && found.assigned.is_none() && !found.may_have_quorum() {
             Some("the cluster has deleted it".to_owned())
         } else {
             cluster

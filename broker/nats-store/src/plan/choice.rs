@@ -213,8 +213,9 @@ impl Evidence<'_> {
             lacking = lacking.within(&Sequences::of([state.first_seq..=u64::MAX]));
         }
         let replaces = config.max_msgs_per_subject > 0 || config.allow_msg_schedules;
+        // A rollup does not show which messages it removed, so it cannot excuse the jobs that a rebuilt replica lacks.
         lacking.count() <= added * u64::from(replaces)
-            || replica.content.last_rollup_seq > after_seq
+            || replica.content.last_rollup_seq > after_seq && config.retention == Retention::Limits
     }
 }
 

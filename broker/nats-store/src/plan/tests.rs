@@ -166,6 +166,15 @@ fn a_limit_that_has_displaced_nothing_is_no_evidence() {
 }
 
 #[test]
+fn a_rollup_does_not_excuse_missing_jobs() {
+    let mut ahead = replica(81, 60);
+    ahead.content.last_rollup_seq = 81;
+    let replicas = [ahead, replica(80, 80), replica(80, 80)];
+    let of = |retention| imported(json!({"retention": retention}), &[], &replicas);
+    assert_eq!((of("limits"), of("workqueue")), (Some(60), None));
+}
+
+#[test]
 fn an_idle_consumer_of_other_subjects_does_not_hide_acknowledgements() {
     let mut behind = replica(10, 10);
     behind.content.matching = [
