@@ -21,8 +21,8 @@ pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<(
         for entry in fs.read_dir(&dir)?.into_iter().rev() {
             let path = dir.join(&entry.name);
             if entry.is_dir {
-                let is_log = dir == store_dir && entry.name == "wal";
-                dirs.extend((!is_log).then_some(path));
+                let is_skipped = dir == store_dir && matches!(&*entry.name, "wal" | "lost+found");
+                dirs.extend((!is_skipped).then_some(path));
             } else if entry.name.ends_with(".tmp") {
                 // A crash left this file behind, and it is never read.
                 fs.remove_file(&path)?;
