@@ -100,7 +100,8 @@ impl Engine {
             match batch.await {
                 Ok(batch) => return Ok(batch.into_iter().map(message_entry).collect()),
                 Err(messages::Error::Archived { seq }) => {
-                    replica.bring_back(seq).await.map_err(|it| it.to_string())?;
+                    let fetched = replica.bring_back_for_scan(seq).await;
+                    fetched.map_err(|it| it.to_string())?;
                 }
                 Err(error) => return Err(error.to_string()),
             }
