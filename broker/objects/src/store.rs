@@ -135,15 +135,15 @@ impl Store {
 
     /// The size of an object.
     pub async fn size(&self, name: &str) -> io::Result<u64> {
-        in_time(async {
+        let found = in_time(async {
             let roots = self.roots().await?;
             let mut found = self.objects.head(&below(&roots[0], name)).await;
             if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
                 found = self.objects.head(&below(other, name)).await;
             }
             found.map(|it| it.size)
-        })
-        .await
+        });
+        self.confirm_absence(name, found.await).await
     }
 
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
@@ -159,6 +159,11 @@ impl Store {
 
     async fn read(&self, name: &str, options: GetOptions) -> io::Result<Bytes> {
         let found = self.request(name, options).await;
+        self.confirm_absence(name, found).await
+    }
+
+    /// Turns a missing object into an outage if the store itself is missing.
+    async fn confirm_absence<T>(&self, name: &str, found: io::Result<T>) -> io::Result<T> {
         if found
             .as_ref()
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)

@@ -361,13 +361,14 @@ async fn a_missing_bucket_fails_every_operation_as_an_outage() {
         store.put("a", Bytes::new()).await,
         store.get("a").await.map(drop),
         store.exists("a").await.map(drop),
+        store.size("a").await.map(drop),
         store.delete("a").await,
         store.list("").await.map(drop),
         store.folders("").await.map(drop),
     ];
     assert_eq!(
         outcomes.map(|it| it.unwrap_err().kind()),
-        [ErrorKind::Other; 6]
+        [ErrorKind::Other; 7]
     );
 }
 
