@@ -97,6 +97,11 @@ pub struct Claim {
     pub is_behind: bool,
     /// As in the record that was accepted last.
     pub takeovers: u64,
+    /// How often a server of the cluster has found the archive again after it was missing.
+    #[serde(default)]
+    pub recoveries: u64,
+    /// The value of `recoveries` when this store last found the archive missing.
+    pub missing_at: Option<u64>,
 }
 
 /// A peer's reply when histories are exchanged.
