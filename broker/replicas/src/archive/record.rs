@@ -108,6 +108,7 @@ pub struct Claim {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PeerClaim {
     pub history: History,
+    pub recoveries: u64,
     pub is_durable: bool,
     pub is_owner: bool,
 }

@@ -79,6 +79,7 @@ pub(crate) async fn exchange(env: &Env, history: &History) -> Option<PeerClaim> 
         .ok()??;
     Some(PeerClaim {
         history: claim.history,
+        recoveries: claim.recoveries,
         is_durable,
         is_owner: archive.ownership.is_proven(),
     })

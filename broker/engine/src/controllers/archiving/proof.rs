@@ -142,8 +142,8 @@ impl<'a> Prover<'a> {
         let Some(content) = content else {
             return match peers.claim.accepted == Some(owner) {
                 true => {
-                    self.unless_approved(self.missing(&peers), None, &peers)
-                        .await
+                    let obstacle = self.missing(&peers).await?;
+                    self.unless_approved(obstacle, None, &peers).await
                 }
                 false => self.acquire(None, &peers).await,
             };
@@ -207,10 +207,13 @@ impl<'a> Prover<'a> {
             && record.history.has_start(self.archiver.env.options.start_id)
     }
 
-    /// All servers of a cluster report the same value, which holds until the next takeover.
-    fn missing(&self, peers: &Exchange) -> Obstacle {
-        let approval = approval("reset", &(self.owners.of_record(), peers.claim.takeovers));
-        Obstacle::Missing { approval }
+    /// All servers of a cluster report the same value, which holds until the archive is back or taken over.
+    async fn missing(&self, peers: &Exchange) -> Result<Obstacle, ArchiveError> {
+        let (takeovers, recoveries) = (peers.claim.takeovers, peers.claim.recoveries);
+        self.update(|claim| claim.missing_at = Some(recoveries))
+            .await?;
+        let approval = approval("reset", &(self.owners.of_record(), takeovers, recoveries));
+        Ok(Obstacle::Missing { approval })
     }
 
     /// Becomes the owner of an archive that has this store's record or has never had one, if its objects fit the store.
@@ -238,7 +241,7 @@ impl<'a> Prover<'a> {
         let (archive, registry) = (self.archive, &self.archiver.registry);
         let replicas = Vec::from_iter(registry.all().iter().map(|it| Arc::clone(&it.replica)));
         if survey::lacks_objects(archive, &replicas).await? {
-            return Ok(Some(self.missing(peers)));
+            return Ok(Some(self.missing(peers).await?));
         }
         // Before the first record, the original may run a release that keeps none.
         let owner = self.owners.of_record();
@@ -334,6 +337,14 @@ impl<'a> Prover<'a> {
         self.update(|claim| {
             (claim.location, claim.is_behind) = (self.location(), false);
             claim.accepted = Some(self.owners.of_record());
+            // After a takeover, the approval must still work for peers that have an archive of their own.
+            if let Some(at) = claim
+                .missing_at
+                .take()
+                .filter(|_| takeovers <= claim.takeovers)
+            {
+                claim.recoveries = claim.recoveries.max(at + 1);
+            }
             claim.takeovers = claim.takeovers.max(takeovers);
         })
         .await?;
@@ -372,9 +383,10 @@ impl<'a> Prover<'a> {
             .map(|node| rpc::call(&*env.peers, *node, &request, claim::EXCHANGE_TIMEOUT));
         let replies = Vec::from_iter(join_all(calls).await.into_iter().flatten().flatten());
         let learn = |claim: &mut Claim| {
-            replies
-                .iter()
-                .for_each(|it| claim.history.merge(&it.history))
+            for reply in &replies {
+                claim.history.merge(&reply.history);
+                claim.recoveries = claim.recoveries.max(reply.recoveries);
+            }
         };
         let (claim, _) = self.update(learn).await?;
         Ok(Exchange {

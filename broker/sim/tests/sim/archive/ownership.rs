@@ -418,3 +418,24 @@ fn a_renewal_that_arrives_late_does_not_make_an_old_copy_current() {
         until_approvable(&copy).await;
     });
 }
+
+#[test]
+fn an_unused_approval_does_not_cover_a_later_missing_archive() {
+    in_every_shape(async |cluster, _| {
+        let (archive, mut unused) = (cluster.world.archive.clone(), String::new());
+        for _ in 0..2 {
+            cluster.power_failure().await;
+            let mounted = archive.edit(std::mem::take);
+            resume(cluster).await;
+            approve(cluster, &unused);
+            let approval = until_approvable(cluster).await;
+            assert_ne!(approval, unused);
+            assert!(archive.edit(|all| all.is_empty()));
+            unused = approval;
+            cluster.power_failure().await;
+            archive.edit(|all| *all = mounted);
+            resume(cluster).await;
+            until_owner(cluster).await;
+        }
+    });
+}
