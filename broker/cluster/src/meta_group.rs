@@ -7,6 +7,7 @@ mod encoding;
 mod fresh_reads;
 pub mod plan;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -72,6 +73,8 @@ pub struct MetaGroup {
     recorder: RwLock<Option<Recorder>>,
     /// Requests that wait for their command. The API's limit on requests in progress bounds them.
     watchers: Mutex<Vec<(Bytes, oneshot::Sender<()>)>>,
+    /// The start at which each server last changed its name, as far as this process has seen.
+    renames: Mutex<BTreeMap<NodeId, u64>>,
     this: Weak<MetaGroup>,
 }
 
@@ -92,6 +95,7 @@ impl MetaGroup {
         };
         let group = Arc::new_cyclic(|this| MetaGroup {
             this: this.clone(),
+            renames: Mutex::default(),
             fs,
             file,
             stored_level: Mutex::new(held.state.level()),
@@ -198,6 +202,18 @@ impl MetaGroup {
         });
         if !known && is_member && self.is_leader() {
             self.propose(&MetaCommand::PutServer { node, facts }).ok();
+        }
+    }
+
+    /// Whether a server had another name before this start of it.
+    pub fn is_renamed(&self, node: NodeId, start: u64) -> bool {
+        self.renames.lock().get(&node) == Some(&start)
+    }
+
+    fn note_rename(&self, before: &MetaState, node: NodeId, facts: &ServerFacts) {
+        let known = before.servers().get(&node);
+        if known.is_some_and(|it| it.name != facts.name) {
+            self.renames.lock().insert(node, facts.start);
         }
     }
 
@@ -367,6 +383,9 @@ impl MetaGroup {
         if matches!(command, MetaCommand::RaiseLevel { .. }) {
             self.level_raised.notify_one();
         }
+        if let MetaCommand::PutServer { node, facts } = &command {
+            self.note_rename(&held.state, *node, facts);
+        }
         let event = held.state.apply(command);
         self.fresh_reads.update(&held.state);
         // Sent under the lock, so that a reader of the new state finds its event in the channel.
@@ -491,6 +510,10 @@ impl SnapshotWriter for Writer {
             false => held,
         };
         self.group.store(&seal, &held)?;
+        for (node, facts) in held.state.servers() {
+            self.group
+                .read(|it| self.group.note_rename(it, *node, facts));
+        }
         *self.group.held.write() = held;
         self.group.has_failed.store(false, Ordering::Release);
         self.group.read(|meta| self.group.fresh_reads.update(meta));

@@ -117,6 +117,8 @@ pub struct Broker {
     pub archive: SimArchive,
     /// The Kubernetes namespace of its next start.
     pub namespace: &'static str,
+    /// Precedes its server name from its next start.
+    pub name_prefix: &'static str,
     /// The sizes of its files from its next start.
     pub files: FileOptions,
     /// The limit on a group's proposed bytes from its next start.
@@ -159,6 +161,7 @@ impl Broker {
             max_feature_level: Level::NEWEST,
             archive,
             namespace: "production",
+            name_prefix: "",
             files: FILES,
             in_flight_bytes_max: Limits::default().in_flight_bytes_max,
             first_votes: FirstVotes::default(),
@@ -221,7 +224,7 @@ impl Broker {
         let (engine, start, identity) = self.boot(Some(cluster_name))?;
         let cluster = Dice::of(self.setup.seed ^ node.0, "cluster").draw() ^ self.lives;
         let founding = Founding::new(
-            topology::name(node),
+            engine.env().options.server_name.clone(),
             self.setup.nodes.len(),
             SETTLE,
             cluster,
@@ -431,7 +434,7 @@ impl Broker {
     fn engine_options(&self, cluster: Option<&str>) -> Options {
         let node = self.setup.node;
         Options {
-            server_name: topology::name(node),
+            server_name: format!("{}{}", self.name_prefix, topology::name(node)),
             server_id: format!("N{}", node.0),
             cluster: cluster.map(str::to_owned),
             domain: String::new(),

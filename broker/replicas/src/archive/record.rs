@@ -93,7 +93,7 @@ pub struct Claim {
     pub history: History,
     /// The owner ID whose record this store has accepted, and therefore expects to find.
     pub accepted: Option<u64>,
-    /// The archive had objects that were newer than the store. Deleting their stream must not hide that.
+    /// Before its first record, the store was renamed or found newer objects. No restart or deletion may hide that.
     pub is_behind: bool,
     /// As in the record that was accepted last.
     pub takeovers: u64,

@@ -13,6 +13,7 @@ use replicas::archive::ownership::Obstacle;
 use replicas::archive::record::{Claim, History, Location, Record, approval};
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::format::json_version;
+use replicas::meta::MetaState;
 use replicas::peer::rpc;
 use replicas::replica::archive::survey;
 use storage::format::Format;
@@ -22,6 +23,7 @@ use super::{Archiver, INTERVAL_MIN, claim, interval};
 
 const FORMAT: Format = Format::new("archive ownership record", 1);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(10);
+const NAME_POLL: Duration = Duration::from_millis(100);
 /// A record that stays the same for this many of its intervals has no running owner.
 const SILENT_INTERVALS: u32 = 3;
 
@@ -82,6 +84,7 @@ impl<'a> Prover<'a> {
             }
             sleep(RENEWAL_INTERVAL_MAX).await;
         };
+        self.check_name().await;
         loop {
             self.interval = interval(self.archive).min(RENEWAL_INTERVAL_MAX);
             let mut pause = self.interval;
@@ -101,6 +104,22 @@ impl<'a> Prover<'a> {
                 }
             }
             sleep(pause).await;
+        }
+    }
+
+    /// A store from before 0.4.0 records no location, only its server's name. Under another name it may be a copy.
+    async fn check_name(&self) {
+        let (env, meta) = (&self.archiver.env, &self.archiver.meta);
+        let has_name = |state: &MetaState| {
+            let facts = state.servers().get(&env.node());
+            facts.is_some_and(|it| it.name == env.options.server_name)
+        };
+        while env.is_clustered() && !meta.read(has_name) {
+            sleep(NAME_POLL).await;
+        }
+        if meta.is_renamed(env.node(), env.options.start_id) {
+            let mark = |claim: &mut Claim| claim.is_behind |= claim.accepted.is_none();
+            claim::update(env, self.archive, mark).await;
         }
     }
 

@@ -439,3 +439,36 @@ fn an_unused_approval_does_not_cover_a_later_missing_archive() {
         }
     });
 }
+
+#[test]
+fn a_renamed_copy_of_an_older_release_does_not_pass_for_its_upgrade() {
+    in_every_shape(async |original, shape| {
+        // A standalone store records no name.
+        if shape.brokers == 1 {
+            return;
+        }
+        let rename = |cluster: &mut Cluster, prefix| {
+            cluster
+                .brokers
+                .values_mut()
+                .for_each(|it| it.name_prefix = prefix);
+        };
+        // A rename before the upgrade does not count.
+        original.power_failure().await;
+        rename(original, "main-");
+        resume(original).await;
+        until_owner(original).await;
+        original.power_failure().await;
+        let mut copy = shape.copy(original, "production");
+        rename(&mut copy, "staging-");
+        remove_claims(original);
+        remove_claims(&copy);
+        resume(&mut copy).await;
+        until_approvable(&copy).await;
+        copy.power_failure().await;
+        assert_harmless(&mut copy, &original.world.archive).await;
+        resume(original).await;
+        until_owner(original).await;
+        assert_readable(original, 1..=100).await;
+    });
+}
