@@ -34,6 +34,7 @@ use parking_lot::Mutex;
 pub(super) use probe::Sharing;
 pub(super) use space::note_growth;
 pub use space::{missing_bytes, note_follower_shortage, report_shortage, spare_bytes};
+pub(super) use strays::{note_erasure, note_unknown_erasures};
 use tokio::time::{Instant, timeout};
 
 use super::Replica;
@@ -59,6 +60,7 @@ pub struct Archiving {
     inherited: AtomicU64,
     downloads: Mutex<fetch::Downloads>,
     gets: get::Gets,
+    erasures: Mutex<strays::Erasures>,
     shortage: Mutex<space::Shortage>,
     pub(super) sharing: Mutex<Sharing>,
 }
@@ -115,6 +117,7 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
     if replica.failure().is_some() || replica.is_merging() {
         return Ok(false);
     }
+    strays::note_pending_erasures(replica);
     let after = replica.read(|machine| archive.after(machine.config()));
     let mut pass = Pass {
         replica,

@@ -1,5 +1,6 @@
 //! Turns the effects of applied commands into responses for clients, events for the leader's task, and budget updates.
 
+use jetstream::command::Action;
 use jetstream::stream::{Answer, ApplyError, BatchReply};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
 use tokio::sync::oneshot;
@@ -73,6 +74,11 @@ impl Observer for Outcome<'_> {
         machine: &StreamMachine,
         effects: &mut Vec<Effect>,
     ) {
+        if let Action::DeleteMsg { seq, no_erase } = command.action
+            && !no_erase
+        {
+            super::archive::note_erasure(self.replica, seq..=seq);
+        }
         let log = &self.replica.log;
         if let Some(id) = command.proposal
             && let Some(request) = RequestId::from_proposal_number(id.number)

@@ -14,7 +14,7 @@ use jetstream::archive::{Object, ObjectName, ObjectTable, RETIRED_AT_ONCE_MAX, S
 use messages::Place;
 use tokio::time::Instant;
 
-use super::strays::may_hold_removed;
+use super::strays::may_hold_erased;
 use super::{
     BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, lost, shared_folder,
 };
@@ -283,11 +283,11 @@ impl Pass<'_> {
 
     async fn delete_garbage(&mut self) -> Result<(), ArchiveError> {
         let (replica, owners, suspects) = (self.replica, self.owners, &mut self.memory.suspects);
-        suspects.extend(self.memory.strays.take_due(|name| {
-            replica.read(|it| {
-                it.archive().has_erasures() && may_hold_removed(it.store(), name.first_seq)
-            })
-        }));
+        suspects.extend(
+            self.memory
+                .strays
+                .take_due(|name| may_hold_erased(replica, name.first_seq)),
+        );
         let version = replica.read(|machine| {
             suspects.retain(|name| owners.contains(name.owner) && !machine.archive().is_live(name));
             machine.archive().version()

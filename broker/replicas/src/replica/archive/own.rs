@@ -2,7 +2,7 @@
 
 use messages::Upload;
 
-use super::strays::may_hold_removed;
+use super::strays::may_hold_erased;
 use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
 use crate::archive::{Archive, ArchiveError};
 use crate::replica::Replica;
@@ -72,10 +72,9 @@ impl Pass<'_> {
 
     pub(super) async fn delete_unused_own_objects(&mut self) -> Result<(), ArchiveError> {
         let (replica, memory) = (self.replica, &mut *self.memory);
-        // Without an object table, nothing records whether a removal was an erasure.
         let due = memory.own_strays.take_due(|name| {
             let first_seq = name.split('-').next().and_then(|it| it.parse().ok());
-            first_seq.is_some_and(|seq| replica.read(|it| may_hold_removed(it.store(), seq)))
+            first_seq.is_some_and(|seq| may_hold_erased(replica, seq))
         });
         memory.own_garbage.extend(due);
         memory

@@ -568,9 +568,15 @@ impl SnapshotWriter for Writer {
             .as_mut()
             .ok_or_else(|| MachineError::new("snapshot is truncated: stream state is missing"))?;
 
+        let applied = self.replica.read(StreamMachine::applied_index);
         match complete.merge {
             Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal)?,
             None => complete.replace(&self.replica, seal)?,
+        }
+        // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
+        // this one deletes its own.
+        if self.summary.erased_until > applied {
+            crate::replica::archive::note_unknown_erasures(&self.replica);
         }
         complete.staged.memory.set(0);
         self.replica.update_memory();

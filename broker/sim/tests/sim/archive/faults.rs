@@ -199,3 +199,35 @@ fn a_stream_leaves_the_archive_only_if_it_is_readable() {
         request(cluster, "STREAM.UPDATE.S", scheduled).await;
     });
 }
+
+#[test]
+fn only_an_erasure_of_its_messages_shortens_the_grace_period_of_an_object() {
+    for level in [Level::NEWEST, Level::V3] {
+        play(plan(), level, 1, async |cluster| {
+            let archive = cluster.world.archive.clone();
+            let (mut stray, content) = archive.objects().pop_first().expect("there are some");
+            // Another upload of the same messages differs only in its tag.
+            let digit = if stray.pop() == Some('0') { '1' } else { '0' };
+            stray.push(digit);
+            archive.edit(|all| all.insert(stray.clone(), content));
+            cluster.power_failure().await;
+            cluster.heal().await;
+            until_serving(cluster, "S").await;
+            until_owner(cluster).await;
+            for (call, body, is_kept) in [
+                ("STREAM.MSG.DELETE.S", json!({"seq": 200}), true),
+                (
+                    "STREAM.MSG.DELETE.S",
+                    json!({"seq": 4, "no_erase": true}),
+                    true,
+                ),
+                ("STREAM.PURGE.S", json!({"seq": 3}), true),
+                ("STREAM.MSG.DELETE.S", json!({"seq": 5}), false),
+            ] {
+                request(cluster, call, body.clone()).await;
+                sleep(Duration::from_secs(5)).await;
+                assert_eq!(archive.objects().contains_key(&stray), is_kept, "{body}");
+            }
+        });
+    }
+}
