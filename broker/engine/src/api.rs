@@ -28,6 +28,7 @@ mod scheduling;
 mod servers;
 mod streams;
 mod unacked;
+mod unarchive;
 
 mod workers;
 
@@ -36,7 +37,7 @@ use std::sync::Arc;
 
 pub use admission::try_restore;
 use bytes::Bytes;
-pub use changes::{check_consumers_here, missing_space};
+pub use changes::check_consumers_here;
 use cluster::accounts::Accounts;
 use cluster::membership::MembershipChanges;
 use cluster::meta_group::MetaGroup;
@@ -55,6 +56,7 @@ use replicas::replica::{Replica, Undecided};
 use serde::Serialize;
 pub(crate) use streams::Infos;
 use tokio::sync::{Notify, Semaphore};
+pub use unarchive::{capacity, recall_segments};
 pub(crate) use workers::start as serve_requests;
 
 use crate::recovery::streams::Losses;

@@ -24,7 +24,7 @@ pub use objects::ObjectStorage;
 use ownership::Ownership;
 use parking_lot::{Mutex, RwLock};
 use settings::parse_age;
-pub use settings::{AFTER_KEY, check_after, may_archive};
+pub use settings::{AFTER_KEY, check_after, may_archive, reads_content};
 
 const CONCURRENT_DELETES: usize = 16;
 

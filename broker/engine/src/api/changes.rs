@@ -18,14 +18,13 @@ use jetstream::config::{
 };
 use jetstream::consumer::config::check_consumers;
 use jetstream::{ApiError, StreamConfig, level};
-use replicas::archive::{AFTER_KEY, check_after, may_archive};
+use replicas::archive::{check_after, reads_content};
 use replicas::env::Env;
-use replicas::level::Level;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::rpc;
-use replicas::replica::archive::{missing_bytes, survey};
 
+use super::unarchive::{self, Preparation};
 use super::{Infos, Job, Outcome, account, admission, offline};
 
 /// Timeout of a peer RPC.
@@ -167,9 +166,15 @@ impl StreamChanges {
         if !self.meta.is_leader() {
             return Outcome::Silent;
         }
-        let (mut checked, mut ranking, mut fits) = (None, None, false);
+        let (mut checked, mut ranking, mut prepared) = (None, None, None);
         for _ in 0..UPDATE_TRIES {
-            match self.propose_update(job, request, checked.as_ref(), ranking.as_deref(), fits) {
+            match self.propose_update(
+                job,
+                request,
+                checked.as_ref(),
+                ranking.as_deref(),
+                prepared.as_ref(),
+            ) {
                 Ok(Update::Proposed(outcome)) => return outcome,
                 Ok(Update::LimitsConsumers(stream, limits)) => {
                     if let Some(refusal) = self.check_consumers_of(&stream, &limits).await {
@@ -177,10 +182,12 @@ impl StreamChanges {
                     }
                     checked = Some(limits);
                 }
-                Ok(Update::LeavesArchive(stream)) => match self.check_space_for(&stream).await {
-                    Ok(()) => fits = true,
-                    Err(refusal) => return refusal.into(),
-                },
+                Ok(Update::LeavesArchive(work)) => {
+                    match work.run(&self.env, &self.registry).await {
+                        Ok(()) => prepared = Some(work),
+                        Err(refusal) => return refusal.into(),
+                    }
+                }
                 Ok(Update::DropsReplicas(stream)) => {
                     ranking = Some(self.by_progress(&stream).await);
                 }
@@ -191,7 +198,7 @@ impl StreamChanges {
     }
 
     /// Proposes an update. `checked` are limits that all of the stream's consumers are known to satisfy. `ranking`
-    /// lists the stream's replicas, best first. `fits` if their volumes have space for its archived messages.
+    /// lists the stream's replicas, best first. `prepared` is what has been done for leaving the archive.
     fn propose_update(
         &self,
 
@@ -199,7 +206,7 @@ impl StreamChanges {
         request: &ApiRequest<'_>,
         checked: Option<&ConsumerLimits>,
         ranking: Option<&[NodeId]>,
-        fits: bool,
+        prepared: Option<&Preparation>,
     ) -> Result<Update, ApiError> {
         let (config, pedantic) = checked_config(job, request)?;
         let mut plan = self.meta.plan();
@@ -234,10 +241,6 @@ impl StreamChanges {
             before,
         )?;
         check_after(&config, before)?;
-        if !fits && self.env.archive.is_some() && may_archive(&old.config) && !may_archive(&config)
-        {
-            return Ok(Update::LeavesArchive(Box::new(old)));
-        }
         let limits = &config.consumer_limits;
         if *limits != old.config.consumer_limits && checked != Some(limits) {
             return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
@@ -265,6 +268,16 @@ impl StreamChanges {
             },
         };
         assignment::check_growth(&self.servers, &plan, &old, &config, &replicas)?;
+        if self.env.archive.is_some() && unarchive::is_needed(&old.config, &config) {
+            let work = Preparation {
+                group: old.group,
+                nodes: old.holders().chain(replicas.iter().copied()).collect(),
+                needs_recall: reads_content(&config),
+            };
+            if prepared != Some(&work) {
+                return Ok(Update::LeavesArchive(work));
+            }
+        }
         let origin = Origin::of(&old);
         let moving = moves.then(|| Move {
             begun_ns: self.env.now_ns(),
@@ -282,40 +295,6 @@ impl StreamChanges {
             reply: Some(job.reply_to()),
         };
         Ok(Update::Proposed(propose(&mut plan, &command)))
-    }
-
-    /// Checks that each replica that answers can read the stream's archived messages, and has space for them.
-    async fn check_space_for(&self, stream: &Assignment) -> Result<(), ApiError> {
-        let (peers, group) = (&*self.env.peers, stream.group);
-        let ask = async |node| match node == self.env.node() {
-            true => Some(missing_space(&self.registry, group).await),
-            false => rpc::call(peers, node, &rpc::MissingSpace { group }, RPC_TIMEOUT).await,
-        };
-        let online = Vec::from_iter(stream.holders().filter(|node| peers.is_online(*node)));
-        let answers = futures::future::join_all(online.into_iter().map(ask)).await;
-        if answers.contains(&Some(None)) {
-            return Err(ApiError::stream_general_error(format!(
-                "schedules, delete markers and \"{AFTER_KEY}: never\" need all archived messages on disk, \
-                 but the archive is unavailable or has lost objects; run weir doctor"
-            )));
-        }
-        match answers.into_iter().flatten().flatten().max() {
-            None if self.env.level.get() >= Level::V5 => Err(ApiError::CLUSTER_NOT_AVAIL),
-            None | Some(0) => Ok(()),
-            Some(bytes) => {
-                let error = ApiError::STORAGE_RESOURCES_EXCEEDED;
-                let description = format!(
-                    "{}: schedules, delete markers and \"{AFTER_KEY}: never\" need all archived messages on disk, \
-                     and a replica's volume lacks {} MiB for that",
-                    error.description,
-                    bytes.div_ceil(1 << 20)
-                );
-                Err(ApiError {
-                    description: description.into(),
-                    ..error
-                })
-            }
-        }
     }
 
     /// Checks the existing consumers against the stream's new consumer limits. If this server has no replica of the
@@ -415,20 +394,8 @@ enum Update {
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
     /// The change drops replicas, so the stream's leader must first report which are current.
     DropsReplicas(Box<Assignment>),
-    /// The change brings the archived messages back, so the replicas must first confirm that they have space.
-    LeavesArchive(Box<Assignment>),
-}
-
-/// The bytes that this server's volume lacks for the archived messages of its replica of a group; `None` if it
-/// cannot read them all.
-pub async fn missing_space(registry: &Registry, group: u64) -> Option<u64> {
-    let Some(local) = registry.of_group(group) else {
-        return Some(0);
-    };
-    let is_readable = survey::is_readable(&local.replica).await;
-    let all = registry.all();
-    let others = all.iter().filter(|it| !Arc::ptr_eq(it, &local));
-    is_readable.then(|| missing_bytes(&local.replica, others.map(|it| &*it.replica)))
+    /// The change brings the archived messages back, so the replicas must first prepare for that.
+    LeavesArchive(Preparation),
 }
 
 /// Checks the consumers of the local replica against new limits.

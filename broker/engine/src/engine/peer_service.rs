@@ -78,8 +78,11 @@ impl Engine {
                 }
                 rpc.reply(())
             }
-            Request::MissingSpace(rpc) => {
-                rpc.reply(api::missing_space(&cluster.registry, rpc.group).await)
+            Request::StreamCapacity(rpc) => {
+                rpc.reply(api::capacity(&cluster.env, &cluster.registry, rpc.group))
+            }
+            Request::RecallSegments(rpc) => {
+                rpc.reply(api::recall_segments(&cluster.registry, rpc.group).await)
             }
             Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
                 &cluster.registry,

@@ -9,14 +9,17 @@ use jetstream::{ApiError, StreamConfig};
 pub const AFTER_KEY: &str = "weir.archive.after";
 const NEVER: &str = "never";
 
+/// Whether a stream reads older messages while a command is applied, which cannot wait for a download.
+pub fn reads_content(config: &StreamConfig) -> bool {
+    config.allow_msg_counter
+        || config.allow_msg_schedules
+        || config.subject_delete_marker_ttl_ns > 0
+}
+
 /// Whether a stream can do without having all of its segments on the local disk.
 pub fn may_archive(config: &StreamConfig) -> bool {
-    // These features read older messages while a command is applied, and applying cannot wait for a download.
-    let reads_content = config.allow_msg_counter
-        || config.allow_msg_schedules
-        || config.subject_delete_marker_ttl_ns > 0;
     let after = config.metadata.get(AFTER_KEY).map(|text| text.trim());
-    config.storage == Storage::File && !reads_content && after != Some(NEVER)
+    config.storage == Storage::File && !reads_content(config) && after != Some(NEVER)
 }
 
 /// Refuses an invalid value of [`AFTER_KEY`], unless the stream already has it. Earlier releases stored any value.

@@ -113,6 +113,15 @@ macro_rules! rpcs {
     };
 }
 
+/// A server's space for a stream that leaves the archive.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Capacity {
+    pub uses_archive: bool,
+    pub stream_bytes: u64,
+    /// Includes what the stream has on the volume already.
+    pub available_bytes: u64,
+}
+
 rpcs! {
     /// Delivers a message of the bootstrap and join protocol.
     "formation": Formation { message: Vec<u8> } -> ();
@@ -163,9 +172,10 @@ rpcs! {
     "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Tells a stream's leader that the caller needs the space of its finished segments. Only from feature level 5.
     "shortage": ReportShortage { group: u64 } -> ();
-    /// The bytes that the callee's volume lacks for the stream's archived messages; `None` if it cannot read them all.
-    /// Servers below level 5 do not support this.
-    "missing_space": MissingSpace { group: u64 } -> Option<u64>;
+    /// The callee's space for all of a stream's messages. Releases before 0.4.0 support neither this nor the next.
+    "capacity": StreamCapacity { group: u64 } -> Capacity;
+    /// Brings the callee's archived segments back. True once it has them all on its disk.
+    "recall": RecallSegments { group: u64 } -> bool;
     /// Checks a stream's existing consumers against new limits.
     "consumer_limits": CheckConsumerLimits {
         account: String,

@@ -12,6 +12,7 @@ mod get;
 pub mod lost;
 mod own;
 mod probe;
+pub mod recall;
 mod share;
 mod space;
 mod strays;
@@ -33,7 +34,7 @@ pub use own::find_strays;
 use parking_lot::Mutex;
 pub(super) use probe::Sharing;
 pub(super) use space::note_growth;
-pub use space::{missing_bytes, note_follower_shortage, report_shortage, spare_bytes};
+pub use space::{capacity, note_follower_shortage, report_shortage, spare_bytes};
 pub(super) use strays::{note_erasure, note_unknown_erasures};
 use tokio::time::{Instant, timeout};
 
@@ -60,6 +61,8 @@ pub struct Archiving {
     inherited: AtomicU64,
     downloads: Mutex<fetch::Downloads>,
     gets: get::Gets,
+    /// When a [`recall`] was last requested or made progress. Locked before the stream's state.
+    recalled_at: Mutex<Option<Instant>>,
     erasures: Mutex<strays::Erasures>,
     shortage: Mutex<space::Shortage>,
     pub(super) sharing: Mutex<Sharing>,
@@ -100,8 +103,6 @@ struct Pass<'a> {
     owners: Owners,
     /// The age at which the stream's segments are archived, if they are.
     after: Option<Duration>,
-    /// Whether this replica needs all of its segments on disk.
-    keeps_all: bool,
     is_current: bool,
     /// The object that was most recently verified as complete.
     verified: Option<ObjectName>,
@@ -125,7 +126,6 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         memory: &mut *replica.files.archiving.memory.lock().await,
         owners,
         after,
-        keeps_all: after.is_none(),
         is_current: false,
         verified: None,
         has_more: false,
@@ -231,10 +231,15 @@ impl Pass<'_> {
         self.replica.read(|machine| read(machine.archive()))
     }
 
+    /// Whether this replica needs all of its segments on disk.
+    fn keeps_all(&self) -> bool {
+        recall::is_active(self.replica) || self.after.is_none()
+    }
+
     async fn return_segments(&mut self) -> Result<(), ArchiveError> {
         let replica = self.replica;
         for _ in 0..SEGMENTS_PER_STAGE {
-            let wants_all = self.keeps_all && spare_bytes(&replica.env) > 0;
+            let wants_all = self.keeps_all() && spare_bytes(&replica.env) > 0;
             let work = replica.read(|machine| machine.store().next_return(wants_all));
             let Some(work) = work.filter(|_| !replica.is_full()) else {
                 return Ok(());
@@ -246,7 +251,10 @@ impl Pass<'_> {
                 first,
             ) {
                 // The segment's index stays in memory until a checkpoint.
-                (Some(true), _) => self.memory.no_checkpoint_until = None,
+                (Some(true), _) => {
+                    self.memory.no_checkpoint_until = None;
+                    recall::note_progress(replica);
+                }
                 // The message could not be read, but another replica may still have it.
                 (None, Some(seq)) => {
                     return self
@@ -305,7 +313,7 @@ impl Pass<'_> {
         if done.frees_file() {
             self.memory.no_checkpoint_until = None;
         }
-        self.replica.owner.uploaded(done)
+        recall::finish_upload(self.replica, done)
     }
 
     /// Turns a message that cannot be read into `None`, so that the other segments need not wait for its repair.

@@ -276,6 +276,7 @@ async fn assemble(
         });
         let Some(object) = untried.filter(|_| is_present) else {
             if is_present && required.contains(&seq) {
+                super::lost::note_message(replica, seq);
                 return Err(
                     loss.unwrap_or_else(|| ArchiveError::Damaged(format!("of message {seq}")))
                 );

@@ -20,7 +20,7 @@ impl Pass<'_> {
                     .store()
                     .next_upload(compression(machine), before_ns, tag)
             });
-            match work.filter(|_| !self.keeps_all) {
+            match work.filter(|_| !self.keeps_all()) {
                 Some(work) => {
                     if !self.upload_own(work).await? {
                         return Ok(());

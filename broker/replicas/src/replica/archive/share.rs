@@ -230,7 +230,7 @@ impl Pass<'_> {
     async fn release(&mut self, seqs: RangeInclusive<u64>) -> Result<bool, ArchiveError> {
         // The owner of an inherited object may delete it at any time.
         let is_ours = |object: Object| self.owners.contains(object.name.owner);
-        if self.keeps_all
+        if self.keeps_all()
             || self.uncovered(seqs.clone()).is_some()
             || !self.table(|it| it.live(seqs.clone()).all(is_ours))
         {

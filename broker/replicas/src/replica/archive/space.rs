@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use jetstream::StreamMachine;
 use messages::Place;
 use tokio::time::{Instant, sleep};
 
-use super::SEGMENTS_PER_STAGE;
+use super::{SEGMENTS_PER_STAGE, recall};
 use crate::archive::may_archive;
 use crate::env::Env;
 use crate::level::Level;
@@ -49,17 +50,32 @@ pub fn spare_bytes(env: &Env) -> u64 {
     })
 }
 
-/// The space that this server lacks for the archived messages of `replica`. Those of its `other` replicas that are
-/// returning from the archive count too.
-pub fn missing_bytes<'a>(replica: &Replica, others: impl Iterator<Item = &'a Replica>) -> u64 {
-    let archived =
-        |it: &Replica| it.read(|machine| machine.store().archived().0.min(machine.store().bytes()));
-    let returning = others.filter(|it| !may_archive(&it.assignment.read().config));
-    match archived(replica) {
-        0 => 0,
-        own => {
-            (own + returning.map(archived).sum::<u64>()).saturating_sub(spare_bytes(&replica.env))
-        }
+/// Whether any replica may still depend on an object, as far as this one knows.
+pub(super) fn uses_archive(machine: &StreamMachine) -> bool {
+    let table = machine.archive();
+    table.newest().next().is_some()
+        || table.retired().next().is_some()
+        || !machine.store().objects().is_empty()
+}
+
+/// This server's space for a stream, of which it may have a `replica`. The `others` that are returning from the
+/// archive come first.
+pub fn capacity<'a>(
+    env: &Env,
+    replica: Option<&Replica>,
+    others: impl Iterator<Item = &'a Replica>,
+) -> rpc::Capacity {
+    let archived = |it: &StreamMachine| it.store().archived().0.min(it.store().bytes());
+    let returning =
+        others.filter(|it| recall::is_active(it) || !may_archive(&it.assignment.read().config));
+    let sizes = |it: &StreamMachine| (uses_archive(it), it.store().bytes(), archived(it));
+    let (uses_archive, stream_bytes, archived_bytes) =
+        replica.map(|it| it.read(sizes)).unwrap_or_default();
+    let spare = spare_bytes(env).saturating_sub(returning.map(|it| it.read(archived)).sum());
+    rpc::Capacity {
+        uses_archive,
+        stream_bytes,
+        available_bytes: spare.saturating_add(stream_bytes - archived_bytes),
     }
 }
 

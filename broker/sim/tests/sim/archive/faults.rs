@@ -177,26 +177,59 @@ fn an_approved_loss_waits_for_an_offline_replica() {
 }
 
 #[test]
-fn a_stream_leaves_the_archive_only_if_it_is_readable() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
-        let mut scheduled = config(3, "2s");
-        scheduled["allow_msg_schedules"] = true.into();
-        let archive = cluster.world.archive.clone();
-        let (name, content) = archive.objects().pop_first().expect("there are some");
-        for fault in [Some(Fault::Refused(5)), Some(Fault::Hang), None] {
+fn no_fault_of_the_archive_stops_a_stream_that_gets_delete_markers() {
+    // Without a fault of the requests, an object is corrupt.
+    for (fault, after) in [
+        (Some(Fault::Refused(5)), "never"),
+        (Some(Fault::Hang), "2s"),
+        (None, "2s"),
+    ] {
+        play(plan(), Level::NEWEST, 3, async |cluster| {
+            let archive = cluster.world.archive.clone();
             archive.set_fault(fault.map(|it| (Operation::Get, it)));
             if fault.is_none() {
-                archive.edit(|all| all.remove(&name));
+                let (name, content) = archive.objects().pop_first().expect("there are some");
+                archive.edit(|all| all.insert(name, content.slice(1..)));
             }
-            let answer = ask(&mut client(cluster, "admin"), "STREAM.UPDATE.S", &scheduled).await;
+            let (mut admin, mut marked) = (client(cluster, "updater"), config(3, after));
+            perform(&mut admin, "STREAM.UPDATE.S", &marked).await;
+            marked["subject_delete_marker_ttl"] = 3_600_000_000_000_u64.into();
+            let answer = ask(&mut admin, "STREAM.UPDATE.S", &marked).await;
             assert_eq!(answer["error"]["err_code"], 10051, "{fault:?}: {answer}");
-        }
-        archive.edit(|all| all.insert(name, content));
-        until("nothing is lost", || {
-            losses(cluster).is_empty().then_some(())
-        })
-        .await;
-        request(cluster, "STREAM.UPDATE.S", scheduled).await;
+            publish(cluster, MESSAGES + 1..=MESSAGES + 1).await;
+
+            archive.set_fault(None);
+            if fault.is_none() {
+                let (.., approval) = until("the loss is reported", || losses(cluster).pop()).await;
+                approve(cluster, &approval);
+            }
+            until_all_in(cluster, Place::Disk, 3).await;
+            archive.set_fault(Some((Operation::Get, Fault::Refused(5))));
+            marked["max_age"] = 1_000_000_000.into();
+            marked["duplicate_window"] = 1_000_000_000.into();
+            sleep(Duration::from_secs(2)).await;
+            let info = perform(&mut admin, "STREAM.UPDATE.S", &marked).await;
+            assert_eq!(info["state"]["last_seq"], MESSAGES + 1 + 7);
+            cluster.power_failure().await;
+            cluster.heal().await;
+            until_serving(cluster, "S").await;
+            store(&mut client(cluster, "late"), Outgoing::new("s.0", "x")).await;
+        });
+    }
+}
+
+#[test]
+fn only_a_stream_with_archived_messages_needs_all_replicas_to_leave_the_archive() {
+    play(plan(), Level::NEWEST, 3, async |cluster| {
+        let mut other = json!({"name": "T", "num_replicas": 3});
+        request(cluster, "STREAM.CREATE.T", other.clone()).await;
+        cluster.crash(follower(cluster)).await;
+        sleep(Duration::from_secs(15)).await;
+        let mut admin = client(cluster, "updater");
+        let answer = ask(&mut admin, "STREAM.UPDATE.S", &config(3, "never")).await;
+        assert_eq!(answer["error"]["err_code"], 10051, "{answer}");
+        other["allow_msg_schedules"] = true.into();
+        perform(&mut admin, "STREAM.UPDATE.T", &other).await;
     });
 }
 

@@ -160,3 +160,16 @@ fn an_update_is_refused_if_one_follower_lacks_space() {
         assert_eq!(answer["error"]["err_code"], NO_SPACE, "{answer}");
     });
 }
+
+#[test]
+fn an_update_is_refused_if_a_replica_that_it_adds_lacks_space() {
+    play(&plan(), 1, VOLUME_BYTES / PAYLOAD_BYTES, async |cluster| {
+        let leader = cluster.leader_of("S").expect("there is one");
+        cluster.brokers[&leader].fs.set_capacity_bytes(None);
+        let changes = json!({"allow_msg_schedules": true, "num_replicas": 3});
+        let config = changed(cluster, changes).await;
+        let answer = ask(&mut client(cluster, "admin"), "STREAM.UPDATE.S", &config).await;
+        assert_eq!(answer["error"]["err_code"], NO_SPACE, "{answer}");
+        update(cluster, json!({"allow_msg_schedules": true})).await;
+    });
+}
