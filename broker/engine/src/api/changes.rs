@@ -272,6 +272,7 @@ impl StreamChanges {
             let work = Preparation {
                 group: old.group,
                 nodes: old.holders().chain(replicas.iter().copied()).collect(),
+                holders: old.holders().count(),
                 needs_recall: reads_content(&config),
             };
             if prepared != Some(&work) {

@@ -23,6 +23,8 @@ pub(super) struct Preparation {
     pub group: u64,
     /// The servers that have a replica before or after the update.
     pub nodes: BTreeSet<NodeId>,
+    /// How many of them have one before.
+    pub holders: usize,
     pub needs_recall: bool,
 }
 
@@ -89,7 +91,8 @@ impl Preparation {
                 ..error
             });
         }
-        if capacities.len() < self.nodes.len() {
+        let open = capacities.iter().filter(|it| it.has_replica).count();
+        if open < self.holders || capacities.len() < self.nodes.len() {
             return Err(ApiError::stream_general_error(explain(
                 "a replica does not respond; start, upgrade or remove its server",
             )));

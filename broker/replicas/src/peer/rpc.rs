@@ -116,6 +116,7 @@ macro_rules! rpcs {
 /// A server's space for a stream that leaves the archive.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Capacity {
+    pub has_replica: bool,
     pub uses_archive: bool,
     pub stream_bytes: u64,
     /// Includes what the stream has on the volume already.

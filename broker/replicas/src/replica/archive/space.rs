@@ -73,6 +73,7 @@ pub fn capacity<'a>(
         replica.map(|it| it.read(sizes)).unwrap_or_default();
     let spare = spare_bytes(env).saturating_sub(returning.map(|it| it.read(archived)).sum());
     rpc::Capacity {
+        has_replica: replica.is_some(),
         uses_archive,
         stream_bytes,
         available_bytes: spare.saturating_add(stream_bytes - archived_bytes),
