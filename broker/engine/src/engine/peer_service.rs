@@ -154,6 +154,10 @@ impl Engine {
                 Some(local) => repair::copy(&local.replica, rpc.seq).await,
                 None => None,
             }),
+            Request::LacksMessage(rpc) => rpc.reply(match local(rpc.group) {
+                Some(local) => local.replica.lacks_message(rpc.seq).await,
+                None => false,
+            }),
             Request::ArchiveReadIndex(rpc) => rpc.reply(match local(rpc.group) {
                 Some(local) => archive::confirmed_index(&local.replica).await,
                 None => None,

@@ -235,6 +235,8 @@ rpcs! {
     "release": ReleaseReplica { group: u64 } -> Option<Release>;
     /// A stored message, to repair a corrupt copy.
     "message": FetchMessage { group: u64, seq: u64 } -> Option<MessageCopy>;
+    /// Whether the callee's replica is open and certain that it lacks a message. Only from feature level 5.
+    "lacks_message": LacksMessage { group: u64, seq: u64 } -> bool;
     /// The log index that a follower must apply before it acts on the stream's archive; `None` unless the callee is its
     /// leader. Only from feature level 4.
     "archive_index": ArchiveReadIndex { group: u64 } -> Option<u64>;

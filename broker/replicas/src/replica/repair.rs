@@ -136,17 +136,17 @@ async fn search(replica: &Replica, seq: u64) -> Result<Option<StoredMessage>, Ma
     }
 }
 
-/// Whether every other replica replies that it cannot read a message.
+/// Whether every other replica confirms that it lacks a message.
 pub(super) async fn is_lost_elsewhere(replica: &Replica, seq: u64) -> bool {
     let (group, holders) = {
         let assignment = replica.assignment.read();
         (assignment.group, Vec::from_iter(assignment.holders()))
     };
-    let (env, query) = (&replica.env, rpc::FetchMessage { group, seq });
+    let (env, query) = (&replica.env, rpc::LacksMessage { group, seq });
     for node in holders {
         if node != env.node() {
             let reply = rpc::call(&*env.peers, node, &query, RESPONSE_TIMEOUT).await;
-            if !matches!(reply, Some(None)) {
+            if reply != Some(true) {
                 return false;
             }
         }

@@ -112,6 +112,16 @@ impl Replica {
         Ok(self.read_messages(read).await?)
     }
 
+    /// Whether a message is absent, corrupt or in a lost object. An error that may pass does not count.
+    pub async fn lacks_message(&self, seq: u64) -> bool {
+        match self.message(seq).await {
+            Err(messages::Error::Archived { .. }) => {
+                fetch(self, seq).await.is_err_and(|it| it.is_loss())
+            }
+            read => matches!(read, Ok(None) | Err(messages::Error::Damaged { .. })),
+        }
+    }
+
     /// Reads a message for another replica that has lost its own copy.
     pub(crate) async fn copy_for_replica(&self, seq: u64) -> Option<StoredMessage> {
         match self.message(seq).await {

@@ -162,7 +162,16 @@ fn an_approved_loss_waits_for_an_offline_replica() {
         let info = ask(&mut client(cluster, "admin"), "STREAM.INFO.S", &json!({})).await;
         assert_eq!(info["state"]["messages"], MESSAGES);
 
+        // Nor does a replica that cannot reach its archive confirm the loss.
+        let failing = archive.connect();
+        failing.set_fault(Some((Operation::Get, Fault::Refused(5))));
+        cluster.broker(away).expect("it exists").archive = failing.clone();
         cluster.start(away);
+        sleep(Duration::from_secs(10)).await;
+        let info = ask(&mut client(cluster, "admin"), "STREAM.INFO.S", &json!({})).await;
+        assert_eq!(info["state"]["messages"], MESSAGES);
+
+        failing.set_fault(None);
         until("all three have removed the messages", || {
             let locals = cluster
                 .engines_at(0)
