@@ -16,8 +16,10 @@ mod refusal;
 mod slots;
 
 pub use descriptors::reserved_descriptors;
-pub use pool::{Evictable, Holding, Pool, Pressure, Priority, Purpose, Registration, Share};
-pub use queue::{Drain, QUEUE_FLOOR_BYTES, Queue, STALL, Ticket};
+pub use pool::{
+    Evictable, Holding, Pool, Pressure, Priority, Purpose, QUEUE_FLOOR_BYTES, Registration, Share,
+};
+pub use queue::{Drain, Queue, STALL, Ticket};
 pub use rate::{Cost, Limiter, Rates};
 pub use refusal::Reason;
 pub use slots::{Lease, Slots};

@@ -18,13 +18,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::queue::QUEUE_FLOOR_BYTES;
-use crate::refusal::{Count, Reason};
+use crate::refusal::Reason;
 
 mod backlogs;
+mod refusals;
 
 pub use backlogs::{Evictable, Registration};
 
+/// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
+pub const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 /// See [`Pool::used_for_state`]. A checkpoint takes up to a segment's size for a moment.
 const CHECKPOINT_BYTES: u64 = 10 << 20;
 
@@ -217,7 +219,7 @@ pub struct Share {
     congested_at: AtomicU64,
     state_quota: AtomicU64,
     paused_us: AtomicU64,
-    pub(crate) refusals: Mutex<BTreeMap<Reason, Count>>,
+    refusals: Mutex<BTreeMap<Reason, refusals::Count>>,
 }
 
 impl Share {

@@ -5,10 +5,8 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use crate::pool::{Holding, Purpose, Share};
+use crate::pool::{Holding, Purpose, QUEUE_FLOOR_BYTES, Share};
 
-/// A queue below this size always takes another entry, so that one full queue does not stop the others of its account.
-pub const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 /// No sender waits longer than this for a queue that shows no progress.
 pub const STALL: Duration = Duration::from_millis(STALL_MS);
 const STALL_MS: u64 = 2000;

@@ -1,6 +1,6 @@
 //! Holds publishers back while the server at the other end of a link has paused one of its subscriptions.
 //!
-//! A pause lapses unless that server renews it, so that a frozen or unreachable server blocks nobody.
+//! A pause lapses unless that server renews it, so that a frozen or unreachable server blocks no publisher.
 
 use std::{collections::HashMap, sync::Arc, time::Instant};
 
