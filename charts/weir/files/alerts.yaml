@@ -400,6 +400,14 @@ groups:
           summary: The Weir operator has no leader
           description: Brokers keep serving, but resources are not reconciled. Check the operator's pods and logs.
           runbook_url: docs/on-call/troubleshooting.md#weiroperatorabsent
+      - alert: WeirNamespaceUnreconciled
+        expr: max by (watched_namespace, cause) (weir_operator_namespace_unreconciled) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The Weir operator does not reconcile namespace {{ $labels.watched_namespace }}
+          description: The namespace is {{ $labels.cause }}. Run helm upgrade to restore its Role, or remove it from watchNamespaces.
+          runbook_url: docs/on-call/troubleshooting.md#weirnamespaceunreconciled
       - alert: WeirBackupOverdue
         expr: time() > max by (backup_namespace, scheduled_backup) (weir_operator_backup_overdue_timestamp_seconds)
         for: 15m

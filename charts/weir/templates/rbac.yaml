@@ -111,6 +111,7 @@ subjects:
 ---
 # Read-only access to cluster-scoped resources: node labels provide server tags and zones, StorageClasses show whether volume
 # expansion is allowed, and the UID of the kube-system namespace is the default installation ID.
+# A watched namespace is read to learn whether it was deleted.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -129,7 +130,7 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [namespaces]
-    resourceNames: [kube-system]
+    resourceNames: [kube-system{{ range .Values.watchNamespaces }}, {{ quote . }}{{ end }}]
     verbs: [get]
   # The public keys of ServiceAccount tokens, for a Cluster's tokenLogin.
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]

@@ -155,6 +155,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirOperatorAbsent"}', value: 1}
           - {labels: '{alertname="WeirReconciliationsFail", kind="Stream"}', value: 1}
+  - name: a namespace that stays unreadable
+    interval: 1m
+    input_series:
+      - {series: 'weir_operator_namespace_unreconciled{watched_namespace="shop", cause="unreadable"}', values: "1x10"}
+      - {series: 'weir_operator_namespace_unreconciled{watched_namespace="lab", cause="unreadable"}', values: "1x2 stale"}
+    promql_expr_test:
+      - expr: 'count by (watched_namespace) (ALERTS{alertstate="firing", alertname="WeirNamespaceUnreconciled"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{watched_namespace="shop"}', value: 1}
   - name: resources that stay Stalled
     interval: 1m
     input_series:

@@ -12,7 +12,7 @@ use prometheus::{
 /// The histogram buckets, in seconds. A reconciliation makes a few requests to brokers and to the API server.
 const DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 15.0, 60.0];
 
-/// All metrics. Each Bridge and Cluster has one series and each ScheduledBackup four. Stalled resources have one for each kind,
+/// All metrics. Each Bridge, Cluster and unreadable namespace has one series and each ScheduledBackup four. Stalled resources have one for each kind,
 /// namespace and reason. The number of the others is fixed.
 pub struct Metrics {
     registry: Registry,
@@ -23,6 +23,7 @@ pub struct Metrics {
     /// The number of reconciliations in progress, by start time.
     running: Mutex<BTreeMap<Instant, usize>>,
     stalled: IntGaugeVec,
+    unreconciled: IntGaugeVec,
     requests: IntCounterVec,
     watch_errors: IntCounterVec,
     bridges: IntGaugeVec,
@@ -131,6 +132,8 @@ impl Metrics {
             &["bridge"],
         )?;
         registry.register(Box::new(bridges.clone()))?;
+        let unreconciled = namespace_gauge()?;
+        registry.register(Box::new(unreconciled.clone()))?;
         let clusters = cluster_gauge()?;
         registry.register(Box::new(clusters.clone()))?;
         let backups = backup_gauges()?;
@@ -149,6 +152,7 @@ impl Metrics {
             longest,
             running: Mutex::default(),
             stalled,
+            unreconciled,
             requests,
             watch_errors,
             bridges,
@@ -203,6 +207,16 @@ impl Metrics {
         }
     }
 
+    pub fn set_unreconciled(&self, namespace_and_cause: [&str; 2], applies: bool) {
+        match applies {
+            true => self
+                .unreconciled
+                .with_label_values(&namespace_and_cause)
+                .set(1),
+            false => drop(self.unreconciled.remove_label_values(&namespace_and_cause)),
+        }
+    }
+
     pub fn watch_failed(&self, kind: &str) {
         self.watch_errors.with_label_values(&[kind]).inc();
     }
@@ -233,6 +247,17 @@ impl Metrics {
         TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
         Ok(text)
     }
+}
+
+fn namespace_gauge() -> prometheus::Result<IntGaugeVec> {
+    let unreconciled = IntGaugeVec::new(
+        Opts::new(
+            "weir_operator_namespace_unreconciled",
+            "1 for a watched namespace that is deleted or unreadable; absent otherwise",
+        ),
+        &["watched_namespace", "cause"],
+    )?;
+    Ok(unreconciled)
 }
 
 fn cluster_gauge() -> prometheus::Result<IntGaugeVec> {

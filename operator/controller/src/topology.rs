@@ -7,12 +7,12 @@
 
 mod bridges;
 pub(crate) mod clusters;
+mod coverage;
 mod enforcement;
 mod kinds;
 mod lending;
 mod object;
 mod placement;
-mod reading;
 mod sites;
 mod tenancy;
 #[cfg(test)]
@@ -41,8 +41,8 @@ use crate::context::{Context, MANAGER};
 use crate::drive::drive;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
+use coverage::Coverage;
 use kinds::Topological;
-use reading::Unread;
 use sites::Sites;
 use triggers::{Dependent, Feed};
 use watches::Controllers;
@@ -80,14 +80,17 @@ impl Topology {
 
 /// The controllers of all kinds. Each runs until `stop`.
 pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
-    let (feed, unread) = (Feed::default(), Unread::default());
-    let accounts = watches::controllers::<Account>(context, &feed);
-    let users = with_secrets(context, watches::controllers::<User>(context, &feed));
-    let streams = watches::controllers::<Stream>(context, &feed);
-    let kv_buckets = watches::controllers::<KVBucket>(context, &feed);
-    let object_stores = watches::controllers::<ObjectStore>(context, &feed);
-    let consumers = watches::controllers::<Consumer>(context, &feed);
-    let (clusters, mut all) = watches::clusters(context, stop, &feed, &unread);
+    let (feed, coverage) = (Feed::default(), Coverage::default());
+    let accounts = watches::controllers::<Account>(context, &feed, &coverage);
+    let users = with_secrets(
+        context,
+        watches::controllers::<User>(context, &feed, &coverage),
+    );
+    let streams = watches::controllers::<Stream>(context, &feed, &coverage);
+    let kv_buckets = watches::controllers::<KVBucket>(context, &feed, &coverage);
+    let object_stores = watches::controllers::<ObjectStore>(context, &feed, &coverage);
+    let consumers = watches::controllers::<Consumer>(context, &feed, &coverage);
+    let (clusters, mut all) = watches::clusters(context, stop, &feed, &coverage);
     let world = World {
         accounts: stores(&accounts),
         users: stores(&users),
@@ -97,7 +100,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
         consumers: stores(&consumers),
         clusters,
         namespaces: context.namespaces().to_vec(),
-        unread,
+        coverage,
     };
     let topology = &Arc::new(Topology {
         feed,
@@ -136,11 +139,10 @@ fn start<K: Dependent>(
     let start = |controller: Controller<_>| {
         let store = controller.store();
         let [for_triggers, for_groups, for_work] = [(); 3].map(|()| Arc::clone(topology));
-        let dependents = triggers::matching(
-            topology.feed.subscribe(),
-            store.clone(),
-            move |object, changes| triggers::is_affected(&for_triggers.world, object, changes),
-        );
+        let dependents =
+            triggers::matching(topology.feed.subscribe(), store, move |object, changes| {
+                triggers::is_affected(&for_triggers.world, object, changes)
+            });
         let driven = drive(
             controller.reconcile_on(dependents),
             Arc::clone(&topology.context),
@@ -148,7 +150,7 @@ fn start<K: Dependent>(
             move |object: &K| for_groups.world.group_of(object).unwrap_or_default(),
             move |object, _| object::reconcile(Arc::clone(&for_work), object),
         );
-        topology.world.unread.count(store, driven.boxed())
+        driven.boxed()
     };
     controllers.into_iter().map(start).collect()
 }

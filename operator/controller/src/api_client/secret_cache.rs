@@ -74,8 +74,10 @@ impl SecretCache {
             }
             Event::Init => {
                 let mut state = self.0.lock();
-                state.watched.remove(&scope);
-                state.clear();
+                // A namespace whose watch keeps failing has no entries, and must not evict those of the others.
+                if state.watched.remove(&scope) {
+                    state.clear();
+                }
             }
             Event::InitApply(_) => {}
             Event::InitDone => drop(self.0.lock().watched.insert(scope)),

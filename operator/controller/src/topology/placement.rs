@@ -180,6 +180,16 @@ impl Placement<'_> {
             Some(id) if self.topology.world.has(&id) => {
                 format!("{id} cannot be parsed; correct it")
             }
+            Some(id)
+                if !self
+                    .topology
+                    .world
+                    .coverage
+                    .covers(&id.namespace, id.kind.as_str())
+                    && !(self.resource.is_deleted() && self.resource.kind() == Kind::User) =>
+            {
+                format!("the operator cannot read {id}; restore its Role in that namespace")
+            }
             _ if self.resource.is_deleted() => {
                 return Obstacle::Gone(
                     "its Account or Stream is gone, and its Cluster is unknown, gone or does not allow it",

@@ -1,19 +1,20 @@
 //! Fills the stores of the `World`, and publishes the changes that affect other objects.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube::api::DynamicObject;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{self, Store};
-use kube::runtime::watcher::{Config, Event, watcher};
+use kube::runtime::watcher::Event;
 use kube::runtime::{Controller, WatchStreamExt};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::Value;
 
 use super::clusters::{self, ClusterView};
-use super::reading::Unread;
+use super::coverage::Coverage;
 use super::triggers::{Change, Dependent, Feed};
 use crate::context::Context;
 use crate::stop::Stop;
@@ -21,11 +22,16 @@ use crate::stop::Stop;
 /// The controllers of a kind, one for each watched namespace.
 pub type Controllers<K> = Vec<Controller<DeserializeGuard<K>>>;
 
-pub fn controllers<K: Dependent>(context: &Context, feed: &Feed) -> Controllers<K> {
+pub fn controllers<K: Dependent>(
+    context: &Arc<Context>,
+    feed: &Feed,
+    coverage: &Coverage,
+) -> Controllers<K> {
     let controller = |api: Api<DeserializeGuard<K>>| {
         let (store, writer) = reflector::store();
         let (feed, mut seen) = (feed.clone(), Seen::default());
-        let objects = watcher(api, Config::default())
+        let objects = coverage
+            .watch(context, api, K::KIND.as_str())
             // Managed fields would take most of the store's memory.
             .modify(|object| object.meta_mut().managed_fields = None)
             .reflect(writer)
@@ -44,17 +50,18 @@ pub fn controllers<K: Dependent>(context: &Context, feed: &Feed) -> Controllers<
 
 /// The stores of Clusters, and the futures that fill them.
 pub fn clusters(
-    context: &Context,
+    context: &Arc<Context>,
     stop: &Stop,
     feed: &Feed,
-    unread: &Unread,
+    coverage: &Coverage,
 ) -> (Vec<Store<DynamicObject>>, Vec<BoxFuture<'static, ()>>) {
     let resource = ClusterView::resource();
     let watch = |api: Api<DynamicObject>| {
         let writer = reflector::store::Writer::new(resource.clone());
         let store = writer.as_reader();
         let (feed, mut seen) = (feed.clone(), Seen::default());
-        let watching = watcher(api, Config::default())
+        let watching = coverage
+            .watch(context, api, "Cluster")
             .default_backoff()
             .reflect(writer)
             .take_until(stop.clone().wait())
@@ -71,7 +78,7 @@ pub fn clusters(
                 }
                 ready(())
             });
-        (store.clone(), unread.count(store, watching.boxed()))
+        (store, watching.boxed())
     };
     context.watched_as(&resource).into_iter().map(watch).unzip()
 }

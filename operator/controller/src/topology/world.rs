@@ -11,8 +11,8 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use reconcile::{Lookup, Selection, account_id};
 
 use super::clusters::ClusterView;
+use super::coverage::Coverage;
 use super::kinds::{Parent, Topological};
-use super::reading::Unread;
 
 /// A store of objects, including those that cannot be parsed.
 pub type Guarded<K> = Store<DeserializeGuard<K>>;
@@ -29,7 +29,7 @@ pub struct World {
     pub clusters: Vec<Store<super::clusters::ClusterObject>>,
     /// The watched namespaces. Empty means all.
     pub namespaces: Vec<String>,
-    pub unread: Unread,
+    pub coverage: Coverage,
 }
 
 /// Why an Account's Cluster cannot be determined.
@@ -50,12 +50,16 @@ pub enum NoCluster {
     None { namespace: String },
     #[error("namespace {namespace} has several Clusters; set clusterRef to choose one")]
     Several { namespace: String },
+    #[error(
+        "the operator cannot read the Clusters of namespace {namespace}; restore its Role there"
+    )]
+    Unreadable { namespace: String },
 }
 
 impl World {
-    /// Waits until every store has seen all objects once.
+    /// Waits until every store has seen all objects once, or has failed to list them.
     pub async fn ready(&self) {
-        self.unread.none().await;
+        self.coverage.settled().await;
     }
 
     /// The cluster whose brokers serve an account.
@@ -84,6 +88,9 @@ impl World {
         match found.into_iter().next() {
             Some(cluster) if is_one_chosen => Ok(cluster),
             Some(_) => Err(NoCluster::Several { namespace }),
+            None if !self.coverage.covers(&namespace, "Cluster") => {
+                Err(NoCluster::Unreadable { namespace })
+            }
             None => Err(NoCluster::None { namespace }),
         }
     }
@@ -99,6 +106,9 @@ impl World {
                 name,
                 of,
             }),
+            None if !self.coverage.covers(&namespace, "Cluster") => {
+                Err(NoCluster::Unreadable { namespace })
+            }
             None => Err(NoCluster::NotFound { namespace, name }),
         }
     }
@@ -271,6 +281,6 @@ impl Lookup for World {
 
     fn is_gone(&self, id: &ResourceId) -> bool {
         let is_watched = self.namespaces.is_empty() || self.namespaces.contains(&id.namespace);
-        is_watched && !self.has(id)
+        is_watched && self.coverage.covers(&id.namespace, id.kind.as_str()) && !self.has(id)
     }
 }

@@ -67,6 +67,8 @@ pub(super) fn review_user(
         Some(account) => {
             (has_name || account.public_key().is_some()) && account.allows(&id.namespace)
         }
+        // An Account that cannot be read or parsed may well be the same one.
+        None if resources.find(&named).is_none() && !resources.is_gone(&named) => true,
         // A retained account keeps its Users.
         None => has_name && resources.find(&named).is_none(),
     };
