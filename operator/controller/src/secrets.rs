@@ -58,6 +58,10 @@ impl Secrets {
             let secret = names::keys_secret(&self.cluster_name);
             place(&self.cluster_namespace, secret, key)
         };
+        let with_ledger = |account: &str, key| {
+            let secret = format!("{}-ledger-{}", self.cluster_name, account.to_lowercase());
+            place(&self.cluster_namespace, secret, key)
+        };
         match entry {
             Entry::OperatorSeed => of_cluster(OPERATOR_KEY),
             Entry::SystemAccountSeed => of_cluster(SYSTEM_KEY),
@@ -70,10 +74,9 @@ impl Secrets {
             Entry::AccountToken { namespace, name } => {
                 place(namespace, format!("{name}-account"), TOKEN_KEY)
             }
-            Entry::Ledger { account } => {
-                let secret = format!("{}-ledger-{}", self.cluster_name, account.to_lowercase());
-                place(&self.cluster_namespace, secret, LEDGER_KEY)
-            }
+            Entry::Ledger { account } => with_ledger(account, LEDGER_KEY),
+            Entry::SeedCopy { account } => with_ledger(account, ACCOUNT_KEY),
+            Entry::SigningCopy { account } => with_ledger(account, SIGNING_KEYS),
             // The default location, which a User's `secretTemplate` can change.
             Entry::UserCreds { namespace, name } | Entry::UserToken { namespace, name } => place(
                 namespace,

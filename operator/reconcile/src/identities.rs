@@ -6,6 +6,7 @@ mod authorization;
 mod claims;
 mod deletion_login;
 pub(crate) mod enforce;
+mod escrow;
 mod former;
 mod imports;
 mod ledger;

@@ -29,6 +29,10 @@ pub enum Entry {
     AccountToken { namespace: String, name: String },
     /// The credentials issued and revoked in the account of this public key. Stored with the cluster's keys.
     Ledger { account: String },
+    /// A copy of [`Entry::AccountSeed`], by the account's public key. Stored with the ledger.
+    SeedCopy { account: String },
+    /// A copy of [`Entry::SigningSeeds`], stored likewise.
+    SigningCopy { account: String },
     /// A user's credentials file, with its seed and JWT.
     UserCreds { namespace: String, name: String },
     /// A user's JWT alone, for clients that have their own seed or need none.
@@ -111,6 +115,8 @@ impl fmt::Display for Entry {
             } => write!(f, "given/{namespace}/{name}/{key}"),
             Entry::AccountToken { namespace, name } => write!(f, "accounts/{namespace}/{name}.jwt"),
             Entry::Ledger { account } => write!(f, "ledgers/{account}.json"),
+            Entry::SeedCopy { account } => write!(f, "ledgers/{account}.nk"),
+            Entry::SigningCopy { account } => write!(f, "ledgers/{account}.signing.nk"),
             Entry::UserCreds { namespace, name } => write!(f, "users/{namespace}/{name}.creds"),
             Entry::UserToken { namespace, name } => write!(f, "users/{namespace}/{name}.jwt"),
         }

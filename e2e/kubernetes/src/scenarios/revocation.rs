@@ -69,19 +69,27 @@ async fn rotated_and_narrowed(tenant: &Tenant<'_>) -> anyhow::Result<()> {
 
 async fn seed_missing(tenant: &Tenant<'_>) -> anyhow::Result<()> {
     let old = tenant.user("web", "shop").await?;
-    let seed = r#"--template={{index .data "account.nk" | base64decode}}"#;
-    let seed = tenant
-        .kubectl(&["get", "secret", "shop-account", seed])
-        .await?;
+    let read = [
+        "get",
+        "secret",
+        "shop-account",
+        r#"--template={{index .data "account.nk"}}"#,
+    ];
+    let seed = tenant.kubectl(&read).await?;
     tenant
         .kubectl(&["delete", "secret", "shop-account"])
         .await?;
     tenant.delete(USER, "web").await?;
     old.revoked("a deletion without the account's seed").await;
-    let seed = format!("--from-literal=account.nk={seed}");
-    tenant
-        .kubectl(&["create", "secret", "generic", "shop-account", &seed])
+    let accounts = tenant.objects(ACCOUNT);
+    accounts
+        .patch("shop", json!({"spec": {"description": "reconciled again"}}))
         .await?;
+    accounts.ready(SOON, "shop").await;
+    ensure!(
+        tenant.kubectl(&read).await? == seed,
+        "the seed was not restored"
+    );
     Ok(())
 }
 

@@ -143,7 +143,7 @@ pub async fn collect(
         // The Cluster's keys come last, because the Cluster starts as soon as they are restored.
         desired.push((names::keys_secret(name), Role::ClusterKeys));
     }
-    for (name, _) in &desired {
+    for (name, role) in &desired {
         let secret = match ours.get(name) {
             Some(secret) => Some(secret.clone()),
             None => secrets.get_opt(name).await?,
@@ -159,6 +159,10 @@ pub async fn collect(
             labels: secret.metadata.labels,
             ..ObjectMeta::default()
         };
+        if let (Role::Ledger(_), Some(data)) = (role, &mut secret.data) {
+            // The copies of tenants' keys stay out of the Cluster's backup.
+            data.retain(|entry, _| entry == LEDGER_KEY);
+        }
         secret.labels_mut().remove(names::PROTECTED_LABEL);
         secret.labels_mut().remove(names::PROTECTED_BY_LABEL);
         bundle.insert(format!("secrets/{name}.json"), json!(secret).to_string());

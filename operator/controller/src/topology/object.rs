@@ -9,13 +9,11 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::events::EventType;
-use reconcile::{
-    Entry, KeyStore, LOCATION_ANNOTATION, Location, Obstacle, Outcome, Status, blocked_outcome,
-};
+use reconcile::{LOCATION_ANNOTATION, Location, Obstacle, Outcome, Status, blocked_outcome};
 use serde_json::{Value, json};
 
 use super::kinds::Topological;
-use super::placement::{CLUSTER_GONE, Placement, Site};
+use super::placement::{Placement, Site};
 use super::tenancy::Tenancy;
 use super::writing;
 use super::{Topology, users};
@@ -189,39 +187,16 @@ impl<K: Topological> Reconciliation<'_, K> {
                 {
                     return Ok(pending);
                 }
-                // The seed of an account that stays on running brokers is the only way to adopt it again.
-                if obstacle == CLUSTER_GONE
-                    || matches!((&obstacle, K::KIND), (Obstacle::Gone(_), Kind::User))
-                {
-                    self.forget_keys().await?;
+                // An Account's seed stays, because it is the key to the data that was not deleted.
+                if let (Obstacle::Gone(_), Resource::User(user)) = (&obstacle, &self.resource) {
+                    let secrets = Secrets::new(self.topology.context.client.clone(), "", "");
+                    let secret = secrets.of_user(user, &ConnectionDetails::default()).await?;
+                    secret.remove_all().await.map_err(Error::NotYet)?;
                 }
                 blocked_outcome(&self.resource, obstacle, &self.topology.context.environment)
             }
         };
         Ok(outcome)
-    }
-
-    /// Removes the keys of a resource whose brokers are gone.
-    async fn forget_keys(&self) -> Result<(), Error> {
-        let secrets = Secrets::new(self.topology.context.client.clone(), "", "");
-        let removed = match &self.resource {
-            Resource::User(user) => {
-                let secret = secrets.of_user(user, &ConnectionDetails::default()).await?;
-                secret.remove_all().await
-            }
-            // A user-provided seed is never removed, whatever its Secret is called.
-            Resource::Account(account) if account.spec.key_secret_ref.is_none() => {
-                let ResourceId {
-                    namespace, name, ..
-                } = self.resource.id();
-                let removed = secrets
-                    .remove(&Entry::AccountSeed { namespace, name })
-                    .await;
-                removed.map_err(|error| error.to_string())
-            }
-            _ => Ok(()),
-        };
-        removed.map_err(Error::NotYet)
     }
 
     /// Writes the status and emits Events, if anything has changed.

@@ -10,7 +10,7 @@ use super::clusters::ClusterView;
 use super::sites::{ClusterSite, ExternalSite};
 use super::world::{NoCluster, is_known};
 
-pub const CLUSTER_GONE: Obstacle =
+const CLUSTER_GONE: Obstacle =
     Obstacle::Gone("its Cluster is gone; retained volumes still hold the data");
 
 pub enum Site {

@@ -13,7 +13,7 @@ use super::claims::{differences, hash};
 use super::imports::{Applicant, Decision, decide};
 use super::ledger::Ledger;
 use super::signing::Ring;
-use super::{Error, Registry, access, authorization, quota, retained, signing, usage};
+use super::{Error, Registry, access, authorization, escrow, quota, retained, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
 use crate::broker::{Caller, own_user};
 use crate::dereference::AccountPlace;
@@ -126,6 +126,7 @@ async fn try_reconcile(
         registry.now_s(),
     );
     registry.commit(&mut open).await?;
+    escrow::deposit(registry, &desired.place, &open).await?;
     let is_suspended = access::is_suspended(registry.resources, &open.ledger);
     open.ledger.revocations.write(&mut claims, is_suspended);
     open.ledger.passwords.write(&mut claims);
@@ -349,6 +350,7 @@ async fn try_delete(
     registry
         .claims_request("$SYS.REQ.CLAIMS.DELETE", token)
         .await?;
+    escrow::discard(registry, place, &open).await?;
     if open.ledger.revocations.is_empty() {
         registry.remove_ledger(open).await?;
     } else {
@@ -442,6 +444,7 @@ async fn key_for(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
 ) -> Result<Option<KeyPair>, Error> {
+    escrow::restore(registry, &desired.place).await?;
     let found = key(registry, &desired.place).await?;
     if found.is_some() || !desired.may_change(false) {
         return Ok(found);
@@ -469,7 +472,7 @@ pub(super) async fn kept_claims(
     Ok(token.and_then(|token| AccountClaims::decode(token.expose()).ok()))
 }
 
-async fn keep_token(
+pub(super) async fn keep_token(
     registry: Registry<'_>,
     id: &ResourceId,
     token: String,
