@@ -16,6 +16,7 @@ use crate::config::{Config, compare};
 use crate::heir::{Claim, RENAME_GRACE};
 use crate::observe::{Freshness, Observer};
 use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
+use crate::permit::Permit;
 use crate::plan::{Blocked, Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
@@ -204,8 +205,10 @@ async fn act(
             let info = session.create(desired).await?;
             (Some(info), Verdict::Changed(Action::Created), Vec::new())
         }
-        Plan::Update { why, diff } => {
-            let info = session.update(desired, over.as_ref(), &diff).await?;
+        Plan::Update { why, permit, diff } => {
+            let info = session
+                .update(desired, over.as_ref(), &diff, permit)
+                .await?;
             let action = match why {
                 Why::SpecChanged => Action::Updated,
                 Why::Drift => Action::Corrected,
@@ -341,6 +344,7 @@ impl Session<'_> {
         desired: &ValidatedAsset,
         over: Option<&Config>,
         diff: &[FieldDiff],
+        _: Permit,
     ) -> Result<Value, RequestError> {
         let config = desired.config.marked(over, self.mark, desired.fields);
         let info = self.write(&desired.address, "UPDATE", &config).await?;
@@ -407,13 +411,20 @@ fn observed(info: &Value) -> Observed {
     let empty = Map::new();
     let state = &info["state"];
     let number = |name: &str| state[name].as_u64().unwrap_or_default();
+    let count = |value: &Value| value.as_u64().unwrap_or_default();
+    let unacknowledged = count(&info["num_ack_pending"]);
     let first_time = state["first_ts"]
         .as_str()
         .and_then(|time| time.parse::<Timestamp>().ok());
     Observed {
         config: Config::from_map(info["config"].as_object().unwrap_or(&empty)),
         contents: Contents {
-            messages: number("messages"),
+            messages: state["messages"]
+                .as_u64()
+                .unwrap_or(count(&info["num_pending"]).saturating_add(unacknowledged)),
+            unacknowledged,
+            dead_letters: count(&info["dead_letter"]["pending"]),
+            has_position: count(&info["delivered"]["consumer_seq"]) > 0,
             bytes: number("bytes"),
             subjects: number("num_subjects"),
             first_time_ns: first_time.map(Timestamp::as_nanosecond),

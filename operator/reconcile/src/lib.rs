@@ -35,6 +35,7 @@ mod observe;
 mod owner;
 pub mod pages;
 mod pass;
+mod permit;
 mod plan;
 mod report;
 mod set;

@@ -10,6 +10,7 @@ use api::{AdoptionPolicy, FieldDiff, ManagementPolicy};
 
 use crate::config::{Change, Config, Difference, compare};
 use crate::owner::{Mark, OWNER_KEY};
+use crate::permit::{self, Permit};
 use crate::validate::ValidatedAsset;
 
 pub(crate) use loss::Contents;
@@ -19,7 +20,6 @@ pub(crate) use vanished::History;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) config: Config,
-    /// The stream's contents. Empty for consumers.
     pub(crate) contents: Contents,
 }
 
@@ -31,6 +31,7 @@ pub(crate) enum Plan {
     Create,
     Update {
         why: Why,
+        permit: Permit,
         diff: Vec<FieldDiff>,
     },
     Delete,
@@ -117,16 +118,15 @@ pub(crate) fn plan(
     if let Some(reason) = illegal(&differences) {
         return blocked(Blocked::Illegal(reason), &differences);
     }
-    if let Some(lost) = loss::find(&differences, &observed.contents, now_ns) {
-        let change = loss::name_of_change(desired, &differences);
-        if !desired.approval.covers(&change) {
-            let reason = loss::explain(lost, &change);
-            return blocked(Blocked::LosesData(reason), &differences);
-        }
-    }
-    Plan::Update {
-        why,
-        diff: shown(&differences),
+    let loss = loss::find(&desired.address, &differences, &observed.contents, now_ns);
+    let change = loss::name_of_change(desired, &differences);
+    match permit::check(loss, &change, &desired.approval) {
+        Ok(permit) => Plan::Update {
+            why,
+            permit,
+            diff: shown(&differences),
+        },
+        Err(reason) => blocked(Blocked::LosesData(reason), &differences),
     }
 }
 

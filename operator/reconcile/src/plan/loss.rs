@@ -1,47 +1,67 @@
 //! Changes that would remove messages.
 
-use api::{APPROVE_ANNOTATION, FieldDiff};
+#[cfg(test)]
+mod tests;
+
+use api::FieldDiff;
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::config::Difference;
-use crate::validate::ValidatedAsset;
+use crate::owner::DEAD_LETTER_STREAM_KEY;
+use crate::permit::Loss;
+use crate::validate::{Address, ValidatedAsset};
 
 /// The length of the hash that distinguishes the changes of one resource.
 const NAME_BYTES: usize = 4;
 
-/// The message statistics of a stream.
+/// The message statistics of a stream or consumer.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Contents {
+    /// For a consumer, the messages that it has yet to deliver or that are unacknowledged.
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
     pub(crate) subjects: u64,
     /// When the oldest message was stored, in Unix nanoseconds.
     pub(crate) first_time_ns: Option<i128>,
+    pub(crate) unacknowledged: u64,
+    /// The dead letters that a consumer has yet to copy.
+    pub(crate) dead_letters: u64,
+    /// Whether a consumer has delivered anything.
+    pub(crate) has_position: bool,
 }
 
-/// The first difference that would delete messages if it were applied now.
-pub(super) fn find<'a>(
-    differences: &'a [Difference],
+/// Decides from a difference, the contents and the time in Unix nanoseconds whether applying the difference loses something.
+type Rule = fn(&Difference, &Contents, i128) -> bool;
+
+/// What applying the differences would lose now.
+pub(super) fn find(
+    address: &Address,
+    differences: &[Difference],
     contents: &Contents,
     now_ns: i128,
-) -> Option<&'a Difference> {
-    let mut differences = differences.iter();
-    differences.find(|found| loses(found, contents, now_ns))
-}
-
-/// A message that explains why a change is blocked and how to approve it.
-pub(super) fn explain(loss: &Difference, change: &str) -> String {
-    let FieldDiff {
-        field,
-        observed,
-        desired,
-    } = loss.shown();
-    format!(
-        "changing {field} from {observed} to {desired} deletes messages; to approve only this change, set the \
-         annotation {APPROVE_ANNOTATION}: {change}"
-    )
+) -> Loss {
+    let (rule_of, effect): (fn(&str) -> Option<Rule>, _) = match address {
+        Address::Stream(_) => (stream_rule, "deletes messages"),
+        Address::Consumer { .. } => (
+            consumer_rule,
+            "can drop the consumer's outstanding messages or its position",
+        ),
+    };
+    let loses = |found: &&Difference| {
+        rule_of(found.field.api).is_some_and(|rule| rule(found, contents, now_ns))
+    };
+    match differences.iter().find(loses).map(Difference::shown) {
+        Some(FieldDiff {
+            field,
+            observed,
+            desired,
+        }) => Loss::Unrequested(format!(
+            "changing {field} from {observed} to {desired} {effect}"
+        )),
+        None => Loss::Nothing,
+    }
 }
 
 /// The name with which a user approves a change. It covers all differences and one generation of the resource.
@@ -53,27 +73,60 @@ pub(super) fn name_of_change(desired: &ValidatedAsset, differences: &[Difference
     format!("loss-{}", HEXLOWER.encode(&hash[..NAME_BYTES]))
 }
 
-fn loses(found: &Difference, contents: &Contents, now_ns: i128) -> bool {
-    if contents.messages == 0 {
-        return false;
-    }
-    match found.field.api {
-        "max_msgs" => exceeds(contents.messages, found),
-        "max_bytes" => exceeds(contents.bytes, found),
+fn stream_rule(field: &str) -> Option<Rule> {
+    Some(match field {
+        "max_msgs" => |found, contents, _| exceeds(contents.messages, found),
+        "max_bytes" => |found, contents, _| exceeds(contents.bytes, found),
         // Assume the worst case: one subject has all messages, except one for each other subject.
-        "max_msgs_per_subject" => {
+        "max_msgs_per_subject" => |found, contents, _| {
             let others = contents.subjects.saturating_sub(1);
             exceeds(contents.messages.saturating_sub(others), found)
-        }
-        "max_age" => {
-            let age = contents.first_time_ns.map(|first| now_ns - first);
-            let limit = i128::from(found.desired.as_i64().unwrap_or_default());
-            limit > 0 && age.is_some_and(|age| age > limit)
-        }
+        },
+        "max_age" => |found, contents, now_ns| {
+            let age = contents
+                .first_time_ns
+                .and_then(|first| u64::try_from(now_ns - first).ok());
+            contents.messages > 0 && age.is_some_and(|age| exceeds(age, found))
+        },
         // Interest retention would delete the messages that no consumer is interested in.
-        "retention" => found.desired == "interest",
-        _ => false,
+        "retention" => |found, contents, _| contents.messages > 0 && found.desired == "interest",
+        _ => return None,
+    })
+}
+
+fn consumer_rule(field: &str) -> Option<Rule> {
+    Some(match field {
+        // An interest stream deletes the messages that no longer match. On any other, the consumer can move past them.
+        "filter_subjects" => |found, contents, _| {
+            let desired = filters(&found.desired);
+            let is_kept = |old: &&str| {
+                desired
+                    .iter()
+                    .any(|new| subject::is_subset(old.as_bytes(), new.as_bytes()))
+            };
+            contents.messages > 0 && !filters(&found.observed).iter().all(is_kept)
+        },
+        "max_deliver" => |found, contents, _| contents.unacknowledged > 0 && is_lowered(found),
+        // The server deletes an idle consumer.
+        "inactive_threshold" => |found, contents, _| {
+            (contents.messages > 0 || contents.has_position) && is_lowered(found)
+        },
+        "metadata" => |found, contents, _| {
+            contents.dead_letters > 0 && found.desired[DEAD_LETTER_STREAM_KEY].is_null()
+        },
+        _ => return None,
+    })
+}
+
+fn filters(list: &Value) -> Vec<&str> {
+    match list.as_array().filter(|list| !list.is_empty()) {
+        Some(list) => list.iter().filter_map(Value::as_str).collect(),
+        None => vec![">"],
     }
+}
+
+fn is_lowered(found: &Difference) -> bool {
+    exceeds(limit(&found.observed).unwrap_or(u64::MAX), found)
 }
 
 fn exceeds(held: u64, found: &Difference) -> bool {

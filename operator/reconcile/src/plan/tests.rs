@@ -118,7 +118,7 @@ fn spec_changes_and_drift_are_distinguished() {
     let before = stream("limits: {maxAge: 1d}");
     let after = stream("limits: {maxAge: 2d}");
     let why = |plan: Plan| match plan {
-        Plan::Update { why, diff } => (why, diff.len()),
+        Plan::Update { why, diff, .. } => (why, diff.len()),
         other => panic!("{other:?}"),
     };
     assert_eq!(
@@ -266,6 +266,7 @@ fn changes_that_lose_data_wait_for_approval() {
         bytes: 5000,
         subjects: 10,
         first_time_ns: Some(NOW_NS - 3600 * 1_000_000_000),
+        ..Contents::default()
     };
     let decide = |metadata: &str, spec: &str, observed: Value| {
         let desired = asset("Stream", metadata, spec);
