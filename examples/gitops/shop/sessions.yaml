@@ -1,4 +1,4 @@
-# Pruning this bucket deletes it with its values.
+# Pruning this bucket deletes it if it is empty, and asks for approval otherwise.
 apiVersion: weir.dev/v1alpha1
 kind: KVBucket
 metadata:
@@ -7,4 +7,4 @@ spec:
   accountRef: {name: shop}
   bucket: sessions
   replicas: 3
-  deletionPolicy: Delete
+  deletionPolicy: DeleteIfEmpty

@@ -167,7 +167,7 @@ pub struct AccountSpec {
     #[serde(default)]
     pub management_policy: ManagementPolicy,
     /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
-    /// all its data.
+    /// all its data, once no other resource refers to it. `DeleteIfEmpty` also waits for approval if it has messages.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }

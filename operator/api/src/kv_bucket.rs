@@ -159,7 +159,7 @@ pub struct KVBucketSpec {
     #[serde(default)]
     pub management_policy: ManagementPolicy,
     /// What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
-    /// all its data.
+    /// all its data, once no other resource refers to it. `DeleteIfEmpty` also waits for approval if it has messages.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
     /// What to do if an unmanaged bucket of this name exists. `IfIdentical` adopts it if its configuration matches the

@@ -20,6 +20,8 @@ pub enum ManagementPolicy {
 pub enum DeletionPolicy {
     /// It is deleted too, with all its data.
     Delete,
+    /// It is deleted if it has no messages, and otherwise after approval.
+    DeleteIfEmpty,
     /// It stays.
     #[default]
     Retain,
@@ -48,6 +50,6 @@ pub struct Policies {
 impl Policies {
     /// Whether deleting the resource deletes what it stands for.
     pub fn deletes(self) -> bool {
-        self.deletion == DeletionPolicy::Delete && self.management != ManagementPolicy::Observe
+        self.deletion != DeletionPolicy::Retain && self.management != ManagementPolicy::Observe
     }
 }

@@ -282,7 +282,7 @@ reasons! {
         AnswerNotUnderstood: "The server sent an invalid response."
             => "Check the server's version.";
         ApprovalNeeded: "The change would remove messages."
-            => "Approve or revert it." in "develop/resources.md#approving-data-loss";
+            => "Revert it to keep them, or approve it." in "develop/resources.md#approving-data-loss";
         AuthorizationNotReady: "A User or Account in `authorization` has no key yet."
             => "Check that resource.";
         CertificatesNotUsable: "The certificates for the connection are invalid."
@@ -349,8 +349,8 @@ reasons! {
             => "Check the API server, RBAC and resource quotas.";
         SecretShared: "A User's Secret also holds an account's seed."
             => "Set `secretTemplate.name`, and keep the old Secret." in "operate/upgrades.md#older-releases";
-        StillUsed: "A deleted Account waits for the deletion of its resources, or a deleted stream waits 10 s for the rest of a rename."
-            => "Check those resources.";
+        StillUsed: "A deletion waits for resources that refer to the stream or account, or 10 s for the rest of a rename."
+            => "To keep the data, set `deletionPolicy: Retain`. Otherwise correct or delete those resources." in "develop/resources.md#deleting-and-renaming";
         StorageFull: "The account has no file storage left for MQTT sessions."
             => "Raise `fileStore`, or free some.";
         StreamLimitReached: "The account has no stream left for MQTT sessions."

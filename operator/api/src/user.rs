@@ -141,6 +141,7 @@ pub struct UserSpec {
     /// Whether deleting the User, or changing `publicKey` or `authMethod`, revokes the credentials already issued.
     /// `Delete` revokes them, `Retain` leaves them valid. A login by ServiceAccount or OIDC always ends.
     #[serde(default = "delete")]
+    #[x_kube(validation = Rule::new("self != 'DeleteIfEmpty'").message("a User holds no messages; use Delete or Retain"))]
     pub deletion_policy: DeletionPolicy,
 }
 

@@ -13,7 +13,8 @@ use serde_json::{Map, Value, json};
 
 use crate::broker::{RequestError, call};
 use crate::config::{Config, compare};
-use crate::heir::{Claim, RENAME_GRACE};
+use crate::heir::{Claim, Deletion, RENAME_GRACE};
+use crate::objection::check_deletion;
 use crate::observe::{Freshness, Observer};
 use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
 use crate::permit::Permit;
@@ -108,14 +109,10 @@ async fn is_origin_missing(session: Session<'_>, mirror: &Value, status: &Status
 }
 
 /// Deletes the asset of a deleted resource, unless another resource owns it or takes it over.
-pub(crate) async fn delete(
-    session: Session<'_>,
-    desired: &ValidatedAsset,
-    claim: Option<Claim>,
-) -> Reconciled {
-    let verdict = try_delete(session, desired, claim).await;
+pub(crate) async fn delete(session: Session<'_>, deletion: &Deletion<'_>) -> Reconciled {
+    let verdict = try_delete(session, deletion).await;
     Reconciled::new(
-        desired.id.kind,
+        deletion.asset.id.kind,
         verdict.unwrap_or_else(|error| Verdict::of_request(&error)),
     )
 }
@@ -271,9 +268,9 @@ fn confirm(
 
 async fn try_delete(
     session: Session<'_>,
-    desired: &ValidatedAsset,
-    claim: Option<Claim>,
+    deletion: &Deletion<'_>,
 ) -> Result<Verdict, RequestError> {
+    let desired = deletion.asset;
     let info = session
         .observer
         .info(&desired.address, Freshness::Now)
@@ -281,25 +278,35 @@ async fn try_delete(
     let Some(found) = info.as_ref().map(observed) else {
         return Ok(Verdict::Gone(None));
     };
-    let cause = if plan_deletion(desired, Some(&found), session.mark) != Plan::Delete {
+    let skipped = |cause: String| {
+        Ok(Verdict::Skipped(format!(
+            "{} was not deleted: {cause}",
+            desired.address
+        )))
+    };
+    if plan_deletion(desired, Some(&found), session.mark) != Plan::Delete {
         let owner = found
             .config
             .mark()
             .map_or("no resource".to_owned(), |mark| mark.to_string());
-        format!("it is owned by {owner}")
-    } else {
-        match claim {
-            Some(Claim::Heir(heir)) => format!("{heir} names it too, and takes it over"),
-            Some(Claim::RenamedAccount(verdict)) if found.contents.messages > 0 => {
-                return Ok(verdict);
-            }
-            _ => return Ok(Verdict::Gone(Some(session.delete(&desired.address).await?))),
+        return skipped(format!("it is owned by {owner}"));
+    }
+    let messages = found.contents.messages;
+    let objection = match deletion.claim(messages > 0).await {
+        Ok(Some(Claim::Heir(heir))) => {
+            return skipped(format!("{heir} names it too, and takes it over"));
         }
+        Ok(Some(Claim::Undecided(verdict))) => return Ok(verdict),
+        Ok(Some(Claim::Objection(objection))) => Some(objection),
+        Ok(None) => None,
+        Err(error) => return Ok(Verdict::of_keys(&error)),
     };
-    Ok(Verdict::Skipped(format!(
-        "{} was not deleted: {cause}",
-        desired.address
-    )))
+    Ok(
+        match check_deletion(deletion.resource, messages, objection) {
+            Ok(permit) => Verdict::Gone(Some(session.delete(&desired.address, permit).await?)),
+            Err(verdict) => verdict,
+        },
+    )
 }
 
 impl Session<'_> {
@@ -383,7 +390,7 @@ impl Session<'_> {
         self.call(&request, &body).await
     }
 
-    async fn delete(&self, address: &Address) -> Result<Action, RequestError> {
+    async fn delete(&self, address: &Address, _: Permit) -> Result<Action, RequestError> {
         let request = match address {
             Address::Stream(name) => format!("STREAM.DELETE.{name}"),
             Address::Consumer { stream, name } => format!("CONSUMER.DELETE.{stream}.{name}"),

@@ -17,7 +17,7 @@ use crate::status::{
     MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, replication, scheduling,
     sync_status,
 };
-use crate::validate::{Approval, Validated, ValidatedAccount, ValidatedAsset, validate};
+use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, validate};
 
 /// The dependencies for evaluating a resource.
 #[derive(Clone, Copy)]
@@ -221,7 +221,7 @@ impl Evaluator<'_> {
         desired: &ValidatedAccount,
     ) -> Evaluation {
         if resource.is_deleted() {
-            let verdict = accounts::delete(registry, desired, &Approval::of(resource)).await;
+            let verdict = accounts::delete(registry, desired, resource).await;
             return Evaluation::plain(Kind::Account, verdict);
         }
         let mut reconciled = accounts::reconcile(registry, desired).await;
@@ -330,10 +330,7 @@ impl Evaluator<'_> {
                 account,
                 now: self.environment.now(),
             };
-            match deletion.claim().await {
-                Ok(claim) => assets::delete(session, &desired, claim).await,
-                Err(error) => return Evaluation::plain(kind, Verdict::of_keys(&error)),
-            }
+            assets::delete(session, &deletion).await
         } else {
             assets::reconcile(session, desired).await
         };

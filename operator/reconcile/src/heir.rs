@@ -1,17 +1,18 @@
-//! Finds the resource that replaces a deleted one after a rename.
+//! Finds the live resources that replace a deleted one, or still refer to its stream or consumer.
 //!
 //! Renaming a resource in Git creates the new one and prunes the old one.
 //! Both describe the same stream or consumer, which must survive the rename regardless of the deletion policy.
 
-use api::{APPROVE_ANNOTATION, ManagementPolicy, Reason, Resource, ResourceId};
+use api::{ManagementPolicy, Reason, Resource, ResourceId};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::bootstrap::RootsError;
-use crate::dereference::{Place, dereference, inherit};
+use crate::dereference::{Place, dereference, inherit, stream_id};
 use crate::identities::Registry;
-use crate::set::{Lookup, Selection};
+use crate::objection::Objection;
+use crate::set::{Lookup, Selection, account_id};
 use crate::status::Verdict;
-use crate::validate::{Address, Approval, Validated, ValidatedAsset, validate};
+use crate::validate::{Address, ValidatedAsset, address_of, validate};
 
 /// How long to wait for the other half of a rename, because its creations and deletions are not observed at the same
 /// time.
@@ -23,8 +24,10 @@ const RENAME_DURATION_MAX: SignedDuration = SignedDuration::from_hours(1);
 pub(crate) enum Claim {
     /// This resource describes the same asset.
     Heir(ResourceId),
-    /// The Account seems to have been renamed without its key. The verdict applies if the stream has messages.
-    RenamedAccount(Verdict),
+    /// The deletion needs an approval.
+    Objection(Objection),
+    /// The other half of a rename may be about to appear.
+    Undecided(Verdict),
 }
 
 /// The deletion of a resource's asset.
@@ -38,59 +41,82 @@ pub(crate) struct Deletion<'a> {
 }
 
 impl Deletion<'_> {
-    pub(crate) async fn claim(&self) -> Result<Option<Claim>, RootsError> {
-        let candidates = self.lookup.select(match &self.asset.address {
-            Address::Stream(name) => Selection::StreamsNamed(name),
-            Address::Consumer { name, .. } => Selection::ConsumersNamed(name),
-        });
-        let mut renamed = None;
-        for candidate in candidates {
-            let candidate = inherit(self.lookup, &candidate).unwrap_or(candidate);
-            let Some(place) = self.place_of_namesake(&candidate) else {
+    pub(crate) async fn claim(&self, has_messages: bool) -> Result<Option<Claim>, RootsError> {
+        let (lookup, asset) = (self.lookup, self.asset);
+        let candidates = match &asset.address {
+            Address::Stream(name) => [
+                lookup.select(Selection::StreamsNamed(name)),
+                lookup.select(Selection::ConsumersOf(&asset.id, name)),
+            ]
+            .concat(),
+            Address::Consumer { name, .. } => lookup.select(Selection::ConsumersNamed(name)),
+        };
+        let (mut referrer, mut renamed) = (None, None);
+        for candidate in candidates.into_iter().filter(|it| !it.is_deleted()) {
+            let candidate = inherit(lookup, &candidate).unwrap_or(candidate);
+            let Some((address, domain)) = address_of(&candidate, self.stream_of(&candidate)) else {
                 continue;
             };
-            if self.is_same_place(&candidate, &place).await? {
-                return Ok(Some(Claim::Heir(candidate.id())));
+            let is_namesake = address == asset.address;
+            let consumes = matches!((&address, &asset.address), (Address::Consumer { stream, .. }, Address::Stream(name)) if stream == name);
+            if domain != asset.domain || !(is_namesake || consumes) {
+                continue;
             }
-            renamed = renamed.or_else(|| self.renamed_account(&candidate));
-        }
-        Ok(renamed.map(Claim::RenamedAccount))
-    }
-
-    /// The place of a resource that would manage an asset with the same address.
-    fn place_of_namesake(&self, candidate: &Resource) -> Option<Place> {
-        if candidate.is_deleted() || candidate.policies().management == ManagementPolicy::Observe {
-            return None;
-        }
-        let references = dereference(self.lookup, candidate).ok()?;
-        let Validated::Asset(other) = validate(candidate, references).ok()? else {
-            return None;
-        };
-        ((&other.address, &other.domain) == (&self.asset.address, &self.asset.domain))
-            .then_some(other.place)
-    }
-
-    async fn is_same_place(&self, candidate: &Resource, place: &Place) -> Result<bool, RootsError> {
-        let servers = |it: &Resource| Some((it.id().namespace, it.target().1?.servers.clone()));
-        match (&self.asset.place, place, self.account) {
-            (Place::Account(ours), Place::Account(theirs), _) if ours.id == theirs.id => Ok(true),
-            (_, Place::Account(theirs), Some((registry, key))) => {
-                match self.lookup.find(&theirs.id) {
-                    Some(account) => registry.has_key(&account, key, &self.asset.id).await,
-                    None => Ok(false),
+            let would_manage =
+                is_namesake && candidate.policies().management != ManagementPolicy::Observe;
+            match self.is_same_place(&candidate).await? {
+                true if would_manage && self.is_usable(&candidate) => {
+                    return Ok(Some(Claim::Heir(candidate.id())));
                 }
+                true => referrer = referrer.into_iter().chain([candidate.id()]).min(),
+                false if would_manage && has_messages => {
+                    renamed = renamed.or_else(|| self.renamed_account(&candidate))
+                }
+                false => {}
             }
-            (Place::Connection, Place::Connection, _) => {
-                Ok(servers(self.resource) == servers(candidate))
-            }
+        }
+        let account = account_of(self.resource).and_then(|id| lookup.find(&id));
+        let objection = referrer
+            .as_ref()
+            .map(Objection::referrer)
+            .or_else(|| Objection::unreadable(lookup, &asset.id, account.as_ref()));
+        Ok(objection.map(Claim::Objection).or(renamed))
+    }
+
+    /// The name on the server of a Consumer's stream.
+    fn stream_of(&self, candidate: &Resource) -> Option<String> {
+        match (
+            candidate,
+            stream_id(candidate).and_then(|id| self.lookup.find(&id)),
+        ) {
+            (_, Some(Resource::Stream(stream))) => Some(stream.stream_name()),
+            (Resource::Consumer(consumer), _) => consumer.spec.stream_name.clone(),
+            _ => None,
+        }
+    }
+
+    fn is_usable(&self, candidate: &Resource) -> bool {
+        account_of(candidate).is_none_or(|id| self.lookup.admits(&id.namespace))
+            && dereference(self.lookup, candidate).is_ok_and(|to| validate(candidate, to).is_ok())
+    }
+
+    async fn is_same_place(&self, candidate: &Resource) -> Result<bool, RootsError> {
+        let servers = |it: &Resource| Some((it.id().namespace, it.target().1?.servers.clone()));
+        match (&self.asset.place, account_of(candidate), self.account) {
+            (Place::Account(ours), Some(theirs), _) if ours.id == theirs => Ok(true),
+            (_, Some(theirs), Some((registry, key))) => match self.lookup.find(&theirs) {
+                Some(account) => registry.has_key(&account, key, &self.asset.id).await,
+                None => Ok(false),
+            },
+            (Place::Connection, None, _) => Ok(servers(self.resource) == servers(candidate)),
             _ => Ok(false),
         }
     }
 
     /// A renamed Account without `keySecretRef` is a new, empty account. Pruning the old resources would then delete the only
     /// copy of the messages, so it needs an approval.
-    fn renamed_account(&self, candidate: &Resource) -> Option<Verdict> {
-        let (Place::Account(account), Some((_, key))) = (&self.asset.place, self.account) else {
+    fn renamed_account(&self, candidate: &Resource) -> Option<Claim> {
+        let Place::Account(account) = &self.asset.place else {
             return None;
         };
         let (metadata, id, address) = (
@@ -103,11 +129,9 @@ impl Deletion<'_> {
             metadata.deletion_timestamp.as_ref()?.0,
         );
         let replaced = candidate.metadata().creation_timestamp.as_ref()?.0;
-        let change = Approval::of_loss(&format!("delete {address} of {key}"));
         if id.namespace != self.asset.id.namespace
             || replaced <= created
             || deleted.duration_since(replaced) > RENAME_DURATION_MAX
-            || Approval::of(self.resource).covers(&change)
         {
             return None;
         }
@@ -121,12 +145,16 @@ impl Deletion<'_> {
                 account.id
             );
             return (self.now.duration_since(deleted) < RENAME_GRACE)
-                .then(|| Verdict::retrying(Reason::StillUsed, &message));
+                .then(|| Claim::Undecided(Verdict::retrying(Reason::StillUsed, &message)));
         }
         let message = format!(
-            "{id} seems to replace this resource, but it is in a different account and does not have the messages of {address}; \
-             to keep them, set deletionPolicy: Retain, and to delete them, set the annotation {APPROVE_ANNOTATION}: {change}"
+            "{id} seems to replace this resource, but it is in a different account and does not have the messages of {address}"
         );
-        Some(Verdict::stalled(Reason::ApprovalNeeded, &message))
+        Some(Claim::Objection(Objection::data(message)))
     }
+}
+
+/// The Account in a resource's `accountRef`.
+fn account_of(resource: &Resource) -> Option<ResourceId> {
+    Some(account_id(&resource.id().namespace, resource.target().0?))
 }

@@ -31,6 +31,7 @@ mod identities;
 mod keys;
 mod location;
 pub mod logins;
+mod objection;
 mod observe;
 mod owner;
 pub mod pages;

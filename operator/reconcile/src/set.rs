@@ -17,6 +17,10 @@ pub enum Selection<'a> {
     StreamsNamed(&'a str),
     /// At least the Consumers that describe a consumer of this name, of any stream.
     ConsumersNamed(&'a str),
+    /// At least the Consumers that name this Stream, or a stream of this name in any account.
+    ConsumersOf(&'a ResourceId, &'a str),
+    /// At least the resources whose `accountRef` names this Account.
+    MembersOf(&'a ResourceId),
 }
 
 /// Resolves references between resources, and provides the policies of their cluster.
@@ -31,6 +35,12 @@ pub trait Lookup: Send + Sync {
     /// Whether there is certainly no such resource.
     fn is_gone(&self, id: &ResourceId) -> bool {
         self.find(id).is_none()
+    }
+
+    /// Describes a namespace or a live resource that cannot be read, so that its references are unknown.
+    /// Only the namespaces that pass the filter count.
+    fn unreadable(&self, _filter: &dyn Fn(&str) -> bool) -> Option<String> {
+        None
     }
 
     /// The Account of this cluster whose status has this public key.
@@ -127,7 +137,8 @@ impl Lookup for ResourceSet {
         let kinds: &[Kind] = match selection {
             Selection::Accounts => &[Kind::Account],
             Selection::StreamsNamed(_) => &[Kind::Stream, Kind::KVBucket, Kind::ObjectStore],
-            Selection::ConsumersNamed(_) => &[Kind::Consumer],
+            Selection::ConsumersNamed(_) | Selection::ConsumersOf(..) => &[Kind::Consumer],
+            Selection::MembersOf(_) => &Kind::ALL,
             // Only resources on Kubernetes have a status in which to list unmanaged assets.
             Selection::AssetsOf(_) => &[],
         };

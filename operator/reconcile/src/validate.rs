@@ -84,6 +84,22 @@ pub(crate) struct Approval {
 
 /// Validates a resource and builds its desired state.
 pub(crate) fn validate(resource: &Resource, to: References) -> Result<Validated, Invalid> {
+    // A deletion needs only the address, so a mistake in another field does not prevent it.
+    if resource.is_deleted()
+        && let Some((address, domain)) = address_of(resource, to.stream.clone())
+    {
+        return Ok(Validated::Asset(ValidatedAsset {
+            id: resource.id(),
+            place: to.place,
+            domain,
+            address,
+            config: Config::default(),
+            fields: &[],
+            policies: resource.policies(),
+            approval: Approval::of(resource),
+            max_ack_pending: to.max_ack_pending,
+        }));
+    }
     match resource {
         Resource::Account(account) => account::validate(account, to)
             .map(Box::new)
@@ -94,6 +110,25 @@ pub(crate) fn validate(resource: &Resource, to: References) -> Result<Validated,
         Resource::ObjectStore(store) => object_store::validate(store, to).map(Validated::Asset),
         Resource::Consumer(consumer) => consumer::validate(consumer, to).map(Validated::Asset),
     }
+}
+
+/// The address and domain of the asset that a resource names, if servers can have one of that name. `stream` is a consumer's stream.
+pub(crate) fn address_of(
+    resource: &Resource,
+    stream: Option<String>,
+) -> Option<(Address, Option<String>)> {
+    let valid = |name: String| Some(name).filter(|name| !name.contains('.'));
+    let (address, domain) = match resource {
+        Resource::Account(_) | Resource::User(_) => return None,
+        Resource::Stream(it) => (Address::Stream(valid(it.stream_name())?), &it.spec.domain),
+        Resource::KVBucket(it) => (Address::Stream(valid(it.stream_name())?), &it.spec.domain),
+        Resource::ObjectStore(it) => (Address::Stream(valid(it.stream_name())?), &it.spec.domain),
+        Resource::Consumer(it) => {
+            let (stream, name) = (valid(stream?)?, valid(it.consumer_name())?);
+            (Address::Consumer { stream, name }, &it.spec.domain)
+        }
+    };
+    Some((address, domain.clone()))
 }
 
 impl Approval {

@@ -220,6 +220,7 @@ pub async fn life_of_a_repository(world: &mut World) -> anyhow::Result<Outcome> 
     // The deletion of the namespace may remove the seed first. Here it always does.
     kubectl(&["delete", "secret", "shop-account", "-n", "shop"]).await?;
     repository.kustomizations.delete("shop").await?;
+    approve_deletion(&shop(KV_BUCKET), "shop-sessions").await?;
     kubectl(&["wait", "--for=delete", "namespace/shop", "--timeout=120s"]).await?;
     broker_streams(world, 1).await;
     remove_account(world).await?;
@@ -230,6 +231,19 @@ pub async fn life_of_a_repository(world: &mut World) -> anyhow::Result<Outcome> 
     )))
 }
 
+async fn approve_deletion(objects: &Objects, name: &str) -> anyhow::Result<()> {
+    let message = objects.says(SOON, name, "Stalled", "ApprovalNeeded").await;
+    let approval = message.rsplit(' ').next().context("no approval")?;
+    objects
+        .patch(
+            name,
+            json!({"metadata": {"annotations": {"weir.dev/approve": approval}}}),
+        )
+        .await?;
+    objects.gone(name).await;
+    Ok(())
+}
+
 /// Runs the command with which the Cluster offers to delete the retained account.
 async fn remove_account(world: &World) -> anyhow::Result<()> {
     let clusters = Objects::new(&world.client, CLUSTER, "messaging");
@@ -237,17 +251,7 @@ async fn remove_account(world: &World) -> anyhow::Result<()> {
     kubectl(&["create", "namespace", "shop"]).await?;
     run("sh", &["-c", &format!("{command} --wait=false")]).await?;
     let accounts = Objects::new(&world.client, ACCOUNT, "shop");
-    let message = accounts
-        .says(SOON, "shop", "Stalled", "ApprovalNeeded")
-        .await;
-    let approval = message.rsplit(' ').next().context("no approval")?;
-    accounts
-        .patch(
-            "shop",
-            json!({"metadata": {"annotations": {"weir.dev/approve": approval}}}),
-        )
-        .await?;
-    accounts.gone("shop").await;
+    approve_deletion(&accounts, "shop").await?;
     broker_streams(world, 0).await;
     lists(&clusters, "main", None).await;
     kubectl(&["delete", "namespace", "shop"]).await.map(drop)

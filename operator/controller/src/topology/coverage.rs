@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use crate::context::Context;
 
 /// The scope of a watch of all namespaces.
-const ALL: &str = "*";
+pub const ALL: &str = "*";
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -37,6 +37,10 @@ impl Lookup for Tenancy<'_> {
         self.world.is_gone(id)
     }
 
+    fn unreadable(&self, filter: &dyn Fn(&str) -> bool) -> Option<String> {
+        self.world.unreadable(filter)
+    }
+
     fn account_with_key(&self, key: &str) -> Option<ResourceId> {
         let mut objects = self.world.accounts.iter().flat_map(|store| store.state());
         objects.find_map(|object| {

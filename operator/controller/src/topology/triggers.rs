@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use api::status::{Reported, STALLED, SYNCED};
-use api::{Account, Consumer, KVBucket, Kind, ObjectStore, ResourceId, Stream, User};
+use api::{Account, Consumer, KVBucket, Kind, ObjectStore, Reason, ResourceId, Stream, User};
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
@@ -150,6 +150,8 @@ pub fn is_affected<K: Dependent>(world: &World, object: &K, changes: &Changes) -
         || !changes.accounts.is_empty() && K::KIND != Kind::Account && is_of_account()
         // A removed resource may have been the cause of a stalled one's conflict.
         || !changes.removed_from.is_empty() && object.true_condition(STALLED).is_some()
+        // Any change may have removed the last reference that a deletion waits for.
+        || object.meta().deletion_timestamp.is_some() && object.true_condition(STALLED).is_some_and(|it| it.reason == Reason::StillUsed.as_str())
         || object.depends_on(world, changes)
 }
 

@@ -11,7 +11,7 @@ use kube::runtime::reflector::{ObjectRef, Store};
 use reconcile::{Lookup, Selection, account_id};
 
 use super::clusters::ClusterView;
-use super::coverage::Coverage;
+use super::coverage::{ALL, Coverage, State};
 use super::kinds::{Parent, Topological};
 
 /// A store of objects, including those that cannot be parsed.
@@ -198,9 +198,7 @@ impl World {
 
     /// The deleted resources of an account that the operator has yet to clean up.
     pub fn leaving(&self, account: &Account) -> Vec<ResourceId> {
-        let id = account.resource_id();
-        let mut all = select(&self.users, |it| it.parent().is(&id));
-        all.extend(self.assets_of(&id));
+        let mut all = self.select(Selection::MembersOf(&account.resource_id()));
         all.retain(|it| {
             let is_held = it
                 .metadata()
@@ -267,6 +265,20 @@ impl Lookup for World {
         match selection {
             Selection::Accounts => select(&self.accounts, |_| true),
             Selection::AssetsOf(account) => self.assets_of(account),
+            Selection::MembersOf(account) => {
+                let mut all = self.assets_of(account);
+                all.extend(select(&self.users, |it| it.parent().is(account)));
+                all
+            }
+            Selection::ConsumersOf(stream, name) => {
+                select(&self.consumers, |it| match &it.spec.stream_ref {
+                    Some(reference) => {
+                        reference.name == stream.name
+                            && it.metadata.namespace.as_ref() == Some(&stream.namespace)
+                    }
+                    None => it.spec.stream_name.as_deref() == Some(name),
+                })
+            }
             Selection::StreamsNamed(name) => {
                 let mut all = select(&self.streams, |it| it.stream_name() == name);
                 all.extend(select(&self.kv_buckets, |it| it.stream_name() == name));
@@ -277,6 +289,29 @@ impl Lookup for World {
                 select(&self.consumers, |it| it.consumer_name() == name)
             }
         }
+    }
+
+    fn unreadable(&self, filter: &dyn Fn(&str) -> bool) -> Option<String> {
+        fn unparsable<K: Topological>(
+            stores: &[Guarded<K>],
+            filter: &dyn Fn(&str) -> bool,
+        ) -> Option<String> {
+            stores.iter().flat_map(Store::state).find_map(|object| {
+                let metadata = &object.0.as_ref().err()?.metadata;
+                let (namespace, name) = (metadata.namespace.as_ref()?, metadata.name.as_ref()?);
+                (metadata.deletion_timestamp.is_none() && filter(namespace))
+                    .then(|| format!("{}/{namespace}/{name}", K::KIND))
+            })
+        }
+        let mut namespaces = self.coverage.with_state(State::Unreadable).into_iter();
+        namespaces
+            .find(|it| it == ALL || filter(it))
+            .map(|it| format!("namespace {it}"))
+            .or_else(|| unparsable(&self.accounts, filter))
+            .or_else(|| unparsable(&self.streams, filter))
+            .or_else(|| unparsable(&self.kv_buckets, filter))
+            .or_else(|| unparsable(&self.object_stores, filter))
+            .or_else(|| unparsable(&self.consumers, filter))
     }
 
     fn is_gone(&self, id: &ResourceId) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use api::account::ExchangeType;
 use api::cluster::NamespaceQuota;
-use api::{AccountStatus, FieldDiff, Reason, ResourceId};
+use api::{AccountStatus, FieldDiff, Reason, Resource, ResourceId};
 use identity::jwt::{AccountClaims, Generic, GenericClaims, Import, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
 use serde_json::json;
@@ -20,7 +20,7 @@ use crate::dereference::AccountPlace;
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
 use crate::status::Verdict;
-use crate::validate::{Approval, Exporter, ValidatedAccount, export_kind};
+use crate::validate::{Exporter, ValidatedAccount, export_kind};
 
 /// The result of reconciling an account, with its observed status.
 pub(crate) struct Reconciled {
@@ -307,29 +307,33 @@ async fn imports(
 pub(crate) async fn delete(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
-    approval: &Approval,
+    resource: &Resource,
 ) -> Verdict {
     if !desired.policies.deletes() {
         return Verdict::Gone(None);
     }
-    let outcome = try_delete(registry, &desired.place, approval).await;
+    let outcome = try_delete(registry, &desired.place, resource).await;
     outcome.unwrap_or_else(|error| error.verdict())
 }
 
 async fn try_delete(
     registry: Registry<'_>,
     place: &AccountPlace,
-    approval: &Approval,
+    resource: &Resource,
 ) -> Result<Verdict, Error> {
     let Some(account) = registry.key_of_deleted(place).await? else {
         return Ok(Verdict::Gone(None));
     };
-    if let Some(heir) = registry.holder_of(&account, &place.id).await? {
+    let holder = registry.holder_of(&account, &place.id).await?;
+    if let Some(heir) = holder
+        .as_ref()
+        .filter(|it| registry.resources.admits(&it.namespace))
+    {
         return Ok(Verdict::Skipped(format!(
             "{heir} has the same key, and takes the account over"
         )));
     }
-    if let Some(held) = retained::delete_streams(registry, place, approval).await? {
+    if let Some(held) = retained::delete_streams(registry, place, resource, holder).await? {
         return Ok(held);
     }
     let key = load(registry.store, &place.key).await?;

@@ -84,7 +84,10 @@ impl Registry<'_> {
                 .await?
                 .filter(|id| self.resources.is_gone(id));
             if let Some(former) = former
-                && self.holder_of(&key, &former).await?.is_none()
+                && self
+                    .holder_of(&key, &former)
+                    .await?
+                    .is_none_or(|it| !self.resources.admits(&it.namespace))
             {
                 found.push((key, former));
             }
@@ -110,13 +113,15 @@ impl Registry<'_> {
         }
     }
 
-    /// An Account other than `former` that has this key and is not being deleted, as after a rename.
+    /// An Account other than `former` that has this key and is not being deleted, as after a rename. One that the cluster admits is preferred.
     pub(super) async fn holder_of(
         &self,
         key: &str,
         former: &ResourceId,
     ) -> Result<Option<ResourceId>, RootsError> {
-        for resource in self.resources.select(Selection::Accounts) {
+        let mut accounts = self.resources.select(Selection::Accounts);
+        accounts.sort_by_cached_key(|it| !self.resources.admits(&it.id().namespace));
+        for resource in accounts {
             if !resource.is_deleted()
                 && resource.id() != *former
                 && self.has_key(&resource, key, former).await?
@@ -138,7 +143,7 @@ impl Registry<'_> {
             return Ok(false);
         };
         let place = AccountPlace::of(account);
-        if self.resources.is_elsewhere(account) || !self.resources.admits(&place.id.namespace) {
+        if self.resources.is_elsewhere(account) {
             return Ok(false);
         }
         Ok(self.claimed_key(&place, asker).await?.as_deref() == Some(key))

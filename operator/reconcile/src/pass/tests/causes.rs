@@ -120,7 +120,8 @@ fn deleting_an_account_with_retained_messages_needs_approval() {
         let outcome = block_on(world.reconciler.reconcile_one(&set, &account));
         (world, account, outcome)
     };
-    assert!(delete("Retain", 0).2.is_gone && delete("Delete", 5).2.is_gone);
+    assert_eq!(reason(&delete("Retain", 0).2), "StillUsed");
+    assert_eq!(reason(&delete("Delete", 5).2), "ApprovalNeeded");
     let (world, mut account, held) = delete("Retain", 5);
     assert_eq!(reason(&held), "ApprovalNeeded");
     // The approval is also needed once the Stream resource is gone.
