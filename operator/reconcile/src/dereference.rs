@@ -163,7 +163,7 @@ pub(crate) fn dereference(
 ) -> Result<References, DereferenceError> {
     let namespace = resource.id().namespace;
     if let Resource::Account(account) = resource {
-        return exporters(lookup, &namespace, account);
+        return Ok(exporters(lookup, &namespace, account));
     }
     let mut references = match resource.target() {
         (Some(reference), _) => match account(lookup, &namespace, reference) {
@@ -187,31 +187,25 @@ pub(crate) fn dereference(
     Ok(references)
 }
 
-fn exporters(
-    lookup: &dyn Lookup,
-    namespace: &str,
-    importer: &Account,
-) -> Result<References, DereferenceError> {
+fn exporters(lookup: &dyn Lookup, namespace: &str, importer: &Account) -> References {
     let mut exporters = Vec::new();
-    // The imports of an account that is being deleted are irrelevant.
-    if importer.metadata.deletion_timestamp.is_none() {
-        let imports = importer.spec.imports.iter();
-        for reference in imports.filter_map(|import| import.account_ref.as_ref()) {
-            // Whether the exporter allows the import is checked later, for each import.
-            let id = account_id(namespace, reference);
-            let Some(Resource::Account(exporter)) = lookup.find(&id) else {
-                return Err(DereferenceError::NotFound(id));
-            };
-            exporters.push(AccountPlace::of(&exporter));
-        }
+
+    let imports = importer.spec.imports.iter();
+    for reference in imports.filter_map(|import| import.account_ref.as_ref()) {
+        // Whether the exporter allows the import is checked later, for each import.
+        let id = account_id(namespace, reference);
+        exporters.push(match lookup.find(&id) {
+            Some(Resource::Account(exporter)) => AccountPlace::of(&exporter),
+            _ => AccountPlace::of_deleted(id),
+        });
     }
-    Ok(References {
+    References {
         place: Place::Account(AccountPlace::of(importer)),
         stream: None,
         exporters,
         user_keys: user_keys(lookup, namespace, importer),
         max_ack_pending: AckCeilings::default(),
-    })
+    }
 }
 
 fn user_keys(lookup: &dyn Lookup, namespace: &str, account: &Account) -> BTreeMap<String, String> {

@@ -16,7 +16,7 @@ use super::signing::Ring;
 use super::{Error, Registry, access, authorization, escrow, quota, retained, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
 use crate::broker::{Caller, own_user};
-use crate::dereference::AccountPlace;
+use crate::dereference::{AccountPlace, DereferenceError};
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
 use crate::status::Verdict;
@@ -51,13 +51,6 @@ struct Earlier {
     served: Option<AccountClaims>,
 }
 
-/// An account's imports, in the form of JWT claims.
-enum Imports {
-    Known(Vec<Import>),
-    /// This exporting Account has no key yet.
-    Awaiting(ResourceId),
-}
-
 /// Publishes the desired claims of an account to the servers.
 pub(crate) async fn reconcile(registry: Registry<'_>, desired: &ValidatedAccount) -> Reconciled {
     match try_reconcile(registry, desired).await {
@@ -83,14 +76,7 @@ async fn try_reconcile(
     };
     let mut open = registry.open_ledger(&key.public_key()).await?;
     open.ledger.set_account(id);
-    let imports = match imports(registry, desired).await? {
-        Imports::Known(imports) => imports,
-        Imports::Awaiting(exporter) => {
-            let message = format!("cannot import from {exporter}: it has no key yet");
-            let verdict = Verdict::retrying(Reason::ExporterNotReady, &message);
-            return Ok(Reconciled::not_begun(verdict));
-        }
-    };
+    let (imports, unresolved) = imports(registry, desired).await?;
     let earlier = Earlier {
         kept: kept_claims(registry, &desired.place.id).await?,
         served: registry.lookup(&key.public_key()).await?,
@@ -146,7 +132,9 @@ async fn try_reconcile(
     Ok(Reconciled {
         verdict: refusal.unwrap_or_else(|| {
             match require_authorization_keys(verdict, without_key) {
-                verdict @ (Verdict::Synced | Verdict::Changed(_)) => unexported.unwrap_or(verdict),
+                verdict @ (Verdict::Synced | Verdict::Changed(_)) => {
+                    unresolved.or(unexported).unwrap_or(verdict)
+                }
                 verdict => verdict,
             }
         }),
@@ -282,25 +270,46 @@ fn require_authorization_keys(verdict: Verdict, without_key: Option<ResourceId>)
     }
 }
 
+/// The imports whose exporters have a key, and the verdict for the first exporter that is missing or has none.
 async fn imports(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
-) -> Result<Imports, RootsError> {
-    let mut imports = Vec::new();
+) -> Result<(Vec<Import>, Option<Verdict>), Error> {
+    let (mut imports, mut unresolved) = (Vec::new(), None);
     for (import, exporter) in &desired.imports {
         let account = match exporter {
-            Exporter::Key(key) => key.clone(),
-            Exporter::Account(place) => match public_key(registry, place).await? {
-                Some(key) => key,
-                None => return Ok(Imports::Awaiting(place.id.clone())),
+            Exporter::Key(key) => Some(key.clone()),
+            Exporter::Account(place) => match exporter_key(registry, place).await {
+                Ok(key) => Some(key),
+                Err(verdict) => {
+                    unresolved.get_or_insert(verdict);
+                    // A retained account keeps serving the imports that exist.
+                    registry.former_key(&place.id).await?
+                }
             },
         };
-        imports.push(Import {
+        imports.extend(account.map(|account| Import {
             account,
             ..import.clone()
-        });
+        }));
     }
-    Ok(Imports::Known(imports))
+    Ok((imports, unresolved))
+}
+
+async fn exporter_key(registry: Registry<'_>, place: &AccountPlace) -> Result<String, Verdict> {
+    if registry.resources.find(&place.id).is_none() {
+        let error = DereferenceError::NotFound(place.id.clone());
+        return Err(Verdict::waiting(Reason::ReferenceNotUsable, &error));
+    }
+    // The exporter itself reports why its key cannot be read.
+    public_key(registry, place)
+        .await
+        .ok()
+        .flatten()
+        .ok_or_else(|| {
+            let message = format!("cannot import from {}: it has no key yet", place.id);
+            Verdict::retrying(Reason::ExporterNotReady, &message)
+        })
 }
 
 /// Deletes an account from the servers, if its deletion policy requires that.
