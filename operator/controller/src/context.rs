@@ -182,7 +182,8 @@ impl Context {
             type_,
             reason: reason.to_string(),
             note: Some(shortened(note)),
-            action: "Reconcile".to_owned(),
+            // The recorder aggregates Events by their action, and would repeat the first one's note.
+            action: format!("Reconcile-{}", crate::difference::hash(&note)),
             secondary,
         };
         if let Err(error) = self.recorder.publish(&event, about).await {
