@@ -53,6 +53,11 @@ pub trait Lookup: Send + Sync {
         false
     }
 
+    /// When the Cluster resource was created, in Unix seconds.
+    fn created_s(&self) -> Option<i64> {
+        None
+    }
+
     /// Whether the brokers also hold accounts that other clusters of a super-cluster manage.
     fn shares_accounts(&self) -> bool {
         false

@@ -55,6 +55,10 @@ impl Lookup for Tenancy<'_> {
         cluster.is_ok_and(|cluster| cluster.id() != self.cluster.id())
     }
 
+    fn created_s(&self) -> Option<i64> {
+        self.cluster.created.map(|it| it.as_second())
+    }
+
     fn shares_accounts(&self) -> bool {
         self.latest().shares_accounts
     }

@@ -37,13 +37,20 @@ pub(super) fn review_account(resources: &dyn Lookup, key: &str, ledger: &mut Led
 }
 
 /// Reviews every User in a ledger, including those that disappeared without a finalizer.
-pub(super) fn review_users(resources: &dyn Lookup, key: &str, ledger: &mut Ledger, now_s: i64) {
+/// The `awaited` ones are missing only because a restore has yet to create them.
+pub(super) fn review_users(
+    resources: &dyn Lookup,
+    key: &str,
+    ledger: &mut Ledger,
+    awaited: &[ResourceId],
+    now_s: i64,
+) {
     for id in ledger.users() {
         match resources.find(&id) {
             Some(Resource::User(user)) => {
                 review_user(resources, key, ledger, (&id, &user), now_s);
             }
-            _ if resources.is_gone(&id) => {
+            _ if resources.is_gone(&id) && !awaited.contains(&id) => {
                 ledger.release(&id, now_s);
                 ledger.forget(&id);
             }

@@ -5,10 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use api::ResourceId;
 use identity::jwt::AccountClaims;
 
 use super::ledgers::OpenLedger;
-use super::{Error, Registry, access, imports, quota};
+use super::{Error, Registry, access, imports, quota, users};
+
+/// How long after the Cluster a restore of Kubernetes objects may create the Users.
+const RESTORE_GRACE_S: i64 = 600;
 
 /// Enforces the rules on every account of the cluster. Returns a message for each failure.
 pub(crate) async fn sweep(registry: Registry<'_>) -> Result<Vec<String>, Error> {
@@ -52,8 +56,34 @@ async fn record_offline(registry: Registry<'_>, error: Error) -> Result<Vec<Stri
 async fn review(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Error> {
     let (resources, now_s) = (registry.resources, registry.now_s());
     access::review_account(resources, &open.key, &mut open.ledger, now_s);
-    access::review_users(resources, &open.key, &mut open.ledger, now_s);
+    let awaited = awaited_users(registry, open).await;
+    access::review_users(resources, &open.key, &mut open.ledger, &awaited, now_s);
     Ok(registry.commit(open).await?)
+}
+
+/// The missing Users of a new Cluster whose credentials are older than it and still stored. Tools such as Velero restore Secrets
+/// first and Users last, whereas a deleted User's Secret goes with it.
+async fn awaited_users(registry: Registry<'_>, open: &OpenLedger) -> Vec<ResourceId> {
+    let mut awaited = Vec::new();
+    let Some(created_s) = registry
+        .resources
+        .created_s()
+        .filter(|it| registry.now_s() < it + RESTORE_GRACE_S)
+    else {
+        return awaited;
+    };
+    for id in open.ledger.users() {
+        if let Some(grant) = open.ledger.current(&id)
+            && grant.issued_s < created_s
+            && registry.resources.is_gone(&id)
+            && users::kept_key(registry, &id)
+                .await
+                .is_ok_and(|key| key.as_ref() == Some(&grant.key))
+        {
+            awaited.push(id);
+        }
+    }
+    awaited
 }
 
 /// Enforces the rules on one account. Returns its namespace, if it has or had a resource.
