@@ -67,6 +67,13 @@ impl Kubernetes {
         self.0.lock().objects.remove(path);
     }
 
+    pub fn remove_below(&self, prefix: &str) {
+        self.0
+            .lock()
+            .objects
+            .retain(|path, _| !path.starts_with(prefix));
+    }
+
     /// The method and path of each write since the last call. Events are not included.
     pub fn writes(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock().writes)

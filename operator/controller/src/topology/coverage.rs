@@ -171,3 +171,30 @@ async fn is_deleted(context: &Context, namespace: &str) -> bool {
     let found = namespaces.get_opt(namespace).await;
     found.is_ok_and(|found| found.is_none_or(|it| it.metadata.deletion_timestamp.is_some()))
 }
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Pod;
+
+    use super::*;
+    use crate::kubernetes::Kubernetes;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_list_hides_objects_unless_the_namespace_is_deleted() {
+        let (kubernetes, coverage) = (Kubernetes::default(), Coverage::default());
+        kubernetes.put(
+            "/api/v1/namespaces/closed",
+            serde_json::json!({"metadata": {"name": "closed"}}),
+        );
+        let context = Arc::new(kubernetes.context());
+        for namespace in ["closed", "gone"] {
+            // The fake API server refuses to list pods.
+            let api = Api::<Pod>::namespaced(kubernetes.client(), namespace);
+            tokio::spawn(coverage.watch(&context, api, "Pod").count());
+        }
+        coverage.settled().await;
+        assert!(!coverage.covers("closed", "Pod") && coverage.covers("gone", "Pod"));
+        let metrics = String::from_utf8(context.metrics.render().unwrap()).unwrap();
+        assert!(metrics.contains(r#"{cause="unreadable",watched_namespace="closed"} 1"#));
+    }
+}

@@ -73,7 +73,7 @@ pub async fn run(topology: Arc<Topology>, stop: Stop) {
 }
 
 /// Runs one pass on a Cluster. Returns false if it should be retried soon.
-async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
+pub async fn enforce(topology: &Topology, cluster: ClusterView) -> bool {
     if cluster.is_deleted {
         return true;
     }

@@ -2,6 +2,7 @@
 
 mod any_order;
 mod brokers;
+mod mistakes;
 mod ownership;
 mod renames;
 mod revocation;

@@ -113,6 +113,10 @@ fn steps(random: &mut StdRng) -> Vec<Step> {
         }
         steps.push(step);
     }
+    // A Consumer that stays would delay the deletion of its stream.
+    if steps.contains(&Step::Delete(ASSETS[0].0)) && !steps.contains(&Step::Delete(ASSETS[3].0)) {
+        steps.push(Step::Delete(ASSETS[3].0));
+    }
     steps.shuffle(random);
     steps
 }

@@ -101,6 +101,8 @@ impl State {
                     serde_json::from_str(payload).unwrap_or_default(),
                 )
             }
+            // There is no other JetStream domain.
+            ["$JS", _, "API", ..] => return None,
             other => panic!("{other:?}"),
         };
         Some(response.to_string())
@@ -118,8 +120,16 @@ fn jetstream(assets: &mut BTreeMap<String, Asset>, request: &[&str], body: Value
     };
     let info = |assets: &BTreeMap<String, Asset>, name: &str| match assets.get(name) {
         Some(Asset { config, messages }) => {
-            let state = json!({"messages": messages, "consumer_count": below(assets, name).len()});
-            json!({"config": config, "state": state, "stream_name": name.split('.').next()})
+            let state = json!({
+                "messages": messages, "bytes": messages * 100, "num_subjects": 1, "first_ts": "2020-01-01T00:00:00Z",
+                "consumer_count": below(assets, name).len(),
+            });
+            match name.split_once('.') {
+                Some((stream, _)) => {
+                    json!({"config": config, "num_ack_pending": messages, "stream_name": stream})
+                }
+                None => json!({"config": config, "state": state}),
+            }
         }
         None => json!({"error": {"code": 404, "err_code": 10059}}),
     };
@@ -134,12 +144,35 @@ fn jetstream(assets: &mut BTreeMap<String, Asset>, request: &[&str], body: Value
         }
         "CREATE" | "UPDATE" => {
             let config = body.get("config").unwrap_or(&body).clone();
-            let messages = assets.get(&name).map_or(0, |asset| asset.messages);
+            let messages = assets
+                .get(&name)
+                .filter(|old| !drops_messages(kind, &old.config, &config))
+                .map_or(0, |asset| asset.messages);
             assets.insert(name.clone(), Asset { config, messages });
         }
         _ => {}
     }
     info(assets, &name)
+}
+
+/// Whether an update empties a stream or consumer. The tests change limits only to values that the contents exceed.
+fn drops_messages(kind: &str, old: &Value, new: &Value) -> bool {
+    let is_changed = |field: &str| old[field] != new[field];
+    let is_limited = |field: &str| is_changed(field) && new[field].as_i64() > Some(0);
+    match kind {
+        "STREAM" => {
+            ["max_msgs", "max_bytes", "max_age", "max_msgs_per_subject"]
+                .into_iter()
+                .any(is_limited)
+                || is_changed("retention") && new["retention"] == "interest"
+        }
+        _ => {
+            ["max_deliver", "inactive_threshold"]
+                .into_iter()
+                .any(is_limited)
+                || is_changed("filter_subjects")
+        }
+    }
 }
 
 impl Broker for Brokers {

@@ -11,16 +11,34 @@ use super::brokers::Brokers;
 use super::*;
 
 const ROUNDS_MAX: usize = 20;
-const KINDS: [&str; 5] = ["Account", "User", "Stream", "KVBucket", "Consumer"];
+const KINDS: [&str; 6] = [
+    "Account",
+    "User",
+    "Stream",
+    "KVBucket",
+    "ObjectStore",
+    "Consumer",
+];
 
-/// Kind and name.
+/// Kind and name. Outside the Cluster's namespace `shop`, the name is `NAMESPACE/NAME`.
 pub type Name = (&'static str, &'static str);
 
-pub fn path((kind, name): Name) -> String {
+fn split(name: &str) -> (&str, &str) {
+    name.split_once('/').unwrap_or(("shop", name))
+}
+
+pub fn path((kind, name): (&str, &str)) -> String {
+    let (namespace, name) = split(name);
     format!(
-        "/apis/weir.dev/v1alpha1/namespaces/shop/{}s/{name}",
+        "/apis/weir.dev/v1alpha1/namespaces/{namespace}/{}s/{name}",
         kind.to_lowercase()
     )
+}
+
+fn name_of(object: &Value) -> String {
+    ["namespace", "name"]
+        .map(|field| object["metadata"][field].as_str().unwrap())
+        .join("/")
 }
 
 #[derive(Default)]
@@ -29,6 +47,7 @@ struct Writers {
     users: Writer<DeserializeGuard<User>>,
     streams: Writer<DeserializeGuard<Stream>>,
     buckets: Writer<DeserializeGuard<KVBucket>>,
+    stores: Writer<DeserializeGuard<ObjectStore>>,
     consumers: Writer<DeserializeGuard<Consumer>>,
 }
 
@@ -41,6 +60,9 @@ pub struct Run {
     pub kills: u32,
     /// The time of creations and deletions.
     pub now: &'static str,
+    /// This field and the next take effect when the operator starts.
+    pub has_cluster: bool,
+    pub unreadable: Option<&'static str>,
 }
 
 impl Run {
@@ -57,12 +79,19 @@ impl Run {
             writers: Writers::default(),
             topology: None,
             kills: 0,
+            has_cluster: true,
+            unreadable: None,
             now: "2020-01-01T00:00:00Z",
         }
     }
 
-    pub fn create(&self, name: Name, spec: Value) {
-        let metadata = json!({"name": name.1, "namespace": "shop", "generation": 1, "uid": name.1, "resourceVersion": "new", "creationTimestamp": self.now});
+    pub fn restart_operator(&mut self) {
+        self.topology = None;
+    }
+
+    pub fn create(&mut self, name: Name, spec: Value) {
+        let ((namespace, short), uid) = (split(name.1), self.random.random::<u64>().to_string());
+        let metadata = json!({"name": short, "namespace": namespace, "generation": 1, "uid": uid, "resourceVersion": "new", "creationTimestamp": self.now});
         self.kubernetes.put(&path(name), json!({"apiVersion": api::API_VERSION, "kind": name.0, "metadata": metadata, "spec": spec}));
     }
 
@@ -92,13 +121,8 @@ impl Run {
             let is_gone =
                 metadata["deletionTimestamp"].is_string() && metadata["finalizers"][0].is_null();
             if is_gone {
-                let (kind, name) = (
-                    it["kind"].as_str().unwrap().to_lowercase(),
-                    metadata["name"].as_str().unwrap(),
-                );
-                self.kubernetes.remove(&format!(
-                    "/apis/weir.dev/v1alpha1/namespaces/shop/{kind}s/{name}"
-                ));
+                self.kubernetes
+                    .remove(&path((it["kind"].as_str().unwrap(), &name_of(it))));
             }
             !is_gone
         });
@@ -109,16 +133,19 @@ impl Run {
         fn fill<K: Topological>(writer: &mut Writer<DeserializeGuard<K>>, all: &[Value]) {
             writer.apply_watcher_event(&Event::Init);
             for object in all.iter().filter(|it| it["kind"] == K::KIND.as_str()) {
-                let object = DeserializeGuard(Ok(serde_json::from_value(object.clone()).unwrap()));
+                let object = serde_json::from_value(object.clone()).unwrap();
                 writer.apply_watcher_event(&Event::InitApply(object));
             }
             writer.apply_watcher_event(&Event::InitDone);
         }
-        let (all, writers) = (self.objects(), &mut self.writers);
+        let mut all = self.objects();
+        all.retain(|it| it["metadata"]["namespace"].as_str() != self.unreadable);
+        let writers = &mut self.writers;
         fill(&mut writers.accounts, &all);
         fill(&mut writers.users, &all);
         fill(&mut writers.streams, &all);
         fill(&mut writers.buckets, &all);
+        fill(&mut writers.stores, &all);
         fill(&mut writers.consumers, &all);
     }
 
@@ -139,10 +166,22 @@ impl Run {
             users: vec![self.writers.users.as_reader()],
             streams: vec![self.writers.streams.as_reader()],
             kv_buckets: vec![self.writers.buckets.as_reader()],
+            object_stores: vec![self.writers.stores.as_reader()],
             consumers: vec![self.writers.consumers.as_reader()],
-            clusters: clusters(&[("main", json!({}))]),
+            clusters: clusters(
+                self.has_cluster
+                    .then(|| ("main", json!({"allowedNamespaces": ["*"]})))
+                    .as_slice(),
+            ),
             ..World::default()
         };
+        if let Some(namespace) = self.unreadable {
+            for kind in KINDS {
+                world
+                    .coverage
+                    .set(namespace, kind, coverage::State::Unreadable);
+            }
+        }
         let mut topology = Topology::new(Arc::new(context), world);
         topology.sites.fake_broker = Some(self.brokers.clone());
         Arc::new(topology)
@@ -151,7 +190,9 @@ impl Run {
     /// Reconciles an object as the watches have it. The operator is killed after `requests`, unless that is negative.
     async fn reconcile(&mut self, object: &Value, requests: i64) {
         async fn of<K: Topological>(topology: &Arc<Topology>, stores: &[Guarded<K>], name: &str) {
-            if let Some(object) = stores[0].get(&reflector::ObjectRef::new(name).within("shop")) {
+            let (namespace, name) = split(name);
+            if let Some(object) = stores[0].get(&reflector::ObjectRef::new(name).within(namespace))
+            {
                 object::reconcile(Arc::clone(topology), object).await.ok();
             }
         }
@@ -159,16 +200,14 @@ impl Run {
             .topology
             .take()
             .unwrap_or_else(|| self.start_operator());
-        let (world, name) = (
-            &topology.world,
-            object["metadata"]["name"].as_str().unwrap(),
-        );
+        let (world, name) = (&topology.world, &name_of(object));
         let reconciliation = async {
             match object["kind"].as_str().unwrap() {
                 "Account" => of(&topology, &world.accounts, name).await,
                 "User" => of(&topology, &world.users, name).await,
                 "Stream" => of(&topology, &world.streams, name).await,
                 "KVBucket" => of(&topology, &world.kv_buckets, name).await,
+                "ObjectStore" => of(&topology, &world.object_stores, name).await,
                 _ => of(&topology, &world.consumers, name).await,
             }
         };
@@ -179,6 +218,22 @@ impl Run {
         tokio::select! {
             () = Box::pin(reconciliation) => self.topology = Some(Arc::clone(&topology)),
             () = self.brokers.fuse.blown.notified() => self.kills += 1,
+            () = tokio::time::sleep(Duration::from_secs(300)) => panic!("the reconciliation of {name} hangs"),
+        }
+    }
+
+    pub async fn reconcile_once(&mut self, name: Name) {
+        self.refresh_watches();
+        self.reconcile(&self.kubernetes.get(&path(name)).unwrap(), -1)
+            .await;
+    }
+
+    /// Converges, and then withdraws the access that no resource justifies.
+    pub async fn settle(&mut self) {
+        self.converge().await;
+        let topology = self.topology.clone().unwrap();
+        if let Some(cluster) = topology.world.cluster("shop", "main") {
+            enforcement::enforce(&topology, cluster).await;
         }
     }
 
