@@ -61,4 +61,35 @@ metadata:
 spec:
   policyName: {{ $name }}-data
   validationActions: [Deny]
+---
+# The rules of a CRD cannot read the object's namespace, which is the default of a reference's.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-references
+  labels: {{- include "weir.labels" . | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [weir.dev]
+        apiVersions: ["*"]
+        operations: [UPDATE]
+        resources: [accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
+  validations:
+    {{- range list "accountRef" "clusterRef" }}
+    - expression: >-
+        !has(object.spec.{{ . }}) || !has(oldObject.spec.{{ . }}) ||
+        object.spec.{{ . }}[?'namespace'].orValue(request.namespace) == oldObject.spec.{{ . }}[?'namespace'].orValue(request.namespace)
+      message: "{{ . }} is immutable: it would name another namespace; create a new resource"
+    {{- end }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-references
+  labels: {{- include "weir.labels" . | nindent 4 }}
+spec:
+  policyName: {{ $name }}-references
+  validationActions: [Deny]
 {{- end }}

@@ -10,6 +10,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reference::same_target;
 use crate::user::Permissions;
 use crate::{
     AdoptionPolicy, ClusterRef, DeletionPolicy, Duration, ManagementPolicy, Policies, Quantity,
@@ -83,14 +84,9 @@ pub use exchange::{
     ).message("clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account")
 )]
 #[x_kube(validation = Rule::new(
-    "!has(oldSelf.clusterRef) || (has(self.clusterRef) && self.clusterRef == oldSelf.clusterRef)"
+    format!("!has(oldSelf.clusterRef) || (has(self.clusterRef) && {})", same_target(".clusterRef"))
 ).message(
     "clusterRef is immutable once set: an account cannot move between clusters; create a new Account"
-))]
-#[x_kube(validation = Rule::new(
-    "has(self.keySecretRef) == has(oldSelf.keySecretRef) && (!has(self.keySecretRef) || self.keySecretRef == oldSelf.keySecretRef)"
-).message(
-    "keySecretRef is immutable: the key is the account's identity; create a new Account"
 ))]
 #[x_kube(validation = Rule::new("!has(self.jetstreamLimits) || !has(self.jetstreamTiers)").message(
     "jetstreamTiers and jetstreamLimits are mutually exclusive; remove one of them"
@@ -101,8 +97,8 @@ pub struct AccountSpec {
     /// account stays on its Cluster when more are added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
-    /// Secret key that holds an existing account seed (`SA…`). Immutable. Default: the operator generates and stores a
-    /// seed.
+    /// Secret key that holds an existing account seed (`SA…`). It can change only to another copy of the same seed.
+    /// Default: the operator generates and stores a seed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_secret_ref: Option<SecretKeyRef>,
     /// Sign user JWTs with separate signing keys instead of the account's identity key. Default: the identity key signs

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::container::{PullPolicy, Resources};
+use crate::reference::same_target;
 use crate::user::{ConnectionType, Permissions, SubjectRules, UserLimits};
 use crate::{API_VERSION, AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, User, UserSpec};
 
@@ -95,8 +96,8 @@ pub const MONITOR_PORT: u16 = 9090;
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct BridgeSpec {
-    /// The Account whose streams and subjects the bridge uses.
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    /// The Account whose streams and subjects the bridge uses. Immutable.
+    #[x_kube(validation = Rule::new(same_target("")).message(
         "accountRef is immutable: the bridge's position is stored in the account; create a new Bridge"
     ))]
     pub account_ref: AccountRef,

@@ -9,6 +9,7 @@ use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reference::same_target;
 use crate::{
     AccountRef, AdoptionPolicy, Connection, DeletionPolicy, Duration, ManagementPolicy, Policies,
     Quantity, StreamRef, SyncStatus,
@@ -31,7 +32,7 @@ pub use scheduling::{
     derive = "PartialEq",
     shortname = "wcon",
     category = "weir",
-    validation = Rule::new("has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains('.')").message(
+    validation = Rule::new("has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains('.')").message(
         "name is immutable: consumers cannot be renamed; create a new Consumer with the new name"
     ).field_path(".spec"),
     printcolumn(name = "Stream", type_ = "string", json_path = ".status.stream"),
@@ -63,8 +64,8 @@ pub use scheduling::{
     "set exactly one of streamRef (a Stream resource) and streamName (a stream on the server)"
 ))]
 #[x_kube(validation = Rule::new(
-    "has(self.streamRef) == has(oldSelf.streamRef) && (!has(self.streamRef) || self.streamRef == oldSelf.streamRef) && (!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName)"
-).message("streamRef and streamName are immutable; create a new Consumer"))]
+    "!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName"
+).message("streamName is immutable; create a new Consumer"))]
 #[x_kube(validation = Rule::new("self.type == 'Push' ? has(self.push) && !has(self.pull) : !has(self.push)").message(
     "type: Push requires push.subject and does not allow pull; type: Pull does not allow push"
 ))]
@@ -72,7 +73,7 @@ pub use scheduling::{
     "ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another \
      ack.policy"
 ))]
-#[x_kube(validation = Rule::new("!has(self.deadLetter) || self.ack.policy == 'explicit'").message(
+#[x_kube(validation = Rule::new("!has(self.deadLetter) || self.ack.policy.lowerAscii() == 'explicit'").message(
     "deadLetter requires ack.policy: explicit"
 ))]
 #[x_kube(validation = Rule::new("!has(self.scheduling) || self.ack.policy.lowerAscii() == 'explicit'").message(
@@ -110,8 +111,8 @@ pub use scheduling::{
     "priority requires type: Pull; set it or remove priority"
 ))]
 #[x_kube(validation = Rule::new(
-    "has(self.deliver) == has(oldSelf.deliver) && (!has(self.deliver) || (self.deliver.policy.lowerAscii() == oldSelf.deliver.policy.lowerAscii() \
-     && (!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) \
+    "(has(self.deliver) ? self.deliver.policy.lowerAscii() : 'all') == (has(oldSelf.deliver) ? oldSelf.deliver.policy.lowerAscii() : 'all') \
+     && (!has(self.deliver) || ((!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) \
      && (!has(self.deliver.startTime) || self.deliver.startTime == oldSelf.deliver.startTime)))"
 ).message(
     "deliver is immutable; create a new Consumer with another name"
@@ -125,7 +126,7 @@ pub use scheduling::{
     "set exactly one of accountRef (an Account) and connection (external NATS servers), or neither with streamRef"
 ))]
 #[x_kube(validation = Rule::new(
-    "has(self.accountRef) && has(oldSelf.accountRef) ? self.accountRef == oldSelf.accountRef : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))"
+    format!("has(self.accountRef) && has(oldSelf.accountRef) ? {} : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))", same_target(".accountRef"))
 ).message(
     "accountRef is immutable: a consumer cannot move between accounts; create a new Consumer"
 ))]
@@ -145,7 +146,8 @@ pub struct ConsumerSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>]+$"))]
     pub domain: Option<String>,
-    /// The Stream resource to consume from. Immutable. Set exactly one of `streamRef` and `streamName`.
+    /// The Stream resource to consume from. It can change only to a Stream with the same name on the server.
+    /// Set exactly one of `streamRef` and `streamName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream_ref: Option<StreamRef>,
     /// Name on the server of the stream to consume from, for streams without a Stream resource. Immutable.
@@ -195,7 +197,7 @@ pub struct ConsumerSpec {
     pub replay_policy: ReplayPolicy,
     /// Push delivery settings. Required for type `Push`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = Rule::new("self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat)").message(
+    #[x_kube(validation = Rule::new("self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat || (!self.heartbeat.contains('d') && !oldSelf.heartbeat.contains('d') && duration(self.heartbeat) == duration(oldSelf.heartbeat)))").message(
         "push.flowControl and push.heartbeat are immutable; create a new Consumer with another name"
     ))]
     pub push: Option<Push>,

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::kv_bucket::BucketLimits;
+use crate::reference::same_target;
 use crate::status::Moving;
 use crate::stream::{Compression, Placement, Storage};
 use crate::{
@@ -27,7 +28,7 @@ use crate::{
     derive = "PartialEq",
     shortname = "wobj",
     category = "weir",
-    validation = Rule::new("has(oldSelf.spec.bucket) ? has(self.spec.bucket) && self.spec.bucket == oldSelf.spec.bucket : !has(self.spec.bucket) || self.metadata.name.contains('.')").message(
+    validation = Rule::new("has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains('.')").message(
         "bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name"
     ).field_path(".spec"),
     printcolumn(name = "Bucket", type_ = "string", json_path = ".status.bucket"),
@@ -53,7 +54,7 @@ use crate::{
     "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
 #[x_kube(validation = Rule::new(
-    "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
+    format!("has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || {})", same_target(".accountRef"))
 ).message(
     "accountRef is immutable: an object store cannot move between accounts; create a new ObjectStore"
 ))]

@@ -108,3 +108,14 @@ pub struct ConnectionTls {
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }
+
+/// A CEL rule that a reference keeps its target. `path` leads to it from `self`.
+///
+/// The rules of a CRD cannot read `metadata.namespace`, so this one lets the namespace be added or removed. The chart's admission
+/// policy checks that it is the resource's own.
+pub(crate) fn same_target(path: &str) -> String {
+    let (new, old) = (format!("self{path}"), format!("oldSelf{path}"));
+    format!(
+        "({new}.name == {old}.name && (!has({new}.__namespace__) || !has({old}.__namespace__) || {new}.__namespace__ == {old}.__namespace__))"
+    )
+}

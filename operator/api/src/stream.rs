@@ -9,6 +9,7 @@ use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reference::same_target;
 use crate::status::{Moving, ReplicaStatus};
 use crate::{
     AccountRef, AdoptionPolicy, Connection, DeletionPolicy, Duration, ManagementPolicy, Policies,
@@ -30,7 +31,7 @@ pub use source::{External, SourceConsumer, SourceGap, SourceStatus, StreamSource
     derive = "PartialEq",
     shortname = "wstr",
     category = "weir",
-    validation = Rule::new("has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains('.')").message(
+    validation = Rule::new("has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains('.')").message(
         "name is immutable: streams cannot be renamed; create a new Stream with the new name"
     ).field_path(".spec"),
     printcolumn(name = "Stream", type_ = "string", json_path = ".status.stream"),
@@ -72,14 +73,14 @@ pub use source::{External, SourceConsumer, SourceGap, SourceStatus, StreamSource
 #[x_kube(validation = Rule::new("!has(oldSelf.allow) || !oldSelf.allow.messageTTL || (has(self.allow) && self.allow.messageTTL)").message(
     "allow.messageTTL cannot be disabled once enabled; create a new Stream with another name"
 ))]
-#[x_kube(validation = Rule::new("has(self.firstSequence) == has(oldSelf.firstSequence) && (!has(self.firstSequence) || self.firstSequence == oldSelf.firstSequence)").message(
+#[x_kube(validation = Rule::new("(has(self.firstSequence) ? self.firstSequence : 1) == (has(oldSelf.firstSequence) ? oldSelf.firstSequence : 1)").message(
     "firstSequence is immutable; create a new Stream with another name"
 ))]
 #[x_kube(validation = Rule::new("has(self.accountRef) != has(self.connection)").message(
     "set exactly one of accountRef (an Account) and connection (external NATS servers)"
 ))]
 #[x_kube(validation = Rule::new(
-    "has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)"
+    format!("has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || {})", same_target(".accountRef"))
 ).message(
     "accountRef is immutable: a stream cannot move between accounts; create a new Stream"
 ))]

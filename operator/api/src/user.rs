@@ -9,6 +9,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reference::same_target;
 use crate::{AccountRef, DeletionPolicy, Duration, Quantity, SyncStatus};
 
 pub use secret::{ExtraKey, SecretEntry, SecretTemplate};
@@ -87,7 +88,7 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
 #[serde(rename_all = "camelCase")]
 pub struct UserSpec {
     /// The Account that the user belongs to. Immutable.
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
+    #[x_kube(validation = Rule::new(same_target("")).message(
         "accountRef is immutable: credentials belong to one account; create a new User"
     ))]
     pub account_ref: AccountRef,

@@ -36,6 +36,8 @@ pub(crate) struct Session<'a> {
     pub(crate) owner: &'a OwnerId,
     pub(crate) lookup: &'a dyn Lookup,
     pub(crate) history: &'a History,
+    /// The stream that a Consumer's status names.
+    pub(crate) former_stream: Option<&'a str>,
     /// The resource's creation time. Set only on Kubernetes.
     pub(crate) created: Option<Timestamp>,
 }
@@ -121,6 +123,29 @@ async fn try_reconcile(
     session: Session<'_>,
     desired: &mut ValidatedAsset,
 ) -> Result<Reconciled, RequestError> {
+    if let (Address::Consumer { stream, name }, Some(former)) =
+        (&desired.address, session.former_stream)
+        && stream != former
+    {
+        let existing = Address::Consumer {
+            stream: former.to_owned(),
+            name: name.clone(),
+        };
+        if session
+            .observer
+            .info(&existing, Freshness::Now)
+            .await?
+            .is_some()
+        {
+            let message = format!(
+                "{existing} cannot move to stream {stream}; revert the reference, or create a new Consumer"
+            );
+            return Ok(Reconciled::new(
+                Kind::Consumer,
+                Verdict::stalled(Reason::ChangeNotPossible, &message),
+            ));
+        }
+    }
     match observe(session, desired, Freshness::Listed).await? {
         Seen::NoStream(verdict) => return Ok(Reconciled::new(desired.id.kind, verdict)),
         Seen::Asset(info, Plan::Nothing) => {

@@ -50,7 +50,7 @@ pub enum RootsError {
     NotGiven { entry: Entry },
     /// The account's key is missing. A new key would identify a different, empty account.
     #[error(
-        "secret {place} no longer holds the key of account {public_key}: restore it from a backup; or, to \
+        "secret {place} no longer holds the key of account {public_key}: restore it from a backup or correct keySecretRef; or, to \
          start over without the account's streams, delete the Account with deletionPolicy: Delete and \
          recreate it"
     )]

@@ -316,6 +316,10 @@ impl Evaluator<'_> {
             owner: self.owner,
             lookup: self.lookup,
             history: &history,
+            former_stream: match resource {
+                Resource::Consumer(it) => it.status.as_ref().and_then(|it| it.stream.as_deref()),
+                _ => None,
+            },
             created: resource
                 .metadata()
                 .creation_timestamp

@@ -172,7 +172,7 @@ impl Status {
                     .status
                     .as_ref()
                     .and_then(|before| before.stream.clone());
-                status.stream = consumer.spec.stream_name.clone().or(before);
+                status.stream = before.or(consumer.spec.stream_name.clone());
             }
             _ => {}
         }

@@ -240,12 +240,6 @@ pub async fn of_changes(world: &mut World) -> anyhow::Result<Outcome> {
         (
             ACCOUNT,
             "shop",
-            json!({"keySecretRef": {"name": "any", "key": "seed"}}),
-            "keySecretRef is immutable: the key is the account's identity; create a new Account",
-        ),
-        (
-            ACCOUNT,
-            "shop",
             json!({"clusterRef": {"name": "other"}}),
             "an account cannot move between clusters; create a new Account",
         ),

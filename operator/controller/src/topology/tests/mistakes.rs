@@ -407,3 +407,22 @@ async fn a_missing_exporter_blocks_only_its_import() {
     assert_eq!(model.reason(ACCOUNT), "ReferenceNotUsable");
     assert_eq!(model.claims(&model.key).name, "changed");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_follows_a_renamed_stream_but_moves_to_no_other() {
+    let mut model = Model::new(seeds().start).await;
+    model.run.create(
+        ("Stream", "team/other"),
+        json!({"accountRef": {"name": "app"}}),
+    );
+    model.run.create(("Stream", "team/renamed"), spec(EVENTS));
+    model.prune(&[EVENTS]).await;
+    for (stream, reason) in [("other", "ChangeNotPossible"), ("renamed", "Synced")] {
+        model
+            .run
+            .edit(WORKER, |it| it["spec"]["streamRef"]["name"] = stream.into());
+        model.run.settle().await;
+        assert_eq!(model.reason(WORKER), reason);
+    }
+    assert!(model.lost().is_empty());
+}
