@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::container::{PullPolicy, Resources};
 use crate::reference::same_target;
 use crate::user::{ConnectionType, Permissions, SubjectRules, UserLimits};
-use crate::{API_VERSION, AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, User, UserSpec};
+use crate::{AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, STORED_API_VERSION, User, UserSpec};
 
 pub const KIND: &str = "Bridge";
 /// Names the Bridge on everything that it owns.
@@ -315,7 +315,7 @@ impl Bridge {
         let mut spec = json!(self.spec.pipeline);
         spec["accountRef"] = json!(self.spec.account_ref);
         let file = json!({
-            "apiVersion": API_VERSION,
+            "apiVersion": STORED_API_VERSION,
             "kind": KIND,
             "metadata": {"name": self.name_or_empty(), "namespace": self.namespace_or_default()},
             "spec": spec,

@@ -14,7 +14,7 @@ use crate::{
     AccountRef, AdoptionPolicy, Connection, DeletionPolicy, Duration, ManagementPolicy, Policies,
     Quantity, StreamRef, SyncStatus,
 };
-use scheduling::rules;
+pub(crate) use scheduling::rules;
 pub use scheduling::{
     BlockedKey, OnMaxDeliver, OrderBy, PriorityClass, PriorityMode, Scheduling, SchedulingStatus,
 };

@@ -1,5 +1,7 @@
 //! The custom resource definitions that a Kubernetes cluster needs, generated from the types.
 
+mod v1;
+
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
@@ -56,7 +58,7 @@ pub fn file_name(definition: &CustomResourceDefinition) -> String {
     format!("{}.yaml", definition.spec.names.plural)
 }
 
-/// The schema in a definition.
+/// The schema of `v1` in a definition.
 pub(crate) fn schema(mut definition: CustomResourceDefinition) -> Value {
     let version = definition.spec.versions.pop();
     let schema = version.and_then(|version| version.schema?.open_api_v3_schema);
@@ -64,15 +66,30 @@ pub(crate) fn schema(mut definition: CustomResourceDefinition) -> Value {
     serde_json::to_value(schema).unwrap_or_default()
 }
 
+/// Completes the generated version, which is the stored one, and adds `v1`.
 fn adapted(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
-    for version in &mut definition.spec.versions {
-        let schema = version.schema.as_mut();
-        if let Some(schema) = schema.and_then(|schema| schema.open_api_v3_schema.as_mut()) {
-            adapt(schema);
-            default_status(schema);
-            crate::spelling::add_limit_aliases(&definition.spec.names.kind, schema);
-        }
+    let kind = &definition.spec.names.kind;
+    let stored = &mut definition.spec.versions[0];
+    let mut stable = stored.clone();
+    (stable.name, stable.storage) = ("v1".to_owned(), false);
+    if let Some(schema) = stored
+        .schema
+        .as_mut()
+        .and_then(|it| it.open_api_v3_schema.as_mut())
+    {
+        visit(schema, adapt);
+        default_status(schema);
+        crate::spelling::add_limit_aliases(kind, schema);
+        stable.schema.get_or_insert_default().open_api_v3_schema =
+            Some(v1::schema(kind, schema.clone()));
+        // With descriptions in both versions, the Cluster would be too large for a client-side `kubectl apply`.
+        visit(schema, |it| it.description = None);
+        schema.description = Some(format!(
+            "The same fields as in {}, which describes them.",
+            crate::API_VERSION
+        ));
     }
+    definition.spec.versions.push(stable);
     definition
 }
 
@@ -97,17 +114,28 @@ fn adapt(schema: &mut JSONSchemaProps) {
     {
         schema.maximum.get_or_insert(f64::from(u32::MAX));
     }
+    // A set would refuse the duplicates that existing manifests may have.
+    if schema.items.is_some() {
+        schema
+            .x_kubernetes_list_type
+            .get_or_insert_with(|| "atomic".to_owned());
+    }
+}
+
+/// Changes a schema and all schemas below it.
+fn visit(schema: &mut JSONSchemaProps, change: fn(&mut JSONSchemaProps)) {
+    change(schema);
     for property in schema
         .properties
         .iter_mut()
         .flat_map(|fields| fields.values_mut())
     {
-        adapt(property);
+        visit(property, change);
     }
     if let Some(JSONSchemaPropsOrArray::Schema(items)) = &mut schema.items {
-        adapt(items);
+        visit(items, change);
     }
     if let Some(JSONSchemaPropsOrBool::Schema(values)) = &mut schema.additional_properties {
-        adapt(values);
+        visit(values, change);
     }
 }

@@ -101,7 +101,7 @@ pub struct KVBucketSpec {
     /// Maximum size of a value. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_value_size: Option<Quantity>,
-    /// Maximum size of the bucket per replica. Writes beyond it are rejected. Default: unlimited.
+    /// Former name of `limits.maxBytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
     /// Limits, written as in a Stream.
@@ -222,7 +222,7 @@ pub struct KVBucketStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct BucketLimits {
-    /// The same as `spec.maxBytes`.
+    /// Maximum size per replica. Writes beyond it are rejected. Default: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
 }

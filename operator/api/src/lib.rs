@@ -1,4 +1,4 @@
-//! The resources of `weir.dev/v1alpha1`: what people write to say which accounts, users, streams,
+//! The resources of `weir.dev/v1`: what people write to say which accounts, users, streams,
 //! consumers and buckets a broker cluster should hold.
 //!
 //! - [`Account`], [`User`], [`Stream`], [`Consumer`], [`KVBucket`], [`ObjectStore`]: the kinds, each in its own file
@@ -65,10 +65,12 @@ pub use user::{User, UserSpec, UserStatus};
 
 /// The API group of every kind.
 pub const GROUP: &str = "weir.dev";
-/// The version of every kind.
-pub const VERSION: &str = "v1alpha1";
-/// What documents say as their `apiVersion`.
-pub const API_VERSION: &str = "weir.dev/v1alpha1";
+/// The `apiVersion` that manifests should have.
+pub const API_VERSION: &str = "weir.dev/v1";
+/// The version that the API server stores, and that Weir's programs request and put in owner references. The CRDs of releases
+/// before 0.4.0 have no other, so a rollback depends on it.
+pub const STORED_VERSION: &str = "v1alpha1";
+pub const STORED_API_VERSION: &str = "weir.dev/v1alpha1";
 /// The namespace of a resource that names none.
 pub const DEFAULT_NAMESPACE: &str = "default";
 /// Approves a change that loses data. Its value is the name that the condition `Ready` gives the change; several are
@@ -76,3 +78,8 @@ pub const DEFAULT_NAMESPACE: &str = "default";
 pub const APPROVE_ANNOTATION: &str = "weir.dev/approve";
 /// Holds a resource until what it stands for is cleaned up.
 pub const FINALIZER: &str = "weir.dev/cleanup";
+
+/// Whether an `apiVersion` is one of Weir's. All have the same fields.
+pub fn is_served(api_version: &str) -> bool {
+    [API_VERSION, STORED_API_VERSION].contains(&api_version)
+}

@@ -87,7 +87,7 @@ pub struct ObjectStoreSpec {
     /// Age at which objects expire. Default: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<Duration>,
-    /// Maximum size of the object store per replica. Writes beyond it are rejected. Default: unlimited.
+    /// Former name of `limits.maxBytes`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<Quantity>,
     /// Limits, written as in a Stream.

@@ -32,7 +32,7 @@ pub(crate) fn also_pascal_case(schema: &mut Schema) {
 }
 
 /// From `lastPerSubject` or `MQTT_WS`.
-fn pascal_case(value: &str) -> String {
+pub(crate) fn pascal_case(value: &str) -> String {
     let value = match value.starts_with(char::is_uppercase) {
         true => value.to_lowercase(),
         false => value.to_owned(),
@@ -51,8 +51,8 @@ pub(crate) fn add_limit_aliases(kind: &str, root: &mut JSONSchemaProps) -> Optio
     let limits = spec.properties.as_mut()?.get_mut("limits")?;
     for (_, name, alias) in LIMITS.into_iter().filter(|(of, ..)| *of == kind) {
         let fields = limits.properties.as_mut()?;
-        let mut field = fields.get(name)?.clone();
-        field.description = Some(format!("The same as `{name}`."));
+        let field = fields.get(name)?.clone();
+        fields.get_mut(name)?.description = Some(format!("Former name of `{alias}`."));
         fields.insert(alias.to_owned(), field);
         let rules = limits.x_kubernetes_validations.get_or_insert_default();
         rules.push(ValidationRule {

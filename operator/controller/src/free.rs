@@ -124,7 +124,11 @@ async fn free(context: &Context) -> anyhow::Result<()> {
 }
 
 fn resource(kind: &str) -> ApiResource {
-    ApiResource::from_gvk(&GroupVersionKind::gvk(api::GROUP, api::VERSION, kind))
+    ApiResource::from_gvk(&GroupVersionKind::gvk(
+        api::GROUP,
+        api::STORED_VERSION,
+        kind,
+    ))
 }
 
 /// All objects of a kind, including those that cannot be parsed.

@@ -38,7 +38,7 @@ fn string(value: &Value) -> &str {
 fn section(spec: &Value) -> String {
     let kind = string(&spec["names"]["kind"]);
     let mut section = format!("\n## {kind}\n");
-    for version in items(&spec["versions"]).filter(|version| version["served"] == true) {
+    for version in items(&spec["versions"]).filter(|version| version["name"] == "v1") {
         let root = &version["schema"]["openAPIV3Schema"];
         section += &format!(
             "\n`apiVersion: {}/{}`\n\n{}\n",

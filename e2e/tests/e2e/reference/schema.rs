@@ -35,7 +35,12 @@ pub fn describe(description: &str, node: &Value) -> String {
     let mut sentences = vec![prose(description)];
     for node in [node, &node["items"], &node["additionalProperties"]] {
         let values = items(&node["enum"]).filter(|value| !value.is_null());
-        let values: Vec<_> = values.map(literal).collect();
+        let all: Vec<_> = values.map(literal).collect();
+        // Of two spellings of a value, the later one is documented.
+        let plain = |value: &String| value.to_lowercase().replace('_', "");
+        let mut values = all.clone();
+        values
+            .retain(|value| all.iter().rfind(|other| plain(other) == plain(value)) == Some(value));
         if !values.is_empty() {
             sentences.push(format!("Values: {}.", values.join(", ")));
         }

@@ -1,7 +1,7 @@
 //! Per-key order, fairness, priorities and delivery rates of a consumer.
 
 mod metadata;
-pub(super) mod rules;
+pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 

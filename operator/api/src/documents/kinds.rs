@@ -56,7 +56,7 @@ pub(super) fn classify(version: Option<&str>, kind: Option<&str>) -> Result<Clas
         }
     };
     let item = kind.strip_suffix("List").unwrap_or(kind);
-    if version == API_VERSION {
+    if crate::is_served(version) {
         return match Kind::ALL.into_iter().find(|known| known.as_str() == kind) {
             Some(kind) => Ok(Class::Resource(kind)),
             None if kind == CLUSTER => Ok(Class::Cluster),

@@ -187,7 +187,7 @@ async fn add_members<K: Kind + Serialize>(
         !object
             .owner_references()
             .iter()
-            .any(|owner| owner.api_version == api::API_VERSION)
+            .any(|owner| api::is_served(&owner.api_version))
     });
     members.retain(|object| {
         let object = json!(object);
@@ -225,7 +225,7 @@ fn add_resource(bundle: &mut Bundle, object: &Value) {
         &object["metadata"],
     );
     let manifest = json!({
-        "apiVersion": api::API_VERSION,
+        "apiVersion": api::STORED_API_VERSION,
         "kind": kind,
         "metadata": {"name": metadata["name"], "labels": metadata["labels"]},
         "spec": object["spec"],

@@ -142,7 +142,7 @@ pub async fn write_status<K: Kind>(
 ) -> kube::Result<bool> {
     let name = object.name_any();
     let patch = json!({
-        "apiVersion": api::API_VERSION,
+        "apiVersion": api::STORED_API_VERSION,
         "kind": K::kind(&()),
         "metadata": {"name": name, "resourceVersion": object.resource_version()},
         "status": status,

@@ -201,7 +201,7 @@ impl Reconciliation<'_> {
         }
         let name = self.bridge.name_or_empty();
         let patch = Patch::Apply(json!({
-            "apiVersion": api::API_VERSION,
+            "apiVersion": api::STORED_API_VERSION,
             "kind": api::bridge::KIND,
             "metadata": {"name": name},
             "status": new,

@@ -53,7 +53,7 @@ pub struct ClusterView {
 impl ClusterView {
     /// The API resource of Clusters.
     pub fn resource() -> ApiResource {
-        let kind = GroupVersionKind::gvk(api::GROUP, api::VERSION, "Cluster");
+        let kind = GroupVersionKind::gvk(api::GROUP, api::STORED_VERSION, "Cluster");
         ApiResource::from_gvk(&kind)
     }
 

@@ -279,7 +279,7 @@ impl<K: Topological> Reconciliation<'_, K> {
 
     async fn write_status(&self, id: &ResourceId, status: &Value) -> kube::Result<()> {
         let patch = json!({
-            "apiVersion": api::API_VERSION,
+            "apiVersion": api::STORED_API_VERSION,
             "kind": K::KIND.as_str(),
             "metadata": { "name": id.name, "namespace": id.namespace },
             "status": status,

@@ -5,7 +5,7 @@
 //! whose cost does not depend on their length.
 
 /// Tokens in the filter of a priority class.
-const TOKENS_MAX: usize = 16;
+pub(crate) const TOKENS_MAX: usize = 16;
 /// Filter subjects of a consumer with `scheduling`.
 const FILTERS_MAX: usize = 64;
 
@@ -13,12 +13,12 @@ pub(super) const IS_RATE: &str =
     "self.matches('^([1-9][0-9]{0,5}|1000000)/([1-9][0-9]{0,3})?(ms|s|m|h)$')";
 pub(super) const RATE_FORMAT: &str = "a delivery rate must be COUNT/PERIOD, such as 100/1m, with a count from 1 to 1000000 and a period of 1 to 9999 ms, s, m or h";
 
-fn indexes(count: usize) -> String {
+pub(crate) fn indexes(count: usize) -> String {
     format!("{:?}", Vec::from_iter(0..count))
 }
 
 /// Whether a subject matches both token lists `a` and `b`, one of which has at most [`TOKENS_MAX`] tokens.
-fn overlap() -> String {
+pub(crate) fn overlap() -> String {
     format!(
         "(size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == '>') \
          && {}.all(i, i >= size(a) || i >= size(b) || a[i] in ['*', '>', b[i]] || b[i] in ['*', '>'])",

@@ -200,7 +200,7 @@ fn other_kinds_are_skipped_with_a_note() {
         assert!(notes.contains(note), "{notes}");
     }
     for version in [
-        "weir.dev/v1",
+        "weir.dev/v2",
         "weir.dev",
         "wier.dev/v1alpha1",
         "weir.io/v1alpha1",

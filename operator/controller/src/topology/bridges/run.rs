@@ -104,7 +104,7 @@ impl Reconciliation<'_> {
             let mut owners = secret.owner_references().iter();
             owners.any(|owner| {
                 (&*owner.api_version, &*owner.kind, &owner.name)
-                    == (api::API_VERSION, "User", &name)
+                    == (api::STORED_API_VERSION, "User", &name)
             })
         };
         match secret {
