@@ -369,8 +369,12 @@ pub fn describe(usage: &Usage) -> String {
             bytes(value)
         }
     };
+    let scope = match usage.resource.as_str() {
+        "file_bytes" | "memory_bytes" => ", counting all replicas",
+        _ => "",
+    };
     format!(
-        "{}: {} of {} used",
+        "{}: {} of {} used{scope}",
         usage.resource,
         amount(usage.used),
         amount(usage.limit)

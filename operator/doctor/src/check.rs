@@ -43,9 +43,10 @@ macro_rules! checks {
 }
 
 checks! {
+    BrokerCannotRun Critical "weirbrokermissing" "Correct what its pod's status reports. Keep its volume.";
     ClusterUnavailable Critical "weirclusterunavailable" "Start the brokers with their volumes, or correct the address. Delete no volume.";
     DiskNotWorking Critical "weirdisknotworking" "Restart the broker on a working volume, and stop no other broker meanwhile.";
-    DiskFull Critical "weirdiskfull" "Enlarge the volume (storage.size), or purge streams.";
+    DiskFull Critical "weirdiskfull" "Enlarge the volume (storage.size). Otherwise delete messages that you no longer need.";
     BrokerMissing Critical "weirbrokermissing" "Restart the broker with its volume, or repair its network. Stop no other broker meanwhile.";
     BrokerRestarting Critical "weirbrokerrestarting" "Read the end of its previous log. If it was killed, raise its memory limit.";
     RouteDown Critical "weirroutedown" "Repair the network between the brokers, and look for TLS errors in their logs.";
@@ -54,8 +55,8 @@ checks! {
     BrokerUnhealthy Critical "weirbrokerunhealthy" "Read the broker's log.";
     ArchiveObjectsLost Critical "weirarchiveobjectslost" "Put the objects back or restore a backup. Otherwise approve the loss.";
     Expired Critical "weircertificateexpiry" "Renew it.";
-    StoreFull Critical "weirstorenearlyfull" "Purge streams or lower their limits, or raise jetstream.fileStore or jetstream.memoryStore.";
-    QuotaFull Critical "weirquotanearlyfull" "Free what the account no longer needs, or raise its limit.";
+    StoreFull Critical "weirstorenearlyfull" "Raise max_file_store or max_memory_store. Otherwise delete messages that you no longer need.";
+    QuotaFull Critical "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
     DiskSlow Warning "weirdiskslow" "Move the broker to a faster volume or node, or reduce the writes.";
     ArchiveSuspended Warning "weirarchivesuspended" "Do what the evidence says, before the volume fills.";
     GatewayDown Warning "weirgatewaydown" "Check the gateway's addresses, credentials and CA on both sides.";
@@ -64,18 +65,19 @@ checks! {
     PermissionsDenied Warning "weirpermissionsdenied" "Widen the user's permissions, and have the client reconnect with its new credentials.";
     SlowSubscriber Warning "weirslowconsumers" "Restart the client or make it read faster, or use a queue group or a pull consumer.";
     HeavyTenant Warning "weirbackpressure" "Set rateLimits in the Account, or slow its publishers down.";
-    StreamFull Warning "weirworkrefused" "Consume or purge its messages, or raise its limits.";
+    StreamFull Warning "weirworkrefused" "Raise its limits, or consume its messages.";
     WorkRefused Warning "weirworkrefused" "Raise the limit.";
     DeadLettersBlocked Warning "weirdeadlettersblocked" "Create the dead-letter stream, let it accept this origin, or raise its limits.";
     KeysBlocked Warning "weirkeysblocked" "Fix the worker, then run weir release STREAM CONSUMER --all --retry.";
     DeliveryHeldBack Warning "weirdeliveryheldback" "Add workers, or raise the limit that the evidence names.";
     ConsumerStalled Warning "weirconsumerstalled" "Start or restart its workers, and check that they may publish to $JS.ACK.>.";
-    PoisonMessage Warning "weirpoisonmessage" "Fix the worker or delete the message, and give the consumer a dead-letter stream.";
+    PoisonMessage Warning "weirpoisonmessage" "Fix the worker, and give the consumer a dead-letter stream.";
     MessagesAbandoned Warning "weirmessagesabandoned" "Fix the workers, add a dead-letter stream, and publish the abandoned messages again.";
     OriginFailing Warning "weiroriginfailing" "Make the origin exist and be reachable, or correct the stream's mirror or source.";
     OriginGap Warning "weirorigingap" "Restore the range from a backup if you need it, then set the stream's metadata key weir.clear-gaps.";
     OriginLagging Warning "weiroriginlagging" "Check the link's bandwidth and the copy's limits.";
-    OperatorAbsent Warning "weiroperatorabsent" "Check the operator's pods and logs.";
+    NamespaceUnreconciled Warning "weirnamespaceunreconciled" "Run helm upgrade to restore the operator's Role there. If the namespace is gone for good, remove it from watchNamespaces.";
+    OperatorAbsent Warning "weiroperatorabsent" "Scale the operator's Deployment up, or correct what its pods and logs report.";
     BridgeDown Warning "weirbridgedown" "Read the bridge's log.";
     BridgeGap Warning "weirbridgegap" "Have the missing range sent again.";
     ResourceStalled Warning "weirresourcestalled" "Do what the message says.";
@@ -84,11 +86,11 @@ checks! {
     BackupUnverified Warning "weirbackupunverified" "Check the conditions of its latest Backup.";
     ReplicaLag Warning "weirreplicalag" "Start the replica's broker, or check its disk, CPU and network.";
     UnderReplicated Warning "weirstreamsunderreplicated" "Read cluster.desired.status in the streams' info.";
-    VolumeNearlyFull Warning "weirvolumenearlyfull" "Enlarge the volume (storage.size), or purge streams.";
-    StoreNearlyFull Warning "weirstorenearlyfull" "Purge streams or lower their limits, or raise jetstream.fileStore or jetstream.memoryStore.";
-    MemoryNearlyFull Warning "weirmemorynearlyfull" "Delete unused streams and consumers, or raise the brokers' memory limit.";
+    VolumeNearlyFull Warning "weirvolumenearlyfull" "Enlarge the volume (storage.size). Otherwise delete messages that you no longer need.";
+    StoreNearlyFull Warning "weirstorenearlyfull" "Raise max_file_store or max_memory_store. Otherwise delete messages that you no longer need.";
+    MemoryNearlyFull Warning "weirmemorynearlyfull" "Raise the brokers' memory limit. Otherwise delete unused streams and consumers.";
     FilesNearlyExhausted Warning "weirworkrefused" "Look for leaked connections, or raise the broker's limit on open files.";
-    QuotaNearlyFull Warning "weirquotanearlyfull" "Free what the account no longer needs, or raise its limit.";
+    QuotaNearlyFull Warning "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
     ExpiresSoon Warning "weircertificateexpiry" "Renew it.";
 }
 
@@ -97,8 +99,21 @@ impl Check {
     pub(crate) fn causes(self) -> &'static [Check] {
         use Check::*;
         match self {
-            ReplicaLag | UnderReplicated => &[BrokerMissing, RouteDown, DiskNotWorking, DiskFull],
-            ResourceNotReady => &[ClusterUnavailable, BrokerMissing, NoQuorum, OperatorAbsent],
+            ReplicaLag | UnderReplicated => &[
+                BrokerCannotRun,
+                BrokerMissing,
+                RouteDown,
+                DiskNotWorking,
+                DiskFull,
+            ],
+            ClusterUnavailable => &[BrokerCannotRun],
+            ResourceNotReady => &[
+                BrokerCannotRun,
+                ClusterUnavailable,
+                BrokerMissing,
+                NoQuorum,
+                OperatorAbsent,
+            ],
             _ => &[],
         }
     }

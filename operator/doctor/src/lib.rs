@@ -8,6 +8,7 @@ mod check;
 mod consumers;
 mod finding;
 mod observation;
+mod remedies;
 mod resources;
 mod streams;
 #[cfg(test)]
@@ -34,6 +35,7 @@ pub fn diagnose(observation: &Observation) -> Diagnosis {
     all.extend(accounts::examine(observation));
     all.extend(resources::examine(observation));
 
+    remedies::refine(observation, &mut all);
     // Sort and remove duplicates, because every broker reports the problems of the whole cluster.
     all.sort_by_key(|it| (it.is_note, it.severity, it.check));
     let mut seen = BTreeSet::new();

@@ -19,6 +19,12 @@ pub struct Observation {
     pub listing: Listing,
     pub resources: Vec<Resource>,
     pub lacks_operator: bool,
+    /// The watched namespaces that the operator does not reconcile, each with the cause.
+    pub unreconciled: BTreeMap<String, String>,
+    /// The last error in the log of each broker that has exited.
+    pub last_errors: BTreeMap<String, String>,
+    /// The resources whose last change the operator has not looked at, each with the seconds since that change.
+    pub unobserved: Vec<(String, f64)>,
     /// JWTs are renewed automatically. A connected client keeps its old one until that expires, and then reconnects
     /// with the new one.
     pub renews_credentials: bool,

@@ -15,7 +15,7 @@ const GAP_SECONDS_MAX: f64 = 3600.0;
 pub fn examine(observation: &Observation) -> Vec<Finding> {
     let mut found = Vec::new();
     if observation.lacks_operator {
-        let evidence = "none of its pods is ready, so nothing is reconciled or renewed, and statuses may be out of date";
+        let evidence = "none of its pods is ready and the leader, so nothing is reconciled or renewed, and statuses may be out of date";
         found.push(Finding::new(
             Check::OperatorAbsent,
             "operator".to_owned(),
@@ -23,11 +23,59 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
             evidence,
         ));
     }
+    found.extend(observation.unreconciled.iter().map(|(namespace, cause)| {
+        let evidence = format!("the operator watches it, but it is {cause}");
+        Finding::new(
+            Check::NamespaceUnreconciled,
+            format!("namespace {namespace}"),
+            "not reconciled",
+            evidence,
+        )
+    }));
+    if found.is_empty() {
+        let overdue = observation
+            .unobserved
+            .iter()
+            .filter(|(_, age)| *age >= RECONCILE_SECONDS_MAX);
+        found.extend(overdue.map(|(id, age)| {
+            let evidence = format!(
+                "the operator has not looked at it since it changed {} ago",
+                duration(*age)
+            );
+            Finding::new(
+                Check::NamespaceUnreconciled,
+                id.clone(),
+                "not reconciled",
+                evidence,
+            )
+            .with_remedy(Some(
+                "Check that the operator runs, and that watchNamespaces includes the namespace",
+            ))
+        }));
+    }
     for resource in &observation.resources {
+        found.extend(
+            items(&resource.status["members"]).filter_map(|it| stopped_broker(observation, it)),
+        );
         found.extend(readiness(resource, observation.now));
         found.extend(deadlines(resource, observation.now));
     }
     found
+}
+
+/// The cause and the remedy that a Cluster's status gives for a broker that does not respond.
+fn stopped_broker(observation: &Observation, member: &Value) -> Option<Finding> {
+    let (name, remedy) = (string(&member["name"]), member["remedy"].as_str()?);
+    if observation.lacks_operator || observation.answering().contains(name) {
+        return None;
+    }
+    let finding = Finding::new(
+        Check::BrokerCannotRun,
+        format!("broker {name}"),
+        "cannot run",
+        string(&member["problem"]),
+    );
+    Some(finding.with_remedy(Some(remedy)))
 }
 
 fn id(resource: &Resource) -> String {

@@ -54,6 +54,47 @@ fn a_missing_broker_is_reported_without_its_effects_unless_it_is_restarting() {
 }
 
 #[test]
+fn no_remedy_starts_with_a_deletion() {
+    for check in Check::ALL {
+        let first = check.remedy().split(". ").next().unwrap().to_lowercase();
+        assert!(
+            !["purge", "delete", "free"]
+                .iter()
+                .any(|it| first.contains(it)),
+            "{check:?}"
+        );
+    }
+}
+
+#[test]
+fn the_resources_supply_causes_and_the_names_of_fields() {
+    let mut report = without_b(None);
+    report["quotas"] = json!([{"account": "A", "resource": "file_bytes", "used": 9, "limit": 9}]);
+    let mut observation = Observation::default();
+    observe(&mut observation, "a", &report, &report);
+    let status =
+        json!({"members": [{"name": "b", "problem": "it crashes", "remedy": "Revert it."}]});
+    observation.resources.push(Resource {
+        status,
+        ..Resource::default()
+    });
+    observation
+        .last_errors
+        .insert("b".to_owned(), "wrong key".to_owned());
+    let diagnosis = diagnose(&observation);
+    assert_eq!(
+        checks(&diagnosis),
+        [Check::BrokerCannotRun, Check::QuotaFull]
+    );
+    assert!(diagnosis.findings[0].evidence.ends_with("wrong key"));
+    assert!(
+        diagnosis.findings[1]
+            .remedy
+            .contains("jetstreamLimits.fileStore")
+    );
+}
+
+#[test]
 fn a_broker_that_answers_but_has_no_route_is_cut_off() {
     let mut observation = Observation::default();
     observe(&mut observation, "a", &without_b(None), &without_b(None));

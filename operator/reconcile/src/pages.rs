@@ -46,6 +46,20 @@ pub async fn read<T: DeserializeOwned>(
     .await
 }
 
+/// Reads a page of plain text.
+///
+/// # Errors
+/// If the request fails, or the status is not 200.
+pub async fn read_text(address: SocketAddr, path: &str) -> Result<String, Error> {
+    match timeout(TIMEOUT, fetch(address, path, MAX_RESPONSE_BYTES))
+        .await
+        .map_err(|_| Error::Timeout)??
+    {
+        (200, body) => Ok(String::from_utf8_lossy(&body).into_owned()),
+        (status, _) => Err(Error::Status(status)),
+    }
+}
+
 pub(crate) async fn read_at_most<T: DeserializeOwned>(
     address: SocketAddr,
     path: &str,

@@ -47,6 +47,7 @@ mod tests {
             name: "orders".to_owned(),
             spec: json!({}),
             outdated: None,
+            unobserved_since: None,
             status: json!({
                 "conditions": [{"type": "Ready", "reason": "ApprovalNeeded", "message": "m"}],
                 "diff": diff,

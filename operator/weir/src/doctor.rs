@@ -4,6 +4,9 @@ mod bundle;
 mod cluster;
 mod local;
 mod monitor;
+mod operator;
+mod pods;
+mod resources;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -66,6 +69,21 @@ struct Evidence {
     observation: Observation,
     /// The end of each broker's log, by its name. Only for a bundle.
     logs: Vec<(String, String)>,
+    /// Further files for a bundle, by their paths.
+    files: Vec<(String, String)>,
+}
+
+impl Evidence {
+    /// Adds a file to the bundle, or notes why it is missing.
+    fn attach(&mut self, path: String, text: anyhow::Result<String>) {
+        match text {
+            Ok(text) => self.files.push((path, text)),
+            Err(error) => self
+                .observation
+                .unseen
+                .push(format!("{path} for the bundle: {error}")),
+        }
+    }
 }
 
 pub async fn run(options: &Options) -> anyhow::Result<()> {
@@ -157,6 +175,6 @@ async fn direct(options: &Options) -> anyhow::Result<Evidence> {
     let observation = console::examine(logins.collect(), options.bundle.is_some()).await;
     Ok(Evidence {
         observation: observation.map_err(|reason| anyhow!(reason))?,
-        logs: Vec::new(),
+        ..Evidence::default()
     })
 }

@@ -4,6 +4,7 @@ use anyhow::{Context, bail};
 use api::{Cluster, UnmanagedList};
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde::Deserialize as _;
@@ -25,7 +26,7 @@ pub const KINDS: [&str; 8] = [
 /// How many objects are asked for at once.
 const PAGE: u32 = 500;
 pub const BROKER_PODS: &str = "app.kubernetes.io/component=broker";
-const OPERATOR_PODS: &str = "app.kubernetes.io/name=weir,app.kubernetes.io/component=operator";
+pub const OPERATOR_PODS: &str = "app.kubernetes.io/name=weir,app.kubernetes.io/component=operator";
 
 /// Which namespaces are looked at.
 #[derive(Args, Clone, Debug)]
@@ -50,6 +51,8 @@ pub struct Found {
     pub status: Value,
     /// Why the status does not describe the object as it is now, if it does not.
     pub outdated: Option<&'static str>,
+    /// When it was last written, if the operator has not looked at its spec since.
+    pub unobserved_since: Option<Timestamp>,
 }
 
 impl Found {
@@ -198,8 +201,19 @@ pub fn found(kind: &'static str, mut object: DynamicObject) -> Found {
     } else {
         None
     };
+    let metadata = &object.metadata;
+    let writes = metadata
+        .managed_fields
+        .iter()
+        .flatten()
+        .flat_map(|it| &it.time);
+    let written = writes
+        .chain(&metadata.deletion_timestamp)
+        .map(|it| it.0)
+        .max();
     Found {
         outdated,
+        unobserved_since: written.filter(|_| observed.is_some() && observed < metadata.generation),
         kind,
         namespace: object.metadata.namespace.unwrap_or_default(),
         name: object.metadata.name.unwrap_or_default(),

@@ -220,6 +220,7 @@ mod tests {
             spec,
             status,
             outdated: None,
+            unobserved_since: None,
         }
     }
 

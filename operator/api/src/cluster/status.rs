@@ -133,6 +133,12 @@ pub struct Member {
     pub tags: Vec<String>,
     /// Whether the pod is ready.
     pub healthy: bool,
+    /// Why the pod does not run, if Kubernetes reports a cause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+    /// What to do about `problem`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
     /// Number of stream replicas on the broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub streams: Option<u64>,

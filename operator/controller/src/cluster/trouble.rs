@@ -120,6 +120,12 @@ impl Trouble {
                 repeatedly: why == Some(CRASH_LOOP),
             }),
             Some(CRASH_LOOP) => Some(Trouble::Crashes),
+            // The kubelet reports a container as terminated for part of each backoff.
+            None if broker.restart_count > 0
+                && broker.state.as_ref()?.terminated.as_ref()?.exit_code != 0 =>
+            {
+                Some(Trouble::Crashes)
+            }
             _ => None,
         }
     }
@@ -138,6 +144,34 @@ impl Trouble {
         };
         let name = container.name.clone();
         Some(Trouble::Container { name, why })
+    }
+
+    /// `None` for a problem that ends by itself.
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(match self {
+            Trouble::NoPod | Trouble::Rejected { lasts: false, .. } => return None,
+            Trouble::NotPlaced(_) => {
+                "Add or uncordon a node that fits, or correct the Cluster's resources.requests, nodeSelector or tolerations."
+            }
+            Trouble::NoImage(_) => "Correct the Cluster's image or imagePullSecrets.",
+            Trouble::Crashes => {
+                "Correct what its log reports, or revert the last change to the Cluster or its Secrets. Keep its volume."
+            }
+            Trouble::OutOfMemory { .. } => "Raise the Cluster's resources.limits.memory.",
+            Trouble::Rejected { .. } => {
+                "Raise the ResourceQuota, or adapt the Cluster's podTemplate to the admission policy."
+            }
+            Trouble::NoVolume { .. } => {
+                "Create the StorageClass or repair its provisioner, or correct the Cluster's storage.className."
+            }
+            Trouble::CannotStart(_) => {
+                "Restore the Secret or volume that the pod needs, or correct the Cluster's podTemplate."
+            }
+            Trouble::Container { .. } => "Correct that container in the Cluster's podTemplate.",
+            Trouble::NodeDown(_) | Trouble::Stranded { .. } => {
+                "Bring the node back. Stop no other broker meanwhile, and keep the volume."
+            }
+        })
     }
 
     /// The reason for `Stalled`, if the problem needs a user's action.

@@ -34,7 +34,11 @@ pub fn write(path: &Path, diagnosis: &Diagnosis, evidence: &Evidence) -> anyhow:
 
 fn files(
     diagnosis: &Diagnosis,
-    Evidence { observation, logs }: &Evidence,
+    Evidence {
+        observation,
+        logs,
+        files: further,
+    }: &Evidence,
 ) -> Vec<(String, String)> {
     let mut files = vec![
         (
@@ -51,6 +55,7 @@ fn files(
             format!("{:#}\n", json!(observation.resources)),
         ),
     ];
+    files.extend_from_slice(further);
     for sample in &observation.samples {
         let mut report = sample.latest.clone();
         files.extend(
@@ -72,13 +77,13 @@ fn files(
 }
 
 /// The archive path of a broker's file. The server chooses its own name, so it is sanitized against path traversal.
-fn of_broker(name: &str, file: &str) -> String {
+pub fn of_broker(name: &str, file: &str) -> String {
     let is_special = |c: char| !c.is_alphanumeric() && c != '-';
     format!("brokers/{}/{file}", name.replace(is_special, "_"))
 }
 
 /// Keeps the lines of the form `[PID] DATE TIME [LEVEL] …` with one of the [`LEVELS`].
-fn without_traces(log: &str) -> String {
+pub fn without_traces(log: &str) -> String {
     let is_kept = |line: &&str| {
         let mut brackets = line
             .split('[')

@@ -1,42 +1,28 @@
 //! Examines a Cluster: its brokers through a forwarded port each, and the statuses of its resources.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use doctor::{CrashLoop, Resource, Unreachable};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{ListParams, LogParams};
+use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
-use tokio::time::timeout;
 
-use super::bundle::LOG_BYTES_MAX;
-use super::{Evidence, Options, monitor};
-use crate::forward::{Forward, Remote};
-use crate::kubernetes::{self, BROKER_PODS, Found, KINDS};
+use super::bundle::{of_broker, without_traces};
+use super::pods::{self, in_time};
+use super::{Evidence, Options, monitor, operator, resources};
+use crate::kubernetes::{self, BROKER_PODS};
 
 const MONITOR_PORT: u16 = 8222;
-/// The timeout of each step that queries Kubernetes.
-const STEP_TIMEOUT: Duration = Duration::from_secs(8);
-const LOG_LINES_MAX: i64 = 5000;
-const FORBIDDEN: u16 = 403;
 
 /// The result of examining one pod.
 enum Outcome {
     Sampled(Box<monitor::Samples>),
     NotRunning(String),
     NotForwarded(anyhow::Error),
-}
-
-async fn in_time<T, E: Into<anyhow::Error>>(
-    step: impl Future<Output = Result<T, E>>,
-) -> anyhow::Result<T> {
-    let outcome = timeout(STEP_TIMEOUT, step).await.ok();
-    outcome
-        .with_context(|| format!("Kubernetes did not respond within {STEP_TIMEOUT:?}"))?
-        .map_err(Into::into)
 }
 
 pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
@@ -51,14 +37,11 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
         options.target.as_deref(),
     ))
     .await?;
-    let (name, pods) = (
-        cluster.name_any(),
-        Api::<Pod>::namespaced(client.clone(), namespace),
-    );
-    let (brokers, (resources, unseen), lacks_operator) = tokio::join!(
-        brokers(options, &pods, &name, cluster.spec.hibernated),
-        resources(&client, namespace, &name),
-        timeout(STEP_TIMEOUT, kubernetes::lacks_operator(client.clone())),
+    let name = cluster.name_any();
+    let (brokers, (found, unseen), operator) = tokio::join!(
+        brokers(options, &client, namespace, &name, cluster.spec.hibernated),
+        resources::list(&client, namespace, &name),
+        operator::examine(options, &client),
     );
     let mut evidence = brokers.unwrap_or_else(|error| {
         let mut evidence = Evidence::default();
@@ -68,8 +51,31 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
             .push(format!("the brokers: {error:#}"));
         evidence
     });
+    if options.bundle.is_some() {
+        for namespace in BTreeSet::from_iter(found.iter().map(|it| &it.namespace)) {
+            evidence.attach(
+                format!("events/{namespace}.jsonl"),
+                resources::events(&client, namespace, &name).await,
+            );
+        }
+    }
+    evidence.files.extend(operator.files);
     let observation = &mut evidence.observation;
-    (observation.resources, observation.lacks_operator) = (resources, lacks_operator == Ok(true));
+    for it in found {
+        let age = it
+            .unobserved_since
+            .map(|since| Timestamp::now().duration_since(since).as_secs_f64());
+        observation.unobserved.extend(age.map(|age| (it.id(), age)));
+        observation.resources.push(Resource {
+            kind: it.kind.to_owned(),
+            namespace: it.namespace,
+            name: it.name,
+            status: it.status,
+        });
+    }
+    observation.lacks_operator = operator.observation.lacks_operator;
+    observation.unreconciled = operator.observation.unreconciled;
+    observation.unseen.extend(operator.observation.unseen);
     observation.renews_credentials = !observation.lacks_operator;
     observation.unseen.extend(unseen);
     Ok(evidence)
@@ -77,27 +83,28 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
 
 async fn brokers(
     options: &Options,
-    api: &Api<Pod>,
+    client: &Client,
+    namespace: &str,
     cluster: &str,
     is_hibernated: bool,
 ) -> anyhow::Result<Evidence> {
     let labelled =
         ListParams::default().labels(&format!("weir.dev/cluster={cluster},{BROKER_PODS}"));
-    let pods = in_time(api.list(&labelled))
+    let pods = in_time(Api::<Pod>::namespaced(client.clone(), namespace).list(&labelled))
         .await
         .context("cannot list their pods")?
         .items;
     let examined = pods.iter().map(|pod| async {
-        let (name, tail) = (pod.name_any(), log_tail(pod));
         let log = async {
             if options.bundle.is_some() {
-                Some(in_time(api.logs(&name, &tail)).await)
+                Some(pods::log(client, pod, false).await)
             } else {
                 None
             }
         };
-        let (outcome, log) = tokio::join!(examine(options, pod), log);
-        (name, outcome, log)
+        let (outcome, log, ended) =
+            tokio::join!(examine(options, pod), log, ended_log(client, pod));
+        (pod.name_any(), outcome, log, ended)
     });
     let mut evidence = Evidence::default();
     let observation = &mut evidence.observation;
@@ -108,7 +115,23 @@ async fn brokers(
         });
     }
     observation.crash_loops = pods.iter().filter_map(crash_loop).collect();
-    for (name, outcome, log) in join_all(examined).await {
+    for (name, outcome, log, ended) in join_all(examined).await {
+        let is_running = matches!(&outcome, Outcome::Sampled(samples) if samples[1].is_ok());
+        match ended {
+            Some(Ok(log)) => {
+                let error = last_error(&log).filter(|_| !is_running);
+                observation
+                    .last_errors
+                    .extend(error.map(|error| (name.clone(), error)));
+                evidence
+                    .files
+                    .push((of_broker(&name, "previous.log"), without_traces(&log)));
+            }
+            Some(Err(error)) if !is_running => observation
+                .unseen
+                .push(format!("the previous log of broker {name}: {error}")),
+            _ => {}
+        }
         match log {
             Some(Ok(log)) => evidence.logs.push((name.clone(), log)),
             Some(Err(error)) => observation
@@ -127,31 +150,33 @@ async fn brokers(
     Ok(evidence)
 }
 
-/// The log request for the broker's container, which comes before any sidecar.
-fn log_tail(pod: &Pod) -> LogParams {
-    LogParams {
-        container: pod
-            .spec
-            .as_ref()
-            .and_then(|spec| Some(spec.containers.first()?.name.clone())),
-        tail_lines: Some(LOG_LINES_MAX),
-        limit_bytes: i64::try_from(LOG_BYTES_MAX).ok(),
-        ..LogParams::default()
+/// The last line of an exited broker's log, if it reports an error.
+fn last_error(log: &str) -> Option<String> {
+    let line = log.lines().next_back()?;
+    let error = ["[FTL] ", "[ERR] ", "weir-server: "]
+        .into_iter()
+        .find_map(|mark| Some(line.split_once(mark)?.1));
+    error
+        .filter(|_| line.starts_with("weir-server: ") || !without_traces(line).is_empty())
+        .map(str::to_owned)
+}
+
+/// The log of the broker's last run that has ended.
+async fn ended_log(client: &Client, pod: &Pod) -> Option<anyhow::Result<String>> {
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    let broker = containers.find(|it| Some(&it.name) == pods::container(pod))?;
+    let is_previous = broker.state.as_ref()?.terminated.is_none();
+    if is_previous {
+        broker.last_state.as_ref()?.terminated.as_ref()?;
     }
+    Some(pods::log(client, pod, is_previous).await)
 }
 
 async fn examine(options: &Options, pod: &Pod) -> Outcome {
     if let Some(reason) = why_not_running(pod) {
         return Outcome::NotRunning(reason);
     }
-    let remote = Remote {
-        kubeconfig: options.kubeconfig.clone(),
-        namespace: pod.namespace().unwrap_or_default(),
-        object: format!("pod/{}", pod.name_any()),
-        port: MONITOR_PORT,
-        is_quiet: true,
-    };
-    match in_time(Forward::start(remote, 0)).await {
+    match pods::forward(options, pod, MONITOR_PORT).await {
         Ok(forward) => Outcome::Sampled(Box::new(
             monitor::sample(
                 (Ipv4Addr::LOCALHOST, forward.port).into(),
@@ -212,58 +237,4 @@ fn why_not_running(pod: &Pod) -> Option<String> {
         .find_map(|it| it.message.as_ref())
         .map(|message| format!(": {message}"));
     Some(format!("its pod is {phase}{}", message.unwrap_or_default()))
-}
-
-/// The resources that belong to the Cluster, and the kinds that could not be listed.
-async fn resources(
-    client: &Client,
-    namespace: &str,
-    cluster: &str,
-) -> (Vec<Resource>, Vec<String>) {
-    let lists = KINDS.into_iter().chain(["ScheduledBackup"]).map(|kind| async move {
-        match in_time(kubernetes::list(client, kind, None)).await {
-            Err(error) if matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == FORBIDDEN) => {
-                (kind, in_time(kubernetes::list(client, kind, Some(namespace))).await, false)
-            }
-            all => (kind, all, true),
-        }
-    });
-    let id = format!("{namespace}/{cluster}");
-    let belongs = |it: &Found| match it.status["cluster"].as_str() {
-        _ if it.kind == "Cluster" => it.namespace == namespace && it.name == cluster,
-        Some(its_cluster) => its_cluster == id,
-        None => match it.spec["clusterRef"]["name"].as_str() {
-            Some(name) => {
-                name == cluster
-                    && it.spec["clusterRef"]["namespace"]
-                        .as_str()
-                        .unwrap_or(&it.namespace)
-                        == namespace
-            }
-            None => it.namespace == namespace,
-        },
-    };
-    let (mut resources, mut denied, mut unseen, mut sees_all) =
-        (Vec::new(), Vec::new(), Vec::new(), true);
-    for (kind, list, is_cluster_wide) in join_all(lists).await {
-        sees_all &= is_cluster_wide;
-        match list {
-            Ok(list) => resources.extend(list.into_iter().filter(belongs).map(|it| Resource {
-                kind: kind.to_owned(),
-                namespace: it.namespace,
-                name: it.name,
-                status: it.status,
-            })),
-            Err(_) => denied.push(kind),
-        }
-    }
-    unseen.extend(
-        (!denied.is_empty())
-            .then(|| format!("{} resources, which cannot be listed", denied.join(", "))),
-    );
-    unseen.extend(
-        (!sees_all)
-            .then(|| format!("resources outside namespace {namespace}, which you may not list")),
-    );
-    (resources, unseen)
 }

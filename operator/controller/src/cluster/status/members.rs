@@ -22,6 +22,10 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
     let valid = situation.valid;
     let pool = valid.pools.iter().find(|pool| pool.name == server.pool);
     let report = situation.observed.servers.get(&server.name);
+    let trouble = server
+        .trouble
+        .as_ref()
+        .filter(|_| server.pod != PodState::Ready);
     let stored_bytes = report.and_then(|report| report.stored_bytes);
     Member {
         name: server.name.clone(),
@@ -32,6 +36,8 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
             .map(|pool| valid.tags(pool, &server.name))
             .unwrap_or_default(),
         healthy: server.pod == PodState::Ready,
+        problem: trouble.map(ToString::to_string),
+        remedy: trouble.and_then(|it| it.remedy()).map(str::to_owned),
         streams: server
             .stop_safety
             .as_ref()
