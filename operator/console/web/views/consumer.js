@@ -42,7 +42,8 @@ function obstacles(detail) {
     row.isPaused && notice("warn", "Paused", settings.pauseUntil && `Until ${dateTime(settings.pauseUntil)}.`),
     row.pending > 0 && row.unacknowledged - exempt(detail) >= limitOf(settings.maxAckPending) &&
       notice("warn", "At max_ack_pending", "It delivers no new message until one is acknowledged."),
-    hasNoClient && notice("warn", "No client", `Messages are waiting, and nobody ${settings.deliverSubject ? "subscribes to its deliver subject" : "is pulling"}.`),
+    hasNoClient && !row.findings.some((finding) => finding.check === "ConsumerStalled") &&
+      notice("warn", "No client", `Messages are waiting, and nobody ${settings.deliverSubject ? "subscribes to its deliver subject" : "is pulling"}.`),
   ];
   return found.filter((element) => element !== false);
 }

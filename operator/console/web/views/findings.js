@@ -64,6 +64,6 @@ export function findingColumns(account) {
     { title: "Where", text: name, cell: (row) => label(name(row), target(row)) },
     { title: "Problem", isLeft: true, text: (row) => row.title, number: (row) => row.rank, cell: findingBadge },
     { title: "Evidence", text: (row) => row.evidence, cell: (row) => h("span", { class: "prose" }, row.evidence) },
-    { title: "Remedy", cell: (row) => h("span", { class: "prose muted", title: row.runbook }, row.remedy) },
+    { title: "Remedy", cell: (row) => h("span", { class: "prose muted" }, `${row.remedy} Runbook: ${row.runbook}`) },
   ];
 }

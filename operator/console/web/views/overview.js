@@ -16,11 +16,17 @@ import { loadStreams, streamColumns } from "./streams.js";
 
 const EXCERPT_ROWS = 5;
 
+/**
+ * @param {number} amount
+ * @param {string} noun
+ */
+const counted = (amount, noun) => `${count(amount)} ${noun}${amount === 1 ? "" : "s"}`;
+
 /** @param {string} account */
 async function serverTile(account) {
   try {
     const { servers, silent } = await loadServers();
-    const state = silent.length > 0 ? badge("bad", `${silent.length} not responding`) : `${count(sum(servers, (row) => row.connections))} clients`;
+    const state = silent.length > 0 ? badge("bad", `${silent.length} not responding`) : counted(sum(servers, (row) => row.connections), "client");
     return tile("Servers", count(servers.length), state);
   } catch (error) {
     return tile("Servers", "–", h("a", { href: href("servers", account) }, error instanceof Failure ? error.title : "Error"));
@@ -50,14 +56,14 @@ export function overview({ account }) {
       loadConsumers(account).catch((error) => ({ rows: null, warnings: [`Consumers are not shown. ${error.message}`] })),
     ]);
     const problems = mergeFindings(findings.rows, [...streams.rows, ...(consumers.rows ?? [])].flatMap((row) => row.findings));
-    const degraded = streams.rows.filter((row) => row.findings.length > 0).length;
-    const trouble = degraded > 0 ? `${count(degraded)} degraded` : problems.length > 0 ? "see below" : streams.warnings.length > 0 && "incomplete";
+    const degraded = new Set(problems.filter((row) => row.stream && !row.consumer).map((row) => row.stream)).size;
+    const trouble = degraded > 0 ? `${count(degraded)} degraded` : streams.warnings.length > 0 && "incomplete";
     const dead = deadLetterStreams(streams.rows, consumers.rows ?? []);
     patch(tiles, [
       servers,
       tile("Streams", count(streams.rows.length), trouble ? badge("warn", trouble) : badge("good", "healthy")),
-      tile("Stored", bytes(sum(streams.rows, (row) => row.bytes)), `${count(sum(streams.rows, (row) => row.messages))} messages`),
-      tile("Backlog", consumers.rows ? count(sum(consumers.rows, backlog)) : "–", `${count(sum(streams.rows, (row) => row.consumers))} consumers`),
+      tile("Stored", bytes(sum(streams.rows, (row) => row.bytes)), `${counted(sum(streams.rows, (row) => row.messages), "message")}, without replicas`),
+      tile("Backlog", consumers.rows ? count(sum(consumers.rows, backlog)) : "–", counted(sum(streams.rows, (row) => row.consumers), "consumer")),
       tile("Dead letters", count(sum(dead, (row) => row.messages)), h("a", { href: href("dead-letters", account) }, "Browse")),
     ]);
     attention.update(problems);
