@@ -1,7 +1,7 @@
 # Hourly backups of the Cluster of cluster.yaml to S3, with its keys and the Accounts of its namespace.
 #   kubectl create secret generic backup-s3 --from-literal=accessKeyId=... --from-literal=secretAccessKey=...
 #   kubectl create secret generic backup-passphrase --from-file=passphrase=FILE   # keep a copy outside Kubernetes
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: ScheduledBackup
 metadata:
   name: hourly

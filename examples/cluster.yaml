@@ -1,6 +1,6 @@
 # Three brokers, each with its own volume, spread across nodes and zones where possible.
 #   kubectl apply -f examples/cluster.yaml -f examples/orders.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: main

@@ -1,6 +1,6 @@
 # A work queue whose failed jobs go to a dead-letter stream. See docs/develop/dead-letters.md.
 # Start it on this machine:  cargo run --release -- up examples/dead-letters.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: billing
@@ -8,7 +8,7 @@ spec:
   jetstreamLimits:
     fileStore: 1Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: accountant
@@ -16,7 +16,7 @@ spec:
   accountRef:
     name: billing
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: open-invoices
@@ -28,7 +28,7 @@ spec:
   retention: workqueue
   replicas: 3
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: failed-invoices
@@ -41,7 +41,7 @@ spec:
   limits:
     maxBytes: 64Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata:
   name: mailer

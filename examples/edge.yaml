@@ -5,7 +5,7 @@
 #   kubectl wait --for condition=LinksConnected --timeout 5m cluster.weir.dev/store-1
 #
 # In another Kubernetes cluster, set `urls` to the hub's external address and copy the Secret store-1-link there.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: store-1
@@ -25,7 +25,7 @@ spec:
     # A Secret with the ca.crt that verifies the hub:
     # tls: {secretName: hub-ca}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: store
@@ -35,7 +35,7 @@ spec:
   jetstreamLimits:
     fileStore: 1Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: till
@@ -44,7 +44,7 @@ spec:
     name: store
 ---
 # The buffer. Its limits decide how long an outage can last without loss.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: sales

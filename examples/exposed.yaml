@@ -12,7 +12,7 @@
 #   kubectl get secret visitor -o jsonpath='{.data.user\.creds}' | base64 -d > visitor.creds
 #   kubectl get secret visitor -o jsonpath='{.data.ca\.crt}' | base64 -d > ca.crt
 #   nats --server tls://nats.example.com:4222 --creds visitor.creds --tlsca ca.crt sub "news.>"
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: exposed
@@ -48,7 +48,7 @@ spec:
       allowedOrigins:
       - https://www.example.com
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: public
@@ -61,7 +61,7 @@ spec:
     connections: 1000
     maxPayload: 64Ki
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: visitor

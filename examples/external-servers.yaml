@@ -7,7 +7,7 @@
 #   kubectl apply -f examples/external-servers.yaml
 #
 # `kubectl weir export` generates such manifests from existing streams; see docs/migrate/migration.md.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: invoices
@@ -30,7 +30,7 @@ spec:
   # `Always` adopts and updates it; `Never` reports a conflict.
   adoptionPolicy: IfIdentical
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata:
   name: bookkeeping
@@ -47,7 +47,7 @@ spec:
     wait: 1m
 ---
 # Observe changes nothing on the server; `kubectl weir diff` shows drift from this spec.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: KVBucket
 metadata:
   name: rates

@@ -5,7 +5,7 @@
 #
 # With west in another Kubernetes cluster, copy the Secret east-keys there, set `tls` and `expose` on both, and set `urls`
 # to the external addresses.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: east
@@ -20,7 +20,7 @@ spec:
     # tls: {secretName: east-gateway-tls}
     # expose: {type: LoadBalancer, advertise: east.example.com}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: west
@@ -36,7 +36,7 @@ spec:
       urls: ["nats://east-gateway:7222"]
 ---
 # Declared once, on one Cluster. Its Users can connect to both.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: global
@@ -46,7 +46,7 @@ spec:
   jetstreamLimits:
     fileStore: 1Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: traveller

@@ -2,7 +2,7 @@
 # Links need Kubernetes; see docs/multi-site/edge.md.
 #
 #   kubectl apply -f examples/hub.yaml -f examples/edge.yaml -f examples/standby.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: hub
@@ -20,7 +20,7 @@ spec:
       # tls: {secretName: hub-tls}
       # expose: {type: LoadBalancer, advertise: hub.example.com}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: retail
@@ -31,7 +31,7 @@ spec:
     fileStore: 1Gi
 ---
 # For applications at the hub.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: office
@@ -40,7 +40,7 @@ spec:
     name: retail
 ---
 # One User for each leafnode, so that each can be revoked alone.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: store-1-link
@@ -50,7 +50,7 @@ spec:
   limits:
     allowedConnectionTypes: [LEAFNODE]
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: standby-link
@@ -61,7 +61,7 @@ spec:
     allowedConnectionTypes: [LEAFNODE]
 ---
 # Store-and-forward: one source for each store. It resumes where it stopped when the store's link returns.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: all-sales
@@ -74,7 +74,7 @@ spec:
   - name: SALES
     domain: store-1
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: payments

@@ -6,7 +6,7 @@
 #   kubectl create secret generic fleet-mqtt-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 #   kubectl apply -f examples/mqtt.yaml
 #   kubectl get secret sensor-1 -o jsonpath='{.data.password}' | base64 -d     # also username, mqtt-url, mqtt-ca.crt
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: fleet
@@ -27,7 +27,7 @@ spec:
         # Memory for each account's sessions, queues and retained messages.
         maxStateBytes: 64Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: plant
@@ -38,7 +38,7 @@ spec:
   jetstreamLimits:
     fileStore: 3Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: sensor-1
@@ -56,7 +56,7 @@ spec:
   limits:
     allowedConnectionTypes: [MQTT, MQTT_WS]
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: control-room
@@ -64,7 +64,7 @@ spec:
   accountRef:
     name: plant
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: readings

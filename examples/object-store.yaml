@@ -8,7 +8,7 @@
 #   nats object put photos holiday.jpg
 #   nats object ls photos
 #   nats object get photos holiday.jpg
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: gallery
@@ -17,7 +17,7 @@ spec:
   jetstreamLimits:
     fileStore: 3Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: photographer
@@ -25,7 +25,7 @@ spec:
   accountRef:
     name: gallery
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: ObjectStore
 metadata:
   name: photos

@@ -1,6 +1,6 @@
 # Parallel workers that get the events of each parcel in order, with fairness between carriers. See docs/develop/ordering.md.
 # Start it on this machine:  cargo run --release -- up examples/ordering.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: logistics
@@ -8,7 +8,7 @@ spec:
   jetstreamLimits:
     fileStore: 1Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: dispatcher
@@ -16,7 +16,7 @@ spec:
   accountRef:
     name: logistics
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: parcels
@@ -30,7 +30,7 @@ spec:
   limits:
     maxBytes: 64Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata:
   name: tracker

@@ -1,6 +1,6 @@
 # A shop's order flow: one account, two users, a replicated stream with a consumer, and a key-value bucket.
 # Start it on this machine:  cargo run --release -- up examples/orders.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: shop
@@ -11,7 +11,7 @@ spec:
     memoryStore: 64Mi
     streams: 20
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: clerk
@@ -20,7 +20,7 @@ spec:
     name: shop
 ---
 # May only publish orders and receive replies.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: web
@@ -33,7 +33,7 @@ spec:
     subscribe:
       allow: ["_INBOX.>"]
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: orders
@@ -48,7 +48,7 @@ spec:
     maxBytes: 256Mi
   duplicateWindow: 2m
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata:
   name: shipping
@@ -63,7 +63,7 @@ spec:
     wait: 30s
     maxDeliver: 5
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: KVBucket
 metadata:
   name: settings

@@ -1,6 +1,6 @@
 # A new Cluster that boots from the latest backup of backup.yaml. Create its two Secrets in an empty namespace, then:
 #   kubectl apply -f examples/restore.yaml -f examples/orders.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Restore
 metadata:
   name: recovery
@@ -17,7 +17,7 @@ spec:
     name: backup-passphrase
     key: passphrase
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: restored

@@ -11,7 +11,7 @@
 #
 # Clients use the first name (CLUSTER.NAMESPACE.svc), routes between brokers the second (*.CLUSTER-servers.NAMESPACE.svc).
 # To rotate the certificate, update the Secret: brokers reload it without a restart.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: secure
@@ -35,7 +35,7 @@ spec:
           messaging: "yes"
 ---
 # An account's subjects are isolated from other accounts, except those it exports.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: payments
@@ -54,7 +54,7 @@ spec:
 # The Secret `cashier` holds user.creds, url, and the ca.crt that verifies the brokers. Credentials are renewed ten
 # days before they expire. Deleting the User revokes them. Deleting the Secret rotates them: the old ones are
 # revoked two minutes later (rotationOverlap). See docs/secure/authentication.md.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: cashier
@@ -69,7 +69,7 @@ spec:
       allow: ["_INBOX.>"]
 ---
 # A second account. It imports only settled payments, under a local subject.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: audit
@@ -83,7 +83,7 @@ spec:
     localSubject: audit.payments
 ---
 # May subscribe but not publish.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: auditor

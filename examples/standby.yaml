@@ -5,7 +5,7 @@
 #   kubectl get stream.weir.dev standby-payments -o jsonpath={.status.mirror}
 #
 # In another Kubernetes cluster, set `urls` to the hub's external address and copy the Secret standby-link there.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: standby
@@ -22,7 +22,7 @@ spec:
     urls: ["nats://hub-leafnode:7422"]
     credentialsSecretName: standby-link
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: standby-retail
@@ -33,7 +33,7 @@ spec:
     fileStore: 1Gi
 ---
 # Give applications these credentials before they need them.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: standby-office
@@ -41,7 +41,7 @@ spec:
   accountRef:
     name: standby-retail
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: standby-payments

@@ -9,7 +9,7 @@ stringData:
   tokens: change-me
   signing-key: change-me-too
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: orders-to-webhook
@@ -28,7 +28,7 @@ spec:
 ---
 # curl -H 'Authorization: Bearer change-me' -d hello http://localhost:8080/publish/signup
 # On Kubernetes, the host is the Service events-bridge.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: events
@@ -45,7 +45,7 @@ spec:
       name: EVENTS
       subject: "events.{subject}"
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: events

@@ -9,7 +9,7 @@ stringData:
   username: weir
   password: change-me
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: orders-to-jms
@@ -27,7 +27,7 @@ spec:
       destination: orders
       messageType: text
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: shipments-from-jms
@@ -46,7 +46,7 @@ spec:
       name: SHIPMENTS
       subject: "shipments.{header.region|all}"
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: shipments

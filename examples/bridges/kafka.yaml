@@ -9,7 +9,7 @@ stringData:
   username: weir
   password: change-me
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: orders-to-kafka
@@ -32,7 +32,7 @@ spec:
     stream: KAFKA_DEAD_LETTERS
     subject: kafka-dead-letters.orders
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: payments-from-kafka
@@ -55,7 +55,7 @@ spec:
     stream: KAFKA_DEAD_LETTERS
     subject: kafka-dead-letters.payments
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: imported-payments
@@ -69,7 +69,7 @@ spec:
     maxBytes: 8Mi
 ---
 # Takes what a bridge cannot deliver. Without one, the bridge stops at such a message.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: kafka-dead-letters

@@ -9,7 +9,7 @@ stringData:
   username: weir
   password: change-me
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: orders-to-rabbitmq
@@ -26,7 +26,7 @@ spec:
         secretName: rabbitmq
       exchange: amq.topic
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: invoices-from-rabbitmq
@@ -44,7 +44,7 @@ spec:
       name: INVOICES
       subject: "invoices.{subject}"
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: imported-invoices

@@ -8,7 +8,7 @@ metadata:
 stringData:
   password: change-me
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: orders-to-redis
@@ -26,7 +26,7 @@ spec:
       key: orders
       maxLength: 100000
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: clicks-from-redis
@@ -45,7 +45,7 @@ spec:
       subject: clicks.web
 ---
 # At most once: Redis keeps nothing for a subscriber that is away.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Bridge
 metadata:
   name: notifications-from-redis
@@ -62,7 +62,7 @@ spec:
     nats:
       subject: "redis.{subject}"
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: clicks

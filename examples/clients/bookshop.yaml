@@ -1,18 +1,18 @@
 # The resources that the programs in this directory use. See docs/develop/applications.md.
 #   weir up examples/clients/bookshop.yaml
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: bookshop}
 spec:
   jetstreamLimits: {fileStore: 1Gi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: backend}
 spec:
   accountRef: {name: bookshop}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: book-orders}
 spec:
@@ -23,7 +23,7 @@ spec:
   limits: {maxAge: 7d, maxMessageSize: 16Ki}
   duplicateWindow: 2m
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata: {name: packing}
 spec:
@@ -32,7 +32,7 @@ spec:
   ack: {wait: 30s, maxDeliver: 20}
   deadLetter: {stream: FAILED}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: failed-book-orders}
 spec:
@@ -42,14 +42,14 @@ spec:
   limits: {maxAge: 30d}
   acceptDeadLettersFrom: [ORDERS]
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: KVBucket
 metadata: {name: stock}
 spec:
   accountRef: {name: bookshop}
   replicas: 3
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: ObjectStore
 metadata: {name: covers}
 spec:

@@ -60,7 +60,7 @@ spec:
   timeout: 10m
   # Needed only for a hibernated Cluster: it and its resources are not Ready, but Flux should not wait for them.
   healthCheckExprs:
-    - apiVersion: weir.dev/v1alpha1
+    - apiVersion: weir.dev/v1
       kind: Cluster
       current: &current >-
         has(status.conditions) && status.observedGeneration == metadata.generation
@@ -69,12 +69,12 @@ spec:
       failed: &failed >-
         has(status.conditions) && status.observedGeneration == metadata.generation
         && status.conditions.exists(c, c.type == 'Stalled' && c.status == 'True')
-    - {apiVersion: weir.dev/v1alpha1, kind: Account, current: *current, failed: *failed}
-    - {apiVersion: weir.dev/v1alpha1, kind: Stream, current: *current, failed: *failed}
-    - {apiVersion: weir.dev/v1alpha1, kind: Consumer, current: *current, failed: *failed}
-    - {apiVersion: weir.dev/v1alpha1, kind: KVBucket, current: *current, failed: *failed}
-    - {apiVersion: weir.dev/v1alpha1, kind: ObjectStore, current: *current, failed: *failed}
-    - apiVersion: weir.dev/v1alpha1
+    - {apiVersion: weir.dev/v1, kind: Account, current: *current, failed: *failed}
+    - {apiVersion: weir.dev/v1, kind: Stream, current: *current, failed: *failed}
+    - {apiVersion: weir.dev/v1, kind: Consumer, current: *current, failed: *failed}
+    - {apiVersion: weir.dev/v1, kind: KVBucket, current: *current, failed: *failed}
+    - {apiVersion: weir.dev/v1, kind: ObjectStore, current: *current, failed: *failed}
+    - apiVersion: weir.dev/v1
       kind: Bridge
       # A paused Bridge is not Ready either.
       current: >-

@@ -1,4 +1,4 @@
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: main

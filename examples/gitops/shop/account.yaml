@@ -1,4 +1,4 @@
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: shop
@@ -7,7 +7,7 @@ spec:
   jetstreamLimits:
     fileStore: 1Gi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: clerk

@@ -1,5 +1,5 @@
 # Pruning this Stream keeps its messages. With spec.name set, the resource can be renamed.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: orders
@@ -11,7 +11,7 @@ spec:
   limits:
     maxAge: 7d
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata:
   name: shipping

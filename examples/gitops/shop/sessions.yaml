@@ -1,5 +1,5 @@
 # Pruning this bucket deletes it if it is empty, and asks for approval otherwise.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: KVBucket
 metadata:
   name: sessions

@@ -1,5 +1,5 @@
 # What `weir up` applies when it is given no manifest.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: default
@@ -9,7 +9,7 @@ spec:
     fileStore: 3Gi
     memoryStore: 192Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: default
@@ -17,7 +17,7 @@ spec:
   accountRef:
     name: default
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: device
