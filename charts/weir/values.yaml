@@ -62,9 +62,9 @@ crds:
   keep: true
 
 deletionProtection:
-  # Install two ValidatingAdmissionPolicies that reject the deletion of a Cluster with `deletionProtection: true`, its PVCs
+  # Install ValidatingAdmissionPolicies that reject the deletion of a Cluster with `deletionProtection: true`, its PVCs
   # and its keys Secret. Without them, a deleted Cluster stays Terminating until the field is false, and its PVCs and keys
-  # can be deleted.
+  # can be deleted. Another rejects a change that points a reference at a different namespace.
   admissionPolicy: true
 
 podTemplatePolicy:
