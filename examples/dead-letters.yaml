@@ -25,7 +25,7 @@ spec:
     name: billing
   name: INVOICES
   subjects: ["invoices.>"]
-  retention: workqueue
+  retention: Workqueue
   replicas: 3
 ---
 apiVersion: weir.dev/v1

@@ -58,7 +58,7 @@ spec:
     name: exposed
   # Limits keep one misbehaving client from exhausting the brokers.
   limits:
-    connections: 1000
+    maxConnections: 1000
     maxPayload: 64Ki
 ---
 apiVersion: weir.dev/v1

@@ -48,7 +48,7 @@ spec:
   accountRef:
     name: retail
   limits:
-    allowedConnectionTypes: [LEAFNODE]
+    allowedConnectionTypes: [Leafnode]
 ---
 apiVersion: weir.dev/v1
 kind: User
@@ -58,7 +58,7 @@ spec:
   accountRef:
     name: retail
   limits:
-    allowedConnectionTypes: [LEAFNODE]
+    allowedConnectionTypes: [Leafnode]
 ---
 # Store-and-forward: one source for each store. It resumes where it stopped when the store's link returns.
 apiVersion: weir.dev/v1

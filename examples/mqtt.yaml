@@ -54,7 +54,7 @@ spec:
       # The filter commands/1/# also matches commands/1.
       allow: ["commands.1", "commands.1.>"]
   limits:
-    allowedConnectionTypes: [MQTT, MQTT_WS]
+    allowedConnectionTypes: [Mqtt, MqttWs]
 ---
 apiVersion: weir.dev/v1
 kind: User

@@ -35,10 +35,10 @@ spec:
   description: Pictures of the last year
   replicas: 3
   # When the store is full, new objects are rejected; existing ones are not discarded.
-  maxBytes: 1Gi
+  limits: {maxBytes: 1Gi}
   # Objects expire at this age. Omit to keep them indefinitely.
   ttl: 365d
-  # s2 helps with text; pictures are already compressed.
-  compression: none
+  # S2 helps with text; pictures are already compressed.
+  compression: None
   # Deleting this resource keeps the objects on the brokers. `Delete` would delete them.
   deletionPolicy: Retain

@@ -59,7 +59,7 @@ spec:
     name: orders
   filterSubjects: ["orders.placed"]
   ack:
-    policy: explicit
+    policy: Explicit
     wait: 30s
     maxDeliver: 5
 ---
