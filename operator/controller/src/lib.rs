@@ -38,6 +38,7 @@ mod names;
 pub mod options;
 pub mod pod;
 mod quantity;
+mod rollback;
 pub mod secrets;
 pub mod stop;
 pub mod topology;
