@@ -44,6 +44,671 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              allowedNamespaces:
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              authorization:
+                properties:
+                  allowedAccounts:
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^(\*|A[A-Z2-7]{55}|[a-z0-9]([-a-z0-9.]*[a-z0-9])?)$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  authUsers:
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^(U[A-Z2-7]{55}|[a-z0-9]([-a-z0-9.]*[a-z0-9])?)$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  xkey:
+                    maxLength: 56
+                    minLength: 56
+                    pattern: ^X[A-Z2-7]{55}$
+                    type: string
+                required:
+                - authUsers
+                type: object
+                x-kubernetes-validations:
+                - message: 'allowedAccounts: * matches all accounts and cannot be combined with other entries'
+                  rule: '!has(self.allowedAccounts) || size(self.allowedAccounts) == 1 || !self.allowedAccounts.exists(account, account == ''*'')'
+              clusterRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              defaultPermissions:
+                properties:
+                  allowResponses:
+                    properties:
+                      expires:
+                        default: 2m
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      maxMessages:
+                        default: 1
+                        maximum: 4294967295.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                  publish:
+                    properties:
+                      allow:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      deny:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
+                      rule: has(self.allow) || has(self.deny)
+                  subscribe:
+                    properties:
+                      allow:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      deny:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
+                      rule: has(self.allow) || has(self.deny)
+                type: object
+              deletionPolicy:
+                default: Retain
+                enum:
+                - Delete
+                - DeleteIfEmpty
+                - Retain
+                type: string
+              description:
+                maxLength: 4096
+                type: string
+              displayName:
+                maxLength: 256
+                minLength: 1
+                type: string
+              exports:
+                items:
+                  properties:
+                    accountTokenPosition:
+                      maximum: 64.0
+                      minimum: 1.0
+                      type: integer
+                    allowTrace:
+                      default: false
+                      type: boolean
+                    description:
+                      maxLength: 4096
+                      type: string
+                    importers:
+                      items:
+                        properties:
+                          accountKey:
+                            maxLength: 56
+                            minLength: 56
+                            pattern: ^A[A-Z2-7]{55}$
+                            type: string
+                          accountRef:
+                            properties:
+                              name:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              namespace:
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                          fromNamespace:
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of accountRef, accountKey and fromNamespace
+                          rule: 'has(self.accountRef) ? !has(self.accountKey) && !has(self.fromNamespace) : has(self.accountKey) != has(self.fromNamespace)'
+                      maxItems: 64
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    latency:
+                      properties:
+                        results:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
+                          type: string
+                        sampling:
+                          maximum: 100.0
+                          minimum: 1.0
+                          type: integer
+                      required:
+                      - results
+                      type: object
+                    name:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    responseThreshold:
+                      maxLength: 64
+                      pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                      type: string
+                    responseType:
+                      enum:
+                      - Singleton
+                      - Stream
+                      - Chunked
+                      type: string
+                    subject:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[^\s.]+(\.[^\s.]+)*$
+                      type: string
+                    type:
+                      default: Stream
+                      enum:
+                      - Stream
+                      - Service
+                      type: string
+                  required:
+                  - subject
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'responseType, responseThreshold and latency require type: Service; set it or remove them'
+                    rule: self.type == 'Service' || (!has(self.responseType) && !has(self.responseThreshold) && !has(self.latency))
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              imports:
+                items:
+                  properties:
+                    accountKey:
+                      maxLength: 56
+                      minLength: 56
+                      pattern: ^A[A-Z2-7]{55}$
+                      type: string
+                    accountRef:
+                      properties:
+                        name:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        namespace:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    allowTrace:
+                      default: false
+                      type: boolean
+                    localSubject:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[^\s.]+(\.[^\s.]+)*$
+                      type: string
+                    name:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    share:
+                      default: false
+                      type: boolean
+                    subject:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[^\s.]+(\.[^\s.]+)*$
+                      type: string
+                    type:
+                      default: Stream
+                      enum:
+                      - Stream
+                      - Service
+                      type: string
+                  required:
+                  - subject
+                  type: object
+                  x-kubernetes-validations:
+                  - message: set exactly one of accountRef (an Account) and accountKey (an account's public key)
+                    rule: has(self.accountRef) != has(self.accountKey)
+                  - message: 'share requires type: Service; set it or remove share'
+                    rule: self.type == 'Service' || !self.share
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              jetstreamLimits:
+                properties:
+                  consumers:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  fileMaxStreamBytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  fileStore:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxAckPending:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxBytesRequired:
+                    default: false
+                    type: boolean
+                  memoryMaxStreamBytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  memoryStore:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  streams:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+                x-kubernetes-validations:
+                - message: 'set fileStore or memoryStore, such as fileStore: 1Gi; to disable JetStream for the account, omit the whole block'
+                  rule: has(self.fileStore) || has(self.memoryStore)
+              jetstreamTiers:
+                additionalProperties:
+                  properties:
+                    consumers:
+                      maximum: 4294967295.0
+                      minimum: 1.0
+                      type: integer
+                    fileMaxStreamBytes:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    fileStore:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    maxAckPending:
+                      maximum: 4294967295.0
+                      minimum: 1.0
+                      type: integer
+                    maxBytesRequired:
+                      default: false
+                      type: boolean
+                    memoryMaxStreamBytes:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    memoryStore:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    streams:
+                      maximum: 4294967295.0
+                      minimum: 1.0
+                      type: integer
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'set fileStore or memoryStore, such as fileStore: 1Gi; to disable JetStream for the account, omit the whole block'
+                    rule: has(self.fileStore) || has(self.memoryStore)
+                maxProperties: 5
+                type: object
+                x-kubernetes-validations:
+                - message: tier names must be R1 to R5, by replica count
+                  rule: self.all(tier, tier in ['R1', 'R2', 'R3', 'R4', 'R5'])
+              keySecretRef:
+                properties:
+                  key:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                - name
+                type: object
+              limits:
+                properties:
+                  connections:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxConnections:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxPayload:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxState:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxSubscriptions:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  subscriptions:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+                x-kubernetes-validations:
+                - message: connections and maxConnections are the same limit; set only one
+                  rule: '!has(self.connections) || !has(self.maxConnections)'
+                - message: subscriptions and maxSubscriptions are the same limit; set only one
+                  rule: '!has(self.subscriptions) || !has(self.maxSubscriptions)'
+              managementPolicy:
+                default: Full
+                enum:
+                - Full
+                - CreateOnly
+                - Observe
+                type: string
+              mappings:
+                items:
+                  properties:
+                    destinations:
+                      items:
+                        properties:
+                          cluster:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          subject:
+                            maxLength: 1024
+                            minLength: 1
+                            type: string
+                          weight:
+                            maximum: 100.0
+                            minimum: 1.0
+                            type: integer
+                        required:
+                        - subject
+                        type: object
+                      maxItems: 64
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    subject:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[^\s.]+(\.[^\s.]+)*$
+                      type: string
+                  required:
+                  - destinations
+                  - subject
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - subject
+                x-kubernetes-list-type: map
+              rateLimits:
+                properties:
+                  apiRequests:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  bytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  messages:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+              revokeIssuedBefore:
+                format: date-time
+                type: string
+              signingKeys:
+                properties:
+                  rotation:
+                    properties:
+                      every:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      overlap:
+                        default: 1d
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                    required:
+                    - every
+                    type: object
+                type: object
+            type: object
+            x-kubernetes-validations:
+            - message: 'clusterRef is immutable once set: an account cannot move between clusters; create a new Account'
+              rule: '!has(oldSelf.clusterRef) || (has(self.clusterRef) && (self.clusterRef.name == oldSelf.clusterRef.name && (!has(self.clusterRef.__namespace__) || !has(oldSelf.clusterRef.__namespace__) || self.clusterRef.__namespace__ == oldSelf.clusterRef.__namespace__)))'
+            - message: jetstreamTiers and jetstreamLimits are mutually exclusive; remove one of them
+              rule: '!has(self.jetstreamLimits) || !has(self.jetstreamTiers)'
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              claimsHash:
+                type: string
+              cluster:
+                maxLength: 317
+                type: string
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              diff:
+                items:
+                  properties:
+                    desired:
+                      type: string
+                    field:
+                      type: string
+                    observed:
+                      type: string
+                  required:
+                  - desired
+                  - field
+                  - observed
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              lastSeen:
+                properties:
+                  created:
+                    default: ''
+                    type: string
+                  location:
+                    default: ''
+                    type: string
+                type: object
+              lastSyncTime:
+                format: date-time
+                type: string
+              observedGeneration:
+                format: int64
+                type: integer
+              publicKey:
+                type: string
+              signingKey:
+                type: string
+              unmanaged:
+                properties:
+                  count:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  items:
+                    default: []
+                    items:
+                      properties:
+                        adopt:
+                          default: ''
+                          type: string
+                        formerOwner:
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                        remove:
+                          default: ''
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              usage:
+                properties:
+                  connections:
+                    minimum: 0.0
+                    type: integer
+                  consumers:
+                    minimum: 0.0
+                    type: integer
+                  fileStore:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  memoryStore:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  streams:
+                    minimum: 0.0
+                    type: integer
+                  subscriptions:
+                    minimum: 0.0
+                    type: integer
+                type: object
+            type: object
+        required:
+        - spec
+        title: Account
+        type: object
+        x-kubernetes-validations:
+        - message: 'clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account'
+          rule: '!has(self.spec.clusterRef) || has(oldSelf.spec.clusterRef) || !has(oldSelf.status) || !has(oldSelf.status.cluster) || (has(self.spec.clusterRef.__namespace__) ? oldSelf.status.cluster == self.spec.clusterRef.__namespace__ + ''/'' + self.spec.clusterRef.name : oldSelf.status.cluster.endsWith(''/'' + self.spec.clusterRef.name))'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.usage.connections
+      name: Connections
+      type: integer
+    - jsonPath: .status.usage.streams
+      name: Streams
+      type: integer
+    - jsonPath: .status.usage.fileStore
+      name: Stored
+      type: string
+    - jsonPath: .spec.jetstreamLimits.fileStore
+      name: Limit
+      type: string
+    - jsonPath: .status.publicKey
+      name: Key
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: 'A NATS account: a tenant whose subjects, users and streams are isolated from other accounts.'
         properties:
           spec:
@@ -59,6 +724,10 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: each entry must be the name of a namespace, or * for all; patterns are not supported
+                  rule: self.all(n, n.matches('^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$'))
               authorization:
                 description: |-
                   Auth callout: delegates client authentication to a service that subscribes to `$SYS.REQ.USER.AUTH` in this
@@ -75,6 +744,7 @@ spec:
                       type: string
                     maxItems: 256
                     type: array
+                    x-kubernetes-list-type: atomic
                   authUsers:
                     description: |-
                       Users that bypass the callout, which the callout service connects as: names of Users in the same namespace, or
@@ -87,6 +757,7 @@ spec:
                     maxItems: 16
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                   xkey:
                     description: |-
                       The callout service's public curve key (`X…`), used to encrypt authorization requests. Default: requests are not
@@ -153,6 +824,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                       deny:
                         description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
@@ -163,6 +835,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                     x-kubernetes-validations:
                     - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
@@ -180,6 +853,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                       deny:
                         description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
@@ -190,6 +864,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                     x-kubernetes-validations:
                     - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
@@ -199,9 +874,10 @@ spec:
                 default: Retain
                 description: |-
                   What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
-                  all its data.
+                  all its data, once no other resource refers to it. `DeleteIfEmpty` also waits for approval if it has messages.
                 enum:
                 - Delete
+                - DeleteIfEmpty
                 - Retain
                 type: string
               description:
@@ -274,6 +950,7 @@ spec:
                           rule: 'has(self.accountRef) ? !has(self.accountKey) && !has(self.fromNamespace) : has(self.accountKey) != has(self.fromNamespace)'
                       maxItems: 64
                       type: array
+                      x-kubernetes-list-type: atomic
                     latency:
                       description: Service latency tracking.
                       properties:
@@ -331,6 +1008,7 @@ spec:
                     rule: self.type == 'Service' || (!has(self.responseType) && !has(self.responseThreshold) && !has(self.latency))
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               imports:
                 description: Streams and services imported from other accounts.
                 items:
@@ -404,6 +1082,7 @@ spec:
                     rule: self.type == 'Service' || !self.share
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               jetstreamLimits:
                 description: JetStream limits of the account. JetStream is disabled unless this or `jetstreamTiers` is set.
                 properties:
@@ -515,8 +1194,8 @@ spec:
                   rule: self.all(tier, tier in ['R1', 'R2', 'R3', 'R4', 'R5'])
               keySecretRef:
                 description: |-
-                  Secret key that holds an existing account seed (`SA…`). Immutable. Default: the operator generates and stores a
-                  seed.
+                  Secret key that holds an existing account seed (`SA…`). It can change only to another copy of the same seed.
+                  Default: the operator generates and stores a seed.
                 properties:
                   key:
                     description: Key in the Secret's data.
@@ -536,12 +1215,12 @@ spec:
                 description: Connection, subscription and payload limits. Omitted limits are unlimited.
                 properties:
                   connections:
-                    description: Maximum number of client connections. Those of the operator and of backups do not count.
+                    description: Former name of `maxConnections`.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   maxConnections:
-                    description: The same as `connections`.
+                    description: Maximum number of client connections. Those of the operator and of backups do not count.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
@@ -558,12 +1237,12 @@ spec:
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   maxSubscriptions:
-                    description: The same as `subscriptions`.
+                    description: Maximum number of subscriptions per connection.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   subscriptions:
-                    description: Maximum number of subscriptions per connection.
+                    description: Former name of `maxSubscriptions`.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
@@ -614,6 +1293,7 @@ spec:
                       maxItems: 64
                       minItems: 1
                       type: array
+                      x-kubernetes-list-type: atomic
                     subject:
                       description: Source subject. Wildcards are allowed.
                       maxLength: 1024
@@ -682,9 +1362,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: 'clusterRef is immutable once set: an account cannot move between clusters; create a new Account'
-              rule: '!has(oldSelf.clusterRef) || (has(self.clusterRef) && self.clusterRef == oldSelf.clusterRef)'
-            - message: 'keySecretRef is immutable: the key is the account''s identity; create a new Account'
-              rule: has(self.keySecretRef) == has(oldSelf.keySecretRef) && (!has(self.keySecretRef) || self.keySecretRef == oldSelf.keySecretRef)
+              rule: '!has(oldSelf.clusterRef) || (has(self.clusterRef) && (self.clusterRef.name == oldSelf.clusterRef.name && (!has(self.clusterRef.__namespace__) || !has(oldSelf.clusterRef.__namespace__) || self.clusterRef.__namespace__ == oldSelf.clusterRef.__namespace__)))'
             - message: jetstreamTiers and jetstreamLimits are mutually exclusive; remove one of them
               rule: '!has(self.jetstreamLimits) || !has(self.jetstreamTiers)'
           status:
@@ -757,6 +1435,7 @@ spec:
                   - observed
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               lastSeen:
                 description: |-
                   For a Stream, KVBucket or ObjectStore with file storage: the stream last seen on the server. If it vanishes,
@@ -815,6 +1494,7 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               usage:
                 description: Approximate usage across all servers. Values are rounded up and updated in steps to limit status writes.
@@ -855,6 +1535,6 @@ spec:
         - message: 'clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account'
           rule: '!has(self.spec.clusterRef) || has(oldSelf.spec.clusterRef) || !has(oldSelf.status) || !has(oldSelf.status.cluster) || (has(self.spec.clusterRef.__namespace__) ? oldSelf.status.cluster == self.spec.clusterRef.__namespace__ + ''/'' + self.spec.clusterRef.name : oldSelf.status.cluster.endsWith(''/'' + self.spec.clusterRef.name))'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

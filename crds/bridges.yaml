@@ -45,13 +45,1102 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'accountRef is immutable: the bridge''s position is stored in the account; create a new Bridge'
+                  rule: (self.name == oldSelf.name && (!has(self.__namespace__) || !has(oldSelf.__namespace__) || self.__namespace__ == oldSelf.__namespace__))
+              clientCertificateSecretName:
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                type: string
+              deadLetter:
+                properties:
+                  stream:
+                    maxLength: 255
+                    minLength: 1
+                    pattern: ^[^\s.*>/\\]+$
+                    type: string
+                  subject:
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                required:
+                - stream
+                - subject
+                type: object
+              headers:
+                properties:
+                  exclude:
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  include:
+                    items:
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  rename:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 64
+                    type: object
+                  set:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 64
+                    type: object
+                type: object
+              image:
+                maxLength: 1024
+                minLength: 1
+                type: string
+              imagePullPolicy:
+                enum:
+                - Always
+                - IfNotPresent
+                - Never
+                type: string
+              imagePullSecrets:
+                items:
+                  maxLength: 253
+                  minLength: 1
+                  type: string
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              paused:
+                type: boolean
+              podTemplate:
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: weir.dev/* is reserved for the operator; choose another key
+                      rule: self.all(key, !key.startsWith('weir.dev/'))
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                  priorityClassName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  tolerations:
+                    items:
+                      properties:
+                        effect:
+                          type: string
+                        key:
+                          type: string
+                        operator:
+                          type: string
+                        tolerationSeconds:
+                          format: int64
+                          type: integer
+                        value:
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              resources:
+                properties:
+                  limits:
+                    additionalProperties:
+                      x-kubernetes-int-or-string: true
+                    maxProperties: 16
+                    type: object
+                  requests:
+                    additionalProperties:
+                      x-kubernetes-int-or-string: true
+                    maxProperties: 16
+                    type: object
+                type: object
+              sink:
+                maxProperties: 1
+                minProperties: 1
+                properties:
+                  http:
+                    properties:
+                      authorizationSecretRef:
+                        properties:
+                          key:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      concurrency:
+                        format: int32
+                        maximum: 256.0
+                        minimum: 1.0
+                        type: integer
+                      maxAttempts:
+                        format: int32
+                        maximum: 1000000.0
+                        minimum: 1.0
+                        type: integer
+                      signingSecretRef:
+                        properties:
+                          key:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      timeout:
+                        maxLength: 32
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m))+$
+                        type: string
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 2048
+                        minLength: 1
+                        pattern: ^https?://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - url
+                    type: object
+                  jms:
+                    properties:
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      destination:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      destinationType:
+                        enum:
+                        - queue
+                        - topic
+                        - null
+                        type: string
+                      maxInFlight:
+                        format: int32
+                        maximum: 4096.0
+                        minimum: 1.0
+                        type: integer
+                      messageType:
+                        enum:
+                        - auto
+                        - text
+                        - bytes
+                        - null
+                        type: string
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - destination
+                    - url
+                    type: object
+                  kafka:
+                    properties:
+                      brokers:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      compression:
+                        enum:
+                        - none
+                        - gzip
+                        - snappy
+                        - lz4
+                        - zstd
+                        - null
+                        type: string
+                      key:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      sasl:
+                        properties:
+                          credentials:
+                            properties:
+                              passwordKey:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              secretName:
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              usernameKey:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - secretName
+                            type: object
+                          mechanism:
+                            enum:
+                            - PLAIN
+                            - SCRAM-SHA-256
+                            - SCRAM-SHA-512
+                            - OAUTHBEARER
+                            type: string
+                          oauth:
+                            properties:
+                              audience:
+                                maxLength: 1024
+                                minLength: 1
+                                type: string
+                              scope:
+                                maxLength: 1024
+                                minLength: 1
+                                type: string
+                              tls:
+                                properties:
+                                  secretName:
+                                    maxLength: 253
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                type: object
+                              tokenUrl:
+                                maxLength: 1024
+                                minLength: 1
+                                pattern: ^https?://[^/?#@]+([/?#].*)?$
+                                type: string
+                            required:
+                            - tokenUrl
+                            type: object
+                        required:
+                        - credentials
+                        - mechanism
+                        type: object
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      topic:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    required:
+                    - brokers
+                    - topic
+                    type: object
+                  nats:
+                    properties:
+                      allowedSubjects:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      subject:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    type: object
+                  rabbitmq:
+                    properties:
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      exchange:
+                        maxLength: 255
+                        type: string
+                      maxInFlight:
+                        format: int32
+                        maximum: 4096.0
+                        minimum: 1.0
+                        type: integer
+                      routingKey:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - url
+                    type: object
+                  redisPubSub:
+                    properties:
+                      channel:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - url
+                    type: object
+                  redisStream:
+                    properties:
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      key:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      maxLength:
+                        format: int64
+                        minimum: 1.0
+                        type: integer
+                      payloadField:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - key
+                    - url
+                    type: object
+                  stream:
+                    properties:
+                      allowedSubjects:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      name:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[^\s.*>/\\]+$
+                        type: string
+                      subject:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                type: object
+              source:
+                maxProperties: 1
+                minProperties: 1
+                properties:
+                  http:
+                    properties:
+                      port:
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1024.0
+                        type: integer
+                      request:
+                        properties:
+                          allowedSubjects:
+                            items:
+                              maxLength: 1024
+                              minLength: 1
+                              type: string
+                            maxItems: 64
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          subject:
+                            maxLength: 1024
+                            minLength: 1
+                            type: string
+                          timeout:
+                            maxLength: 32
+                            pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m))+$
+                            type: string
+                        type: object
+                      tlsSecretName:
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      tokenSecretRef:
+                        properties:
+                          key:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                    required:
+                    - tokenSecretRef
+                    type: object
+                  jms:
+                    properties:
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      destination:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      destinationType:
+                        enum:
+                        - queue
+                        - topic
+                        - null
+                        type: string
+                      prefetch:
+                        format: int32
+                        maximum: 10000.0
+                        minimum: 1.0
+                        type: integer
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - destination
+                    - url
+                    type: object
+                  kafka:
+                    properties:
+                      brokers:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      fetchBytes:
+                        format: int32
+                        maximum: 16777216.0
+                        minimum: 1024.0
+                        type: integer
+                      group:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      sasl:
+                        properties:
+                          credentials:
+                            properties:
+                              passwordKey:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              secretName:
+                                maxLength: 253
+                                minLength: 1
+                                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                type: string
+                              usernameKey:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - secretName
+                            type: object
+                          mechanism:
+                            enum:
+                            - PLAIN
+                            - SCRAM-SHA-256
+                            - SCRAM-SHA-512
+                            - OAUTHBEARER
+                            type: string
+                          oauth:
+                            properties:
+                              audience:
+                                maxLength: 1024
+                                minLength: 1
+                                type: string
+                              scope:
+                                maxLength: 1024
+                                minLength: 1
+                                type: string
+                              tls:
+                                properties:
+                                  secretName:
+                                    maxLength: 253
+                                    minLength: 1
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    type: string
+                                type: object
+                              tokenUrl:
+                                maxLength: 1024
+                                minLength: 1
+                                pattern: ^https?://[^/?#@]+([/?#].*)?$
+                                type: string
+                            required:
+                            - tokenUrl
+                            type: object
+                        required:
+                        - credentials
+                        - mechanism
+                        type: object
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      topics:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - brokers
+                    - topics
+                    type: object
+                  nats:
+                    properties:
+                      subjects:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - subjects
+                    type: object
+                  rabbitmq:
+                    properties:
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      prefetch:
+                        format: int32
+                        maximum: 10000.0
+                        minimum: 1.0
+                        type: integer
+                      queue:
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - queue
+                    - url
+                    type: object
+                  redisPubSub:
+                    properties:
+                      channels:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      patterns:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - url
+                    type: object
+                  redisStream:
+                    properties:
+                      credentials:
+                        properties:
+                          passwordKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                          usernameKey:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - secretName
+                        type: object
+                      group:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      key:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      payloadField:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      tls:
+                        properties:
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            type: string
+                        type: object
+                      url:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^(rediss?|amqps?)://[^/?#@]+([/?#].*)?$
+                        type: string
+                    required:
+                    - key
+                    - url
+                    type: object
+                  stream:
+                    properties:
+                      name:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[^\s.*>/\\]+$
+                        type: string
+                      subjects:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - name
+                    type: object
+                type: object
+              start:
+                maxProperties: 1
+                minProperties: 1
+                properties:
+                  position:
+                    enum:
+                    - earliest
+                    - latest
+                    - null
+                    type: string
+                  sequence:
+                    format: int64
+                    minimum: 1.0
+                    type: integer
+                  time:
+                    format: date-time
+                    type: string
+                type: object
+            required:
+            - accountRef
+            - sink
+            - source
+            type: object
+            x-kubernetes-validations:
+            - message: exactly one of source and sink must be stream or nats; to copy between streams, use a Stream's sources
+              rule: (has(self.source.stream) || has(self.source.nats)) != (has(self.sink.stream) || has(self.sink.nats))
+            - message: only stream, kafka and redisStream sources have a start position; remove start
+              rule: '!has(self.start) || has(self.source.stream) || has(self.source.kafka) || has(self.source.redisStream)'
+            - message: start.sequence requires a stream source; use start.position or start.time
+              rule: '!has(self.start) || !has(self.start.sequence) || has(self.source.stream)'
+            - message: source.redisPubSub requires channels or patterns
+              rule: '!has(self.source.redisPubSub) || has(self.source.redisPubSub.channels) || has(self.source.redisPubSub.patterns)'
+            - message: sink.stream requires subject, such as events.{subject}, or allowedSubjects
+              rule: '!has(self.sink.stream) || has(self.sink.stream.subject) || has(self.sink.stream.allowedSubjects)'
+            - message: sink.nats requires subject, such as events.{subject}, or allowedSubjects
+              rule: '!has(self.sink.nats) || has(self.sink.nats.subject) || has(self.sink.nats.allowedSubjects)'
+            - message: source.http.port 9090 is the bridge's metrics port; choose another
+              rule: '!has(self.source.http) || !has(self.source.http.port) || self.source.http.port != 9090'
+            - message: 'the kinds of source and sink, and source.stream.name, are immutable: the bridge''s position belongs to them; create a new Bridge'
+              rule: '[has(self.source.nats), has(self.source.kafka), has(self.source.redisStream), has(self.source.redisPubSub), has(self.source.rabbitmq), has(self.source.jms), has(self.source.http), has(self.sink.stream), has(self.sink.nats), has(self.sink.kafka), has(self.sink.redisStream), has(self.sink.redisPubSub), has(self.sink.rabbitmq), has(self.sink.jms)] == [has(oldSelf.source.nats), has(oldSelf.source.kafka), has(oldSelf.source.redisStream), has(oldSelf.source.redisPubSub), has(oldSelf.source.rabbitmq), has(oldSelf.source.jms), has(oldSelf.source.http), has(oldSelf.sink.stream), has(oldSelf.sink.nats), has(oldSelf.sink.kafka), has(oldSelf.sink.redisStream), has(oldSelf.sink.redisPubSub), has(oldSelf.sink.rabbitmq), has(oldSelf.sink.jms)] && (!has(self.source.stream) || self.source.stream.name == oldSelf.source.stream.name)'
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              deadLetters:
+                minimum: 0.0
+                type: integer
+              delivered:
+                minimum: 0.0
+                type: integer
+              gaps:
+                items:
+                  properties:
+                    range:
+                      default: ''
+                      type: string
+                    reason:
+                      default: ''
+                      type: string
+                    time:
+                      format: date-time
+                      type: string
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              lag:
+                minimum: 0.0
+                type: integer
+              lastError:
+                properties:
+                  message:
+                    default: ''
+                    type: string
+                  reason:
+                    default: ''
+                    type: string
+                  time:
+                    format: date-time
+                    type: string
+                type: object
+              lastUpdateTime:
+                format: date-time
+                type: string
+              observedGeneration:
+                format: int64
+                type: integer
+              position:
+                type: string
+              sink:
+                type: string
+              source:
+                type: string
+              url:
+                type: string
+            type: object
+        required:
+        - spec
+        title: Bridge
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name is used in the Service name NAME-bridge: use at most 56 lowercase letters, digits and dashes, starting with a letter'
+          rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 56
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.source
+      name: Source
+      type: string
+    - jsonPath: .status.sink
+      name: Sink
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.lag
+      name: Lag
+      type: integer
+    - jsonPath: .status.position
+      name: Position
+      priority: 1
+      type: string
+    - jsonPath: .spec.accountRef.name
+      name: Account
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: Moves messages between an account and Kafka, Redis, RabbitMQ, a JMS broker or HTTP.
         properties:
           spec:
             description: Desired state of the bridge.
             properties:
               accountRef:
-                description: The Account whose streams and subjects the bridge uses.
+                description: The Account whose streams and subjects the bridge uses. Immutable.
                 properties:
                   name:
                     description: Name of the Account.
@@ -70,7 +1159,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'accountRef is immutable: the bridge''s position is stored in the account; create a new Bridge'
-                  rule: self == oldSelf
+                  rule: (self.name == oldSelf.name && (!has(self.__namespace__) || !has(oldSelf.__namespace__) || self.__namespace__ == oldSelf.__namespace__))
               clientCertificateSecretName:
                 description: |-
                   Name of a Secret in the same namespace with `tls.crt` and `tls.key`, for a Cluster that sets
@@ -110,6 +1199,7 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   include:
                     description: 'Copy only these headers. Default: all.'
                     items:
@@ -118,6 +1208,7 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   rename:
                     additionalProperties:
                       type: string
@@ -153,6 +1244,7 @@ spec:
                   type: string
                 maxItems: 16
                 type: array
+                x-kubernetes-list-type: atomic
               paused:
                 description: Stops the bridge and keeps its position.
                 type: boolean
@@ -209,6 +1301,7 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               resources:
                 description: 'Compute resources of the pod. Default: `requests` of `cpu: 50m` and `memory: 128Mi`.'
@@ -395,6 +1488,7 @@ spec:
                         maxItems: 64
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                       compression:
                         description: 'Compression of record batches. Default: `none`.'
                         enum:
@@ -515,6 +1609,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                       subject:
                         description: 'Subject template, such as `orders.{key}`. Default: `{subject}`, the topic, channel, routing key or path at the source.'
                         maxLength: 1024
@@ -714,6 +1809,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                       name:
                         description: Name of the stream on the server.
                         maxLength: 255
@@ -756,6 +1852,7 @@ spec:
                               type: string
                             maxItems: 64
                             type: array
+                            x-kubernetes-list-type: atomic
                           subject:
                             description: 'Subject template, such as `orders.{key}`. Default: `{subject}`, the topic, channel, routing key or path at the source.'
                             maxLength: 1024
@@ -873,6 +1970,7 @@ spec:
                         maxItems: 64
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                       fetchBytes:
                         description: 'Compressed bytes that one fetch asks of a broker. Raise it for a distant cluster, lower it to save memory. Default: 131072.'
                         format: int32
@@ -976,6 +2074,7 @@ spec:
                         maxItems: 64
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                     required:
                     - brokers
                     - topics
@@ -992,6 +2091,7 @@ spec:
                         maxItems: 64
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                     required:
                     - subjects
                     type: object
@@ -1066,6 +2166,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                       credentials:
                         description: 'Default: no login.'
                         properties:
@@ -1096,6 +2197,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                       tls:
                         description: Certificates for a `rediss://` or `amqps://` URL.
                         properties:
@@ -1200,6 +2302,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                     required:
                     - name
                     type: object
@@ -1316,6 +2419,7 @@ spec:
                       type: string
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               lag:
                 description: Messages at the source that the sink has not confirmed. Absent if the source does not tell, or no pod runs.
                 minimum: 0.0
@@ -1365,6 +2469,6 @@ spec:
         - message: 'metadata.name is used in the Service name NAME-bridge: use at most 56 lowercase letters, digits and dashes, starting with a letter'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 56
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

@@ -41,6 +41,731 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              ack:
+                default:
+                  policy: explicit
+                properties:
+                  backoff:
+                    items:
+                      maxLength: 64
+                      pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                      type: string
+                    maxItems: 100
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  maxDeliver:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxPending:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  policy:
+                    default: explicit
+                    enum:
+                    - explicit
+                    - all
+                    - none
+                    - flowControl
+                    - Explicit
+                    - All
+                    - None
+                    - FlowControl
+                    type: string
+                    x-kubernetes-validations:
+                    - message: ack.policy is immutable; create a new Consumer with another name
+                      rule: self.lowerAscii() == oldSelf.lowerAscii()
+                  wait:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'ack.backoff and ack.wait are mutually exclusive: the first backoff step is the ack wait; remove one of them'
+                  rule: '!has(self.backoff) || !has(self.wait)'
+                - message: ack.maxDeliver must be at least the number of steps in ack.backoff; raise it or remove steps
+                  rule: '!has(self.backoff) || !has(self.maxDeliver) || self.maxDeliver >= size(self.backoff)'
+                - message: 'ack.policy: none does not allow wait, maxPending, maxDeliver or backoff; remove them'
+                  rule: self.policy.lowerAscii() != 'none' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff) && !has(self.maxPending))
+                - message: 'ack.policy: flowControl never redelivers and does not allow wait, maxDeliver or backoff; remove them'
+                  rule: self.policy.lowerAscii() != 'flowcontrol' || (!has(self.wait) && !has(self.maxDeliver) && !has(self.backoff))
+              adoptionPolicy:
+                default: IfIdentical
+                enum:
+                - Never
+                - IfIdentical
+                - Always
+                type: string
+              connection:
+                properties:
+                  credsSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  nkeySecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  passwordSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  servers:
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^(nats|tls|ws|wss)://[^\s/@]+(:[0-9]{1,5})?/?$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  tls:
+                    properties:
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                  tokenSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  usernameSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                required:
+                - servers
+                type: object
+                x-kubernetes-validations:
+                - message: set at most one of credsSecretRef, usernameSecretRef, tokenSecretRef and nkeySecretRef
+                  rule: '(has(self.credsSecretRef) ? 1 : 0) + (has(self.usernameSecretRef) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkeySecretRef) ? 1 : 0) <= 1'
+                - message: usernameSecretRef and passwordSecretRef must be set together
+                  rule: has(self.usernameSecretRef) == has(self.passwordSecretRef)
+              deadLetter:
+                properties:
+                  stream:
+                    maxLength: 255
+                    minLength: 1
+                    pattern: ^[^\s.*>/\\]+$
+                    type: string
+                required:
+                - stream
+                type: object
+              deletionPolicy:
+                default: Retain
+                enum:
+                - Delete
+                - DeleteIfEmpty
+                - Retain
+                type: string
+              deliver:
+                properties:
+                  policy:
+                    default: all
+                    enum:
+                    - byStartSequence
+                    - byStartTime
+                    - all
+                    - last
+                    - new
+                    - lastPerSubject
+                    - ByStartSequence
+                    - ByStartTime
+                    - All
+                    - Last
+                    - New
+                    - LastPerSubject
+                    type: string
+                  startSequence:
+                    minimum: 1.0
+                    type: integer
+                  startTime:
+                    format: date-time
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'startSequence and deliver.policy: byStartSequence must be set together'
+                  rule: has(self.startSequence) == (self.policy.lowerAscii() == 'bystartsequence')
+                - message: 'startTime and deliver.policy: byStartTime must be set together'
+                  rule: has(self.startTime) == (self.policy.lowerAscii() == 'bystarttime')
+              description:
+                maxLength: 4096
+                type: string
+              domain:
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\s.*>]+$
+                type: string
+              filterSubjects:
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  pattern: ^[^\s.]+(\.[^\s.]+)*$
+                  type: string
+                maxItems: 1024
+                type: array
+                x-kubernetes-list-type: atomic
+              headersOnly:
+                default: false
+                type: boolean
+              inactiveThreshold:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              managementPolicy:
+                default: Full
+                enum:
+                - Full
+                - CreateOnly
+                - Observe
+                type: string
+              memoryStorage:
+                default: false
+                type: boolean
+                x-kubernetes-validations:
+                - message: memoryStorage is immutable; create a new Consumer with another name
+                  rule: self == oldSelf
+              metadata:
+                additionalProperties:
+                  type: string
+                maxProperties: 256
+                type: object
+                x-kubernetes-validations:
+                - message: keys starting with _nats or weir.dev/ are reserved; choose another key
+                  rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
+                - message: a key is a misspelled scheduling setting; set spec.scheduling instead
+                  rule: self.all(key, key.startsWith('weir.dev/') || !key.matches('(?i)^weir[.]dev/(order.?by|on.?max.?deliver|fair.?by|max.?in.?flight.?per.?tenant|priorities|priority.?mode|max.?delayed|max.?deliveries.*)$'))
+              name:
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\s.*>/\\]+$
+                type: string
+              pauseUntil:
+                format: date-time
+                type: string
+              priority:
+                properties:
+                  groups:
+                    items:
+                      maxLength: 16
+                      minLength: 1
+                      pattern: ^[A-Za-z0-9/_=-]+$
+                      type: string
+                    maxItems: 1
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  pinnedTTL:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  policy:
+                    enum:
+                    - overflow
+                    - pinnedClient
+                    - prioritized
+                    - Overflow
+                    - PinnedClient
+                    - Prioritized
+                    type: string
+                required:
+                - groups
+                - policy
+                type: object
+                x-kubernetes-validations:
+                - message: 'priority.pinnedTTL requires policy: pinnedClient; set it or remove pinnedTTL'
+                  rule: '!has(self.pinnedTTL) || self.policy.lowerAscii() == ''pinnedclient'''
+              pull:
+                properties:
+                  maxBatch:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxBytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxExpires:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  maxWaiting:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+              push:
+                properties:
+                  flowControl:
+                    default: false
+                    type: boolean
+                  group:
+                    maxLength: 255
+                    minLength: 1
+                    pattern: ^[^\s]+$
+                    type: string
+                  heartbeat:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  rateLimit:
+                    minimum: 1.0
+                    type: integer
+                  subject:
+                    maxLength: 1024
+                    minLength: 1
+                    pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
+                    type: string
+                required:
+                - subject
+                type: object
+                x-kubernetes-validations:
+                - message: 'push.flowControl requires push.heartbeat; set it, such as heartbeat: 5s'
+                  rule: '!self.flowControl || has(self.heartbeat)'
+                - message: push.flowControl and push.heartbeat are immutable; create a new Consumer with another name
+                  rule: self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat || (!self.heartbeat.contains('d') && !oldSelf.heartbeat.contains('d') && duration(self.heartbeat) == duration(oldSelf.heartbeat)))
+              replayPolicy:
+                default: instant
+                enum:
+                - instant
+                - original
+                - Instant
+                - Original
+                type: string
+                x-kubernetes-validations:
+                - message: replayPolicy is immutable; create a new Consumer with another name
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
+              replicas:
+                maximum: 5.0
+                minimum: 1.0
+                type: integer
+              sampleFrequency:
+                maximum: 100.0
+                minimum: 1.0
+                type: integer
+              scheduling:
+                properties:
+                  deliveryBurst:
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  deliveryBurstPerTenant:
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  deliveryRate:
+                    maxLength: 16
+                    type: string
+                    x-kubernetes-validations:
+                    - message: a delivery rate must be COUNT/PERIOD, such as 100/1m, with a count from 1 to 1000000 and a period of 1 to 9999 ms, s, m or h
+                      rule: self.matches('^([1-9][0-9]{0,5}|1000000)/([1-9][0-9]{0,3})?(ms|s|m|h)$')
+                  deliveryRatePerTenant:
+                    maxLength: 16
+                    type: string
+                    x-kubernetes-validations:
+                    - message: a delivery rate must be COUNT/PERIOD, such as 100/1m, with a count from 1 to 1000000 and a period of 1 to 9999 ms, s, m or h
+                      rule: self.matches('^([1-9][0-9]{0,5}|1000000)/([1-9][0-9]{0,3})?(ms|s|m|h)$')
+                  fairBy:
+                    maximum: 16.0
+                    minimum: 1.0
+                    type: integer
+                  maxDelayed:
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  maxInFlightPerTenant:
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
+                  onMaxDeliver:
+                    enum:
+                    - block
+                    - continue
+                    - Block
+                    - Continue
+                    - null
+                    type: string
+                  orderBy:
+                    properties:
+                      subject:
+                        type: boolean
+                      tokens:
+                        items:
+                          maximum: 16.0
+                          minimum: 1.0
+                          type: integer
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                        x-kubernetes-validations:
+                        - message: scheduling.orderBy.tokens repeats a position; list each once
+                          rule: self.all(t, self.exists_one(u, u == t))
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'scheduling.orderBy requires exactly one of subject: true and tokens'
+                      rule: (has(self.subject) && self.subject) != has(self.tokens)
+                  priorities:
+                    items:
+                      properties:
+                        filter:
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: a priority's filter must be a subject filter of at most 16 tokens, without spaces, commas and equals signs
+                            rule: self.matches('^([^[:space:].,=>]+[.]){0,15}([^[:space:].,=>]+|>)$')
+                        weight:
+                          maximum: 1000.0
+                          minimum: 1.0
+                          type: integer
+                      required:
+                      - filter
+                      type: object
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                    x-kubernetes-validations:
+                    - message: the filters of scheduling.priorities overlap; each subject may match only one of them
+                      rule: 'self.map(p, p.filter.split(''.'')).all(a, self.map(q, q.filter.split(''.'')).exists_one(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>''])))'
+                  priorityMode:
+                    enum:
+                    - weighted
+                    - strict
+                    - Weighted
+                    - Strict
+                    - null
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: scheduling.onMaxDeliver requires scheduling.orderBy; set it or remove onMaxDeliver
+                  rule: '!has(self.onMaxDeliver) || has(self.orderBy)'
+                - message: scheduling.maxInFlightPerTenant requires scheduling.fairBy; set it or remove maxInFlightPerTenant
+                  rule: '!has(self.maxInFlightPerTenant) || has(self.fairBy)'
+                - message: scheduling.deliveryRatePerTenant requires scheduling.fairBy; set it or use deliveryRate
+                  rule: '!has(self.deliveryRatePerTenant) || has(self.fairBy)'
+                - message: scheduling.deliveryBurst requires scheduling.deliveryRate; set it or remove deliveryBurst
+                  rule: '!has(self.deliveryBurst) || has(self.deliveryRate)'
+                - message: scheduling.deliveryBurstPerTenant requires scheduling.deliveryRatePerTenant; set it or remove deliveryBurstPerTenant
+                  rule: '!has(self.deliveryBurstPerTenant) || has(self.deliveryRatePerTenant)'
+                - message: scheduling.priorityMode requires scheduling.priorities; set them or remove priorityMode
+                  rule: '!has(self.priorityMode) || has(self.priorities)'
+                - message: 'give each of scheduling.priorities a weight, or none of them with priorityMode: strict'
+                  rule: '!has(self.priorities) || self.priorities.all(p, has(p.weight) != (has(self.priorityMode) && self.priorityMode.lowerAscii() == ''strict''))'
+              streamName:
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\s.*>/\\]+$
+                type: string
+              streamRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              type:
+                default: Pull
+                enum:
+                - Pull
+                - Push
+                type: string
+                x-kubernetes-validations:
+                - message: type is immutable; create a new Consumer with another name
+                  rule: self == oldSelf
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of streamRef (a Stream resource) and streamName (a stream on the server)
+              rule: has(self.streamRef) != has(self.streamName)
+            - message: streamName is immutable; create a new Consumer
+              rule: '!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName'
+            - message: 'type: Push requires push.subject and does not allow pull; type: Pull does not allow push'
+              rule: 'self.type == ''Push'' ? has(self.push) && !has(self.pull) : !has(self.push)'
+            - message: 'ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another ack.policy'
+              rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
+            - message: 'deadLetter requires ack.policy: explicit'
+              rule: '!has(self.deadLetter) || self.ack.policy.lowerAscii() == ''explicit'''
+            - message: 'scheduling requires ack.policy: explicit'
+              rule: '!has(self.scheduling) || self.ack.policy.lowerAscii() == ''explicit'''
+            - message: 'scheduling does not allow replayPolicy: original or deliver.policy: lastPerSubject'
+              rule: '!has(self.scheduling) || (self.replayPolicy.lowerAscii() != ''original'' && (!has(self.deliver) || self.deliver.policy.lowerAscii() != ''lastpersubject''))'
+            - message: 'scheduling.onMaxDeliver: block contradicts deadLetter, with which a key continues after the copy; remove one of them'
+              rule: '!has(self.deadLetter) || !has(self.scheduling) || !has(self.scheduling.onMaxDeliver) || self.scheduling.onMaxDeliver.lowerAscii() != ''block'''
+            - message: scheduling allows at most 64 filterSubjects
+              rule: '!has(self.scheduling) || !has(self.filterSubjects) || size(self.filterSubjects) <= 64'
+            - message: scheduling.orderBy.tokens has a position that no subject of filterSubjects has; positions count from 1
+              rule: '!(has(self.scheduling) && has(self.scheduling.orderBy)) || !has(self.filterSubjects) || size(self.filterSubjects) == 0 || self.filterSubjects.exists(f, f == ''>'' || f.endsWith(''.>'') || [size(f.split(''.''))].all(n, !has(self.scheduling.orderBy.tokens) || self.scheduling.orderBy.tokens.all(t, t <= n)))'
+            - message: scheduling.fairBy is a position that no subject of filterSubjects has; positions count from 1
+              rule: '!(has(self.scheduling) && has(self.scheduling.fairBy)) || !has(self.filterSubjects) || size(self.filterSubjects) == 0 || self.filterSubjects.exists(f, f == ''>'' || f.endsWith(''.>'') || [size(f.split(''.''))].all(n, self.scheduling.fairBy <= n))'
+            - message: a filter of scheduling.priorities overlaps none of filterSubjects, so its class would have no messages
+              rule: '!(has(self.scheduling) && has(self.scheduling.priorities)) || !has(self.filterSubjects) || size(self.filterSubjects) == 0 || size(self.filterSubjects) > 64 || self.scheduling.priorities.map(p, p.filter.split(''.'')).all(a, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63].exists(j, j < size(self.filterSubjects) && [self.filterSubjects[j].split(''.'')].exists(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>'']))))'
+            - message: scheduling.orderBy is immutable; create a new Consumer with another name
+              rule: '(has(self.scheduling) && has(self.scheduling.orderBy)) ? (has(oldSelf.scheduling) && has(oldSelf.scheduling.orderBy)) && (has(self.scheduling.orderBy.tokens) ? has(oldSelf.scheduling.orderBy.tokens) && size(self.scheduling.orderBy.tokens) == size(oldSelf.scheduling.orderBy.tokens) && self.scheduling.orderBy.tokens.all(t, t in oldSelf.scheduling.orderBy.tokens) : !has(oldSelf.scheduling.orderBy.tokens)) : !(has(oldSelf.scheduling) && has(oldSelf.scheduling.orderBy))'
+            - message: scheduling.fairBy is immutable; create a new Consumer with another name
+              rule: '(has(self.scheduling) && has(self.scheduling.fairBy)) ? (has(oldSelf.scheduling) && has(oldSelf.scheduling.fairBy)) && (self.scheduling.fairBy == oldSelf.scheduling.fairBy) : !(has(oldSelf.scheduling) && has(oldSelf.scheduling.fairBy))'
+            - message: the filters of scheduling.priorities and their order are immutable; create a new Consumer with another name
+              rule: '(has(self.scheduling) && has(self.scheduling.priorities)) ? (has(oldSelf.scheduling) && has(oldSelf.scheduling.priorities)) && (self.scheduling.priorities.map(p, p.filter) == oldSelf.scheduling.priorities.map(p, p.filter)) : !(has(oldSelf.scheduling) && has(oldSelf.scheduling.priorities))'
+            - message: 'priority requires type: Pull; set it or remove priority'
+              rule: '!has(self.priority) || self.type == ''Pull'''
+            - message: deliver is immutable; create a new Consumer with another name
+              rule: '(has(self.deliver) ? self.deliver.policy.lowerAscii() : ''all'') == (has(oldSelf.deliver) ? oldSelf.deliver.policy.lowerAscii() : ''all'') && (!has(self.deliver) || ((!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) && (!has(self.deliver.startTime) || self.deliver.startTime == oldSelf.deliver.startTime)))'
+            - message: pull.maxWaiting is immutable; create a new Consumer with another name
+              rule: '(has(self.pull) && has(self.pull.maxWaiting) ? self.pull.maxWaiting : 512) == (has(oldSelf.pull) && has(oldSelf.pull.maxWaiting) ? oldSelf.pull.maxWaiting : 512)'
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers), or neither with streamRef
+              rule: 'has(self.accountRef) ? !has(self.connection) : has(self.connection) || has(self.streamRef)'
+            - message: 'accountRef is immutable: a consumer cannot move between accounts; create a new Consumer'
+              rule: 'has(self.accountRef) && has(oldSelf.accountRef) ? (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__)) : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))'
+            - message: 'domain is immutable: a consumer cannot move between domains; create a new Consumer'
+              rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              ackFloor:
+                minimum: 0.0
+                type: integer
+              ackPending:
+                minimum: 0.0
+                type: integer
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              deadLetter:
+                properties:
+                  copied:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  dropped:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  error:
+                    type: string
+                  pending:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                type: object
+              diff:
+                items:
+                  properties:
+                    desired:
+                      type: string
+                    field:
+                      type: string
+                    observed:
+                      type: string
+                  required:
+                  - desired
+                  - field
+                  - observed
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              lastSeen:
+                properties:
+                  created:
+                    default: ''
+                    type: string
+                  location:
+                    default: ''
+                    type: string
+                type: object
+              lastSyncTime:
+                format: date-time
+                type: string
+              leader:
+                type: string
+              observedGeneration:
+                format: int64
+                type: integer
+              paused:
+                type: boolean
+              pending:
+                minimum: 0.0
+                type: integer
+              redelivered:
+                minimum: 0.0
+                type: integer
+              scheduling:
+                properties:
+                  activeKeys:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  blockedKeys:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  delayed:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  error:
+                    type: string
+                  oldestBlocked:
+                    items:
+                      properties:
+                        key:
+                          default: ''
+                          type: string
+                        sequence:
+                          default: 0
+                          minimum: 0.0
+                          type: integer
+                        since:
+                          format: date-time
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              stream:
+                type: string
+              waiting:
+                minimum: 0.0
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Consumer
+        type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
+          rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.stream
+      name: Stream
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.pending
+      name: Pending
+      type: integer
+    - jsonPath: .status.ackPending
+      name: Unacked
+      type: integer
+    - jsonPath: .status.scheduling.blockedKeys
+      name: Blocked
+      priority: 1
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: 'A durable JetStream consumer: it delivers a stream''s messages and tracks their acknowledgements.'
         properties:
           spec:
@@ -68,7 +793,7 @@ spec:
                 type: object
               ack:
                 default:
-                  policy: explicit
+                  policy: Explicit
                 description: Acknowledgement and redelivery settings.
                 properties:
                   backoff:
@@ -80,6 +805,7 @@ spec:
                     maxItems: 100
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                   maxDeliver:
                     description: 'Maximum number of delivery attempts per message. Default: unlimited.'
                     maximum: 4294967295.0
@@ -91,10 +817,10 @@ spec:
                     minimum: 1.0
                     type: integer
                   policy:
-                    default: explicit
+                    default: Explicit
                     description: |-
-                      `explicit`: each message is acknowledged individually. `all`: an acknowledgement also covers all earlier
-                      messages. `none`: no acknowledgements. `flowControl`: a mirror or source acknowledges through flow control (see
+                      `Explicit`: each message is acknowledged individually. `All`: an acknowledgement also covers all earlier
+                      messages. `None`: no acknowledgements. `FlowControl`: a mirror or source acknowledges through flow control (see
                       `consumer` in a Stream's `mirror` and `sources`); implies `push.flowControl` and a 1s heartbeat. Immutable.
                     enum:
                     - explicit
@@ -200,6 +926,7 @@ spec:
                     maxItems: 16
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                   tls:
                     description: TLS settings of the connection.
                     properties:
@@ -275,19 +1002,20 @@ spec:
                 default: Retain
                 description: |-
                   What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
-                  all its data.
+                  all its data, once no other resource refers to it. `DeleteIfEmpty` also waits for approval if it has messages outstanding.
                 enum:
                 - Delete
+                - DeleteIfEmpty
                 - Retain
                 type: string
               deliver:
                 description: 'Where in the stream delivery starts. Immutable. Default: the oldest message.'
                 properties:
                   policy:
-                    default: all
+                    default: All
                     description: |-
-                      First message to deliver: `all` (the oldest), `last` (the newest that matches), `new` (the first stored after
-                      the consumer is created), `byStartSequence`, `byStartTime`, or `lastPerSubject` (the newest of each subject,
+                      First message to deliver: `All` (the oldest), `Last` (the newest that matches), `New` (the first stored after
+                      the consumer is created), `ByStartSequence`, `ByStartTime`, or `LastPerSubject` (the newest of each subject,
                       then all later ones).
                     enum:
                     - byStartSequence
@@ -336,6 +1064,7 @@ spec:
                   type: string
                 maxItems: 1024
                 type: array
+                x-kubernetes-list-type: atomic
               headersOnly:
                 default: false
                 description: Deliver only headers, without payloads.
@@ -396,6 +1125,7 @@ spec:
                     maxItems: 1
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                   pinnedTTL:
                     description: 'A pinned client is unpinned after this long without a pull request. Default: `2m`.'
                     maxLength: 64
@@ -403,8 +1133,8 @@ spec:
                     type: string
                   policy:
                     description: |-
-                      `overflow`: a client receives messages only above the backlog threshold in its request. `pinnedClient`: one
-                      client receives all messages until it stops pulling. `prioritized`: requests with the lowest priority number are
+                      `Overflow`: a client receives messages only above the backlog threshold in its request. `PinnedClient`: one
+                      client receives all messages until it stops pulling. `Prioritized`: requests with the lowest priority number are
                       served first.
                     enum:
                     - overflow
@@ -480,10 +1210,10 @@ spec:
                 - message: 'push.flowControl requires push.heartbeat; set it, such as heartbeat: 5s'
                   rule: '!self.flowControl || has(self.heartbeat)'
                 - message: push.flowControl and push.heartbeat are immutable; create a new Consumer with another name
-                  rule: self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat)
+                  rule: self.flowControl == oldSelf.flowControl && has(self.heartbeat) == has(oldSelf.heartbeat) && (!has(self.heartbeat) || self.heartbeat == oldSelf.heartbeat || (!self.heartbeat.contains('d') && !oldSelf.heartbeat.contains('d') && duration(self.heartbeat) == duration(oldSelf.heartbeat)))
               replayPolicy:
-                default: instant
-                description: '`instant` delivers stored messages as fast as possible, `original` at the rate they were published. Immutable.'
+                default: Instant
+                description: '`Instant` delivers stored messages as fast as possible, `Original` at the rate they were published. Immutable.'
                 enum:
                 - instant
                 - original
@@ -553,8 +1283,8 @@ spec:
                     type: integer
                   onMaxDeliver:
                     description: |-
-                      What a key does when a message reaches `ack.maxDeliver`: `block` until `weir release`, or `continue` with its
-                      next message. Default: `block`; with `deadLetter`, `continue`.
+                      What a key does when a message reaches `ack.maxDeliver`: `Block` until `weir release`, or `Continue` with its
+                      next message. Default: `Block`; with `deadLetter`, `Continue`.
                     enum:
                     - block
                     - continue
@@ -577,6 +1307,7 @@ spec:
                         maxItems: 16
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                         x-kubernetes-validations:
                         - message: scheduling.orderBy.tokens repeats a position; list each once
                           rule: self.all(t, self.exists_one(u, u == t))
@@ -610,13 +1341,14 @@ spec:
                     maxItems: 16
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                     x-kubernetes-validations:
                     - message: the filters of scheduling.priorities overlap; each subject may match only one of them
                       rule: 'self.map(p, p.filter.split(''.'')).all(a, self.map(q, q.filter.split(''.'')).exists_one(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>''])))'
                   priorityMode:
                     description: |-
-                      `weighted` shares deliveries among the classes by weight. `strict` serves a class only when no higher one has
-                      a deliverable message. Default: `weighted`.
+                      `Weighted` shares deliveries among the classes by weight. `Strict` serves a class only when no higher one has
+                      a deliverable message. Default: `Weighted`.
                     enum:
                     - weighted
                     - strict
@@ -647,7 +1379,9 @@ spec:
                 pattern: ^[^\s.*>/\\]+$
                 type: string
               streamRef:
-                description: The Stream resource to consume from. Immutable. Set exactly one of `streamRef` and `streamName`.
+                description: |-
+                  The Stream resource to consume from. It can change only to a Stream with the same name on the server.
+                  Set exactly one of `streamRef` and `streamName`.
                 properties:
                   name:
                     description: Name of the Stream resource, which may differ from the stream's name on the server.
@@ -671,14 +1405,14 @@ spec:
             x-kubernetes-validations:
             - message: set exactly one of streamRef (a Stream resource) and streamName (a stream on the server)
               rule: has(self.streamRef) != has(self.streamName)
-            - message: streamRef and streamName are immutable; create a new Consumer
-              rule: has(self.streamRef) == has(oldSelf.streamRef) && (!has(self.streamRef) || self.streamRef == oldSelf.streamRef) && (!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName)
+            - message: streamName is immutable; create a new Consumer
+              rule: '!has(self.streamName) || !has(oldSelf.streamName) || self.streamName == oldSelf.streamName'
             - message: 'type: Push requires push.subject and does not allow pull; type: Pull does not allow push'
               rule: 'self.type == ''Push'' ? has(self.push) && !has(self.pull) : !has(self.push)'
             - message: 'ack.policy: flowControl is for push consumers that feed a mirror or source; set type: Push or another ack.policy'
               rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
             - message: 'deadLetter requires ack.policy: explicit'
-              rule: '!has(self.deadLetter) || self.ack.policy == ''explicit'''
+              rule: '!has(self.deadLetter) || self.ack.policy.lowerAscii() == ''explicit'''
             - message: 'scheduling requires ack.policy: explicit'
               rule: '!has(self.scheduling) || self.ack.policy.lowerAscii() == ''explicit'''
             - message: 'scheduling does not allow replayPolicy: original or deliver.policy: lastPerSubject'
@@ -702,13 +1436,13 @@ spec:
             - message: 'priority requires type: Pull; set it or remove priority'
               rule: '!has(self.priority) || self.type == ''Pull'''
             - message: deliver is immutable; create a new Consumer with another name
-              rule: has(self.deliver) == has(oldSelf.deliver) && (!has(self.deliver) || (self.deliver.policy.lowerAscii() == oldSelf.deliver.policy.lowerAscii() && (!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) && (!has(self.deliver.startTime) || self.deliver.startTime == oldSelf.deliver.startTime)))
+              rule: '(has(self.deliver) ? self.deliver.policy.lowerAscii() : ''all'') == (has(oldSelf.deliver) ? oldSelf.deliver.policy.lowerAscii() : ''all'') && (!has(self.deliver) || ((!has(self.deliver.startSequence) || self.deliver.startSequence == oldSelf.deliver.startSequence) && (!has(self.deliver.startTime) || self.deliver.startTime == oldSelf.deliver.startTime)))'
             - message: pull.maxWaiting is immutable; create a new Consumer with another name
               rule: '(has(self.pull) && has(self.pull.maxWaiting) ? self.pull.maxWaiting : 512) == (has(oldSelf.pull) && has(oldSelf.pull.maxWaiting) ? oldSelf.pull.maxWaiting : 512)'
             - message: set exactly one of accountRef (an Account) and connection (external NATS servers), or neither with streamRef
               rule: 'has(self.accountRef) ? !has(self.connection) : has(self.connection) || has(self.streamRef)'
             - message: 'accountRef is immutable: a consumer cannot move between accounts; create a new Consumer'
-              rule: 'has(self.accountRef) && has(oldSelf.accountRef) ? self.accountRef == oldSelf.accountRef : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))'
+              rule: 'has(self.accountRef) && has(oldSelf.accountRef) ? (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__)) : has(self.accountRef) == has(oldSelf.accountRef) || (has(self.streamRef) && !has(self.connection) && !has(oldSelf.connection))'
             - message: 'domain is immutable: a consumer cannot move between domains; create a new Consumer'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
           status:
@@ -804,6 +1538,7 @@ spec:
                   - observed
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               lastSeen:
                 description: |-
                   For a Stream, KVBucket or ObjectStore with file storage: the stream last seen on the server. If it vanishes,
@@ -881,6 +1616,7 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               stream:
                 description: Name of the consumer's stream on the server.
@@ -897,8 +1633,8 @@ spec:
         x-kubernetes-validations:
         - fieldPath: .spec
           message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
-          rule: 'has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains(''.'')'
+          rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

@@ -37,6 +37,427 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'accountRef is immutable: credentials belong to one account; create a new User'
+                  rule: (self.name == oldSelf.name && (!has(self.__namespace__) || !has(oldSelf.__namespace__) || self.__namespace__ == oldSelf.__namespace__))
+              authMethod:
+                default: JWT
+                enum:
+                - JWT
+                - NKey
+                - Bearer
+                - Password
+                - ServiceAccount
+                - OIDC
+                type: string
+              deletionPolicy:
+                default: Delete
+                enum:
+                - Delete
+                - DeleteIfEmpty
+                - Retain
+                type: string
+                x-kubernetes-validations:
+                - message: a User holds no messages; use Delete or Retain
+                  rule: self != 'DeleteIfEmpty'
+              expiresAfter:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              limits:
+                properties:
+                  allowedConnectionTypes:
+                    items:
+                      enum:
+                      - STANDARD
+                      - WEBSOCKET
+                      - LEAFNODE
+                      - LEAFNODE_WS
+                      - MQTT
+                      - MQTT_WS
+                      - Standard
+                      - Websocket
+                      - Leafnode
+                      - LeafnodeWs
+                      - Mqtt
+                      - MqttWs
+                      type: string
+                    maxItems: 6
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  allowedNetworks:
+                    items:
+                      maxLength: 64
+                      pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  allowedTimes:
+                    items:
+                      properties:
+                        end:
+                          maxLength: 8
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9])?$
+                          type: string
+                        start:
+                          maxLength: 8
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9](:[0-5][0-9])?$
+                          type: string
+                      required:
+                      - end
+                      - start
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  maxPayload:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxSubscriptions:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  subscriptions:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  timeZone:
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[A-Za-z0-9_+/-]+$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: timeZone requires allowedTimes; set it or remove timeZone
+                  rule: '!has(self.timeZone) || has(self.allowedTimes)'
+                - message: subscriptions and maxSubscriptions are the same limit; set only one
+                  rule: '!has(self.subscriptions) || !has(self.maxSubscriptions)'
+              oidc:
+                properties:
+                  claims:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 16
+                    minProperties: 1
+                    type: object
+                  issuer:
+                    maxLength: 63
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - claims
+                - issuer
+                type: object
+              permissions:
+                properties:
+                  allowResponses:
+                    properties:
+                      expires:
+                        default: 2m
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      maxMessages:
+                        default: 1
+                        maximum: 4294967295.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                  publish:
+                    properties:
+                      allow:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      deny:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
+                      rule: has(self.allow) || has(self.deny)
+                  subscribe:
+                    properties:
+                      allow:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      deny:
+                        items:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.]+(\.[^\s.]+)*( [^\s]+)?$
+                          type: string
+                        maxItems: 1024
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
+                      rule: has(self.allow) || has(self.deny)
+                type: object
+              publicKey:
+                maxLength: 56
+                minLength: 56
+                pattern: ^U[A-Z2-7]{55}$
+                type: string
+              rateLimits:
+                properties:
+                  apiRequests:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  bytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  messages:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+              rotateBefore:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              rotationOverlap:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              secretTemplate:
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: weir.dev/* is reserved for the operator; choose another key
+                      rule: self.all(key, !key.startsWith('weir.dev/'))
+                  extraKeys:
+                    items:
+                      properties:
+                        from:
+                          enum:
+                          - user.creds
+                          - user.jwt
+                          - url
+                          - ca.crt
+                          - username
+                          - password
+                          - mqtt-url
+                          - mqtt-ca.crt
+                          type: string
+                        key:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-._a-zA-Z0-9]+$
+                          type: string
+                      required:
+                      - from
+                      - key
+                      type: object
+                      x-kubernetes-validations:
+                      - message: user.creds, user.jwt, url and ca.crt are reserved; choose another key
+                        rule: '!(self.key in [''user.creds'', ''user.jwt'', ''url'', ''ca.crt''])'
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - key
+                    x-kubernetes-list-type: map
+                  labels:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: weir.dev/* and app.kubernetes.io/managed-by are reserved for the operator; choose another key
+                      rule: self.all(key, !key.startsWith('weir.dev/') && key != 'app.kubernetes.io/managed-by')
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  type:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                type: object
+              serviceAccountName:
+                maxLength: 253
+                minLength: 1
+                pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                type: string
+            required:
+            - accountRef
+            type: object
+            x-kubernetes-validations:
+            - message: 'rotateBefore requires expiresAfter: credentials that never expire are not renewed; set expiresAfter or remove rotateBefore'
+              rule: '!has(self.rotateBefore) || has(self.expiresAfter)'
+            - message: 'publicKey and authMethod: NKey must be set together'
+              rule: has(self.publicKey) == (self.authMethod == 'NKey')
+            - message: 'serviceAccountName and authMethod: ServiceAccount must be set together'
+              rule: has(self.serviceAccountName) == (self.authMethod == 'ServiceAccount')
+            - message: 'oidc and authMethod: OIDC must be set together'
+              rule: has(self.oidc) == (self.authMethod == 'OIDC')
+            - message: 'expiresAfter does not apply to authMethod: ServiceAccount or OIDC, whose tokens have their own expiry; remove it'
+              rule: '!has(self.expiresAfter) || !(self.authMethod in [''ServiceAccount'', ''OIDC''])'
+            - message: 'secretTemplate.extraKeys: from must be user.creds with authMethod: JWT or Password, and user.jwt with any other authMethod'
+              rule: '!has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, extra.from != (self.authMethod in [''JWT'', ''Password''] ? ''user.jwt'' : ''user.creds''))'
+            - message: 'secretTemplate.extraKeys: from: username and from: password require authMethod: Password'
+              rule: self.authMethod == 'Password' || !has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, !(extra.from in ['username', 'password']))
+            - message: a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created
+              rule: '(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : ''Opaque'') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : ''Opaque'') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '''') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '''')'
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              accountKey:
+                type: string
+              audience:
+                type: string
+              cluster:
+                type: string
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              credentials:
+                type: string
+              diff:
+                items:
+                  properties:
+                    desired:
+                      type: string
+                    field:
+                      type: string
+                    observed:
+                      type: string
+                  required:
+                  - desired
+                  - field
+                  - observed
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              expiresAt:
+                format: date-time
+                type: string
+              lastSeen:
+                properties:
+                  created:
+                    default: ''
+                    type: string
+                  location:
+                    default: ''
+                    type: string
+                type: object
+              lastSyncTime:
+                format: date-time
+                type: string
+              observedGeneration:
+                format: int64
+                type: integer
+              overlapEndsAt:
+                format: date-time
+                type: string
+              publicKey:
+                type: string
+            type: object
+        required:
+        - spec
+        title: User
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .spec.accountRef.name
+      name: Account
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.credentials
+      name: Secret
+      type: string
+    - jsonPath: .status.expiresAt
+      name: Expires
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: 'A NATS user: its permissions, and the credentials that clients connect with.'
         properties:
           spec:
@@ -62,7 +483,7 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: 'accountRef is immutable: credentials belong to one account; create a new User'
-                  rule: self == oldSelf
+                  rule: (self.name == oldSelf.name && (!has(self.__namespace__) || !has(oldSelf.__namespace__) || self.__namespace__ == oldSelf.__namespace__))
               authMethod:
                 default: JWT
                 description: |-
@@ -87,8 +508,12 @@ spec:
                   `Delete` revokes them, `Retain` leaves them valid. A login by ServiceAccount or OIDC always ends.
                 enum:
                 - Delete
+                - DeleteIfEmpty
                 - Retain
                 type: string
+                x-kubernetes-validations:
+                - message: a User holds no messages; use Delete or Retain
+                  rule: self != 'DeleteIfEmpty'
               expiresAfter:
                 description: 'Lifetime of the credentials, at least `1m`. Default: they never expire.'
                 maxLength: 64
@@ -119,6 +544,7 @@ spec:
                       type: string
                     maxItems: 6
                     type: array
+                    x-kubernetes-list-type: atomic
                   allowedNetworks:
                     description: 'CIDRs that the user may connect from, such as `10.0.0.0/8`. Default: all.'
                     items:
@@ -127,6 +553,7 @@ spec:
                       type: string
                     maxItems: 256
                     type: array
+                    x-kubernetes-list-type: atomic
                   allowedTimes:
                     description: 'Times of day at which the user may be connected. Default: always.'
                     items:
@@ -148,18 +575,19 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   maxPayload:
                     description: Maximum message payload size.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
                   maxSubscriptions:
-                    description: The same as `subscriptions`.
+                    description: Maximum number of subscriptions.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
                   subscriptions:
-                    description: Maximum number of subscriptions.
+                    description: Former name of `maxSubscriptions`.
                     maximum: 4294967295.0
                     minimum: 1.0
                     type: integer
@@ -229,6 +657,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                       deny:
                         description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
@@ -239,6 +668,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                     x-kubernetes-validations:
                     - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
@@ -256,6 +686,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                       deny:
                         description: 'Denied subjects. Takes precedence over `allow`. Default: none.'
                         items:
@@ -266,6 +697,7 @@ spec:
                         maxItems: 1024
                         minItems: 1
                         type: array
+                        x-kubernetes-list-type: atomic
                     type: object
                     x-kubernetes-validations:
                     - message: 'set allow or deny; to allow everything omit the whole block, to allow nothing set deny: [">"]'
@@ -487,6 +919,7 @@ spec:
                   - observed
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               expiresAt:
                 description: When the credentials expire.
                 format: date-time
@@ -526,6 +959,6 @@ spec:
         title: User
         type: object
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

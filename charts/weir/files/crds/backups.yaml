@@ -31,6 +31,394 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              clientCertificateSecretName:
+                maxLength: 253
+                minLength: 1
+                type: string
+              clusterRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              full:
+                default: false
+                type: boolean
+              includeTenants:
+                default: false
+                type: boolean
+              passphraseSecretRef:
+                properties:
+                  key:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                - name
+                type: object
+              podTemplate:
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    type: object
+                  containerSecurityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  envFrom:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  initContainers:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  labels:
+                    additionalProperties:
+                      type: string
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    type: object
+                  platformIds:
+                    type: boolean
+                  resources:
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  securityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  tolerations:
+                    items:
+                      properties:
+                        effect:
+                          type: string
+                        key:
+                          type: string
+                        operator:
+                          type: string
+                        tolerationSeconds:
+                          format: int64
+                          type: integer
+                        value:
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  volumeMounts:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  volumes:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              repository:
+                properties:
+                  azure:
+                    properties:
+                      account:
+                        maxLength: 24
+                        minLength: 1
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[-a-z0-9]+$
+                        type: string
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    properties:
+                      bucket:
+                        maxLength: 222
+                        minLength: 1
+                        pattern: ^[-a-z0-9._]+$
+                        type: string
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                  s3:
+                    properties:
+                      bucket:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[-a-zA-Z0-9._]+$
+                        type: string
+                      caSecretRef:
+                        properties:
+                          key:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      region:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                  volume:
+                    properties:
+                      claimName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      path:
+                        maxLength: 512
+                        minLength: 1
+                        pattern: ^[-\w][-\w.]*(/[-\w][-\w.]*)*$
+                        type: string
+                    required:
+                    - claimName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: set exactly one of s3, gcs, azure and volume
+                  rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(it, it)'
+              retention:
+                properties:
+                  keepLast:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  keepWithin:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
+              series:
+                maxLength: 253
+                minLength: 1
+                type: string
+              streams:
+                items:
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              timeout:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              verifyRestore:
+                default: false
+                type: boolean
+            required:
+            - repository
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of clusterRef and accountRef
+              rule: has(self.clusterRef) != has(self.accountRef)
+            - message: a backup of a Cluster includes its keys, so it needs passphraseSecretRef
+              rule: '!has(self.clusterRef) || has(self.passphraseSecretRef)'
+            - message: includeTenants needs clusterRef
+              rule: has(self.clusterRef) || !has(self.includeTenants) || !self.includeTenants
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              approval:
+                type: string
+              backupId:
+                type: string
+              backupTime:
+                format: date-time
+                type: string
+              completionTime:
+                format: date-time
+                type: string
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              excludedAccounts:
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              job:
+                type: string
+              keysRestored:
+                type: boolean
+              messages:
+                minimum: 0.0
+                type: integer
+              observedGeneration:
+                format: int64
+                type: integer
+              phase:
+                default: Pending
+                enum:
+                - Pending
+                - Running
+                - AwaitingApproval
+                - Completed
+                - Failed
+                type: string
+              problem:
+                type: string
+              safetyBackupId:
+                type: string
+              streams:
+                minimum: 0.0
+                type: integer
+              verified:
+                type: boolean
+              writtenBytes:
+                minimum: 0.0
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Backup
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.phase
+      name: Phase
+      type: string
+    - jsonPath: .status.backupId
+      name: Backup
+      type: string
+    - jsonPath: .status.messages
+      name: Messages
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: One backup of streams, an Account or a Cluster. Deleting the resource does not delete the backup.
         properties:
           spec:
@@ -107,10 +495,17 @@ spec:
                   env:
                     description: Additional environment variables of the main container, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   envFrom:
                     description: ConfigMaps and Secrets to take environment variables from, as in a Pod.
                     items:
@@ -118,15 +513,23 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 16
                     type: array
+                    x-kubernetes-list-type: atomic
                   initContainers:
                     description: |-
                       Init containers, as in a Pod. One with `restartPolicy: Always` is a sidecar that starts before the main
                       container and stops after it.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
+                    x-kubernetes-list-type: atomic
                   labels:
                     additionalProperties:
                       type: string
@@ -172,10 +575,17 @@ spec:
                   sidecars:
                     description: Additional containers, as in a Pod's `containers`.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
+                    x-kubernetes-list-type: atomic
                   tolerations:
                     description: Taints that the pod tolerates.
                     items:
@@ -199,20 +609,35 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                   volumeMounts:
                     description: Additional volume mounts of the main container, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                   volumes:
                     description: Additional volumes, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               repository:
                 description: Where the backups are.
@@ -365,6 +790,7 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               timeout:
                 description: 'Time after which the Job fails. Default: 6h.'
                 maxLength: 64
@@ -448,6 +874,7 @@ spec:
                 items:
                   type: string
                 type: array
+                x-kubernetes-list-type: atomic
               job:
                 description: The Job that does the work. Its log shows the progress.
                 type: string
@@ -495,6 +922,6 @@ spec:
         title: Backup
         type: object
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

@@ -39,6 +39,2507 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              allowedNamespaces:
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              bootstrap:
+                properties:
+                  restoreRef:
+                    properties:
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                required:
+                - restoreRef
+                type: object
+              bridges:
+                properties:
+                  allowedDestinations:
+                    items:
+                      maxLength: 260
+                      minLength: 1
+                      pattern: ^(\*|(\*\.)?[A-Za-z0-9][-A-Za-z0-9._]*|\[[0-9A-Fa-f:.]+\])(:([0-9]{1,5}|\*))?$
+                      type: string
+                    maxItems: 256
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              clientCa:
+                properties:
+                  rotationOverlap:
+                    default: 30d
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
+              configOverrides:
+                maxProperties: 64
+                type: object
+                x-kubernetes-preserve-unknown-fields: true
+              deletionProtection:
+                default: false
+                type: boolean
+              gateway:
+                properties:
+                  credentialsSecretName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  expose:
+                    properties:
+                      advertise:
+                        maxLength: 260
+                        minLength: 1
+                        pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                        type: string
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        maxProperties: 64
+                        type: object
+                      externalTrafficPolicy:
+                        enum:
+                        - Cluster
+                        - Local
+                        type: string
+                      loadBalancerClass:
+                        maxLength: 317
+                        minLength: 1
+                        pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                        type: string
+                      loadBalancerSourceRanges:
+                        items:
+                          maxLength: 64
+                          pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      type:
+                        default: ClusterIP
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                      rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                    - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                      rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                    - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                      rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                  rejectUnknown:
+                    type: boolean
+                  remotes:
+                    items:
+                      properties:
+                        name:
+                          maxLength: 128
+                          minLength: 1
+                          pattern: ^[-_.A-Za-z0-9]+$
+                          type: string
+                        urls:
+                          items:
+                            maxLength: 280
+                            pattern: ^(nats|tls)://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9a-fA-F:.]+\]):[1-9][0-9]{0,4}$
+                            type: string
+                          maxItems: 16
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      - urls
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  tls:
+                    properties:
+                      dnsNames:
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      issuerRef:
+                        properties:
+                          group:
+                            default: cert-manager.io
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          kind:
+                            default: Issuer
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z][A-Za-z0-9]*$
+                            type: string
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                        x-kubernetes-validations:
+                        - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                          rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
+                      rule: has(self.secretName) != has(self.issuerRef)
+                    - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
+                      rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                type: object
+                x-kubernetes-validations:
+                - message: 'expose.type NodePort requires expose.advertise: the host and port at which other clusters reach the node port'
+                  rule: '!has(self.expose) || self.expose.type != ''NodePort'' || has(self.expose.advertise)'
+              hibernated:
+                default: false
+                type: boolean
+              image:
+                maxLength: 1024
+                minLength: 1
+                type: string
+              imagePullPolicy:
+                enum:
+                - Always
+                - IfNotPresent
+                - Never
+                type: string
+              imagePullSecrets:
+                items:
+                  x-kubernetes-preserve-unknown-fields: true
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
+              ipFamilyPolicy:
+                enum:
+                - SingleStack
+                - PreferDualStack
+                - RequireDualStack
+                - null
+                type: string
+              issuedCertificates:
+                properties:
+                  commonName:
+                    maxLength: 64
+                    minLength: 1
+                    type: string
+                  duration:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  keyType:
+                    default: ECDSA256
+                    enum:
+                    - ECDSA256
+                    - ECDSA384
+                    - RSA2048
+                    - RSA3072
+                    - RSA4096
+                    type: string
+                type: object
+              jetstream:
+                default: {}
+                properties:
+                  archive:
+                    properties:
+                      account:
+                        maxLength: 24
+                        minLength: 1
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      after:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      bucket:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[^\s"\\]+$
+                        type: string
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      maxCache:
+                        minimum: 0.0
+                        pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                        x-kubernetes-int-or-string: true
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        pattern: ^[^\s"\\/]([^\s"\\]*[^\s"\\/])?$
+                        type: string
+                      provider:
+                        enum:
+                        - S3
+                        - GCS
+                        - Azure
+                        - null
+                        type: string
+                      region:
+                        maxLength: 64
+                        minLength: 1
+                        pattern: ^[-a-zA-Z0-9]+$
+                        type: string
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                    x-kubernetes-validations:
+                    - message: bucket must be a plain bucket name, without s3://; use prefix for a path in the bucket and endpoint for a service other than Amazon S3
+                      rule: '!self.bucket.contains(''/'')'
+                    - message: endpoint must be an http:// or https:// URL, such as https://minio.example:9000; for Amazon S3, set region instead
+                      rule: '!has(self.endpoint) || self.endpoint.startsWith(''https://'') || self.endpoint.startsWith(''http://'')'
+                    - message: account is required with provider Azure, and not allowed with another
+                      rule: has(self.account) == (has(self.provider) && self.provider == 'Azure')
+                    - message: region and secretName apply only to provider S3; use workload identity, or pass credentials in podTemplate.envFrom
+                      rule: '!has(self.provider) || self.provider == ''S3'' || !(has(self.region) || has(self.secretName))'
+                  domain:
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[-_A-Za-z0-9]+$
+                    type: string
+                  encryption:
+                    properties:
+                      cipher:
+                        default: ChaCha
+                        enum:
+                        - ChaCha
+                        - AES
+                        type: string
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                  fileStore:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  limits:
+                    properties:
+                      duplicateWindow:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      maxAckPending:
+                        maximum: 4294967295.0
+                        minimum: 1.0
+                        type: integer
+                      maxReplicasPerServer:
+                        maximum: 4294967295.0
+                        minimum: 1.0
+                        type: integer
+                      maxRequestBatch:
+                        maximum: 4294967295.0
+                        minimum: 1.0
+                        type: integer
+                    type: object
+                  memoryStore:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  syncInterval:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  uniqueTag:
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[^\s"\\]+$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'jetstream.archive requires jetstream.fileStore: set it to one broker''s combined volume and archive capacity; the default, 90% of the volume, leaves none for the archive'
+                  rule: '!has(self.archive) || has(self.fileStore)'
+              keysFrom:
+                properties:
+                  secretName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - secretName
+                type: object
+              leafnodeRemotes:
+                items:
+                  properties:
+                    accountRef:
+                      properties:
+                        name:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        namespace:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    compression:
+                      enum:
+                      - Auto
+                      - Disabled
+                      - Fast
+                      - Better
+                      - Best
+                      - null
+                      type: string
+                    credentialsSecretName:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    denyExports:
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        pattern: ^[^\s.]+(\.[^\s.]+)*$
+                        type: string
+                      maxItems: 64
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    denyImports:
+                      items:
+                        maxLength: 256
+                        minLength: 1
+                        pattern: ^[^\s.]+(\.[^\s.]+)*$
+                        type: string
+                      maxItems: 64
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    hub:
+                      type: boolean
+                    name:
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    tls:
+                      properties:
+                        secretName:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - secretName
+                      type: object
+                    urls:
+                      items:
+                        maxLength: 280
+                        pattern: ^(nats|tls|ws|wss)://([A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9a-fA-F:.]+\]):[1-9][0-9]{0,4}$
+                        type: string
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - accountRef
+                  - name
+                  - urls
+                  type: object
+                  x-kubernetes-validations:
+                  - message: urls must not mix ws:// or wss:// with nats:// or tls://
+                    rule: self.urls.all(u, u.startsWith('ws')) || self.urls.all(u, !u.startsWith('ws'))
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              limits:
+                properties:
+                  maxConnections:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxPayload:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxPending:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxSubscriptions:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  writeDeadline:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'maxPayload must not exceed maxPending: raise maxPending (default 64Mi) or lower maxPayload (default 1Mi)'
+                  rule: '(!has(self.maxPayload) ? 1048576.0 : self.maxPayload != string(self.maxPayload) ? double(self.maxPayload) : quantity(self.maxPayload).asApproximateFloat()) <= (!has(self.maxPending) ? 67108864.0 : self.maxPending != string(self.maxPending) ? double(self.maxPending) : quantity(self.maxPending).asApproximateFloat())'
+              listeners:
+                default:
+                  client: {}
+                  cluster: {}
+                properties:
+                  client:
+                    default: {}
+                    properties:
+                      expose:
+                        properties:
+                          advertise:
+                            maxLength: 260
+                            minLength: 1
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            maxProperties: 64
+                            type: object
+                          externalTrafficPolicy:
+                            enum:
+                            - Cluster
+                            - Local
+                            type: string
+                          loadBalancerClass:
+                            maxLength: 317
+                            minLength: 1
+                            pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                            type: string
+                          loadBalancerSourceRanges:
+                            items:
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            maxItems: 64
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          type:
+                            default: ClusterIP
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                          rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                          rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                      noAdvertise:
+                        type: boolean
+                      tls:
+                        properties:
+                          dnsNames:
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              type: string
+                            maxItems: 32
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          issuerRef:
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            type: boolean
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          verify:
+                            default: false
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
+                    type: object
+                    x-kubernetes-validations:
+                    - message: expose.advertise and noAdvertise are mutually exclusive; remove one of them
+                      rule: '!has(self.noAdvertise) || !self.noAdvertise || !has(self.expose) || !has(self.expose.advertise)'
+                  cluster:
+                    default: {}
+                    properties:
+                      tls:
+                        properties:
+                          issuerRef:
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
+                          rule: has(self.secretName) != has(self.issuerRef)
+                    type: object
+                  leafnode:
+                    properties:
+                      expose:
+                        properties:
+                          advertise:
+                            maxLength: 260
+                            minLength: 1
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            maxProperties: 64
+                            type: object
+                          externalTrafficPolicy:
+                            enum:
+                            - Cluster
+                            - Local
+                            type: string
+                          loadBalancerClass:
+                            maxLength: 317
+                            minLength: 1
+                            pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                            type: string
+                          loadBalancerSourceRanges:
+                            items:
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            maxItems: 64
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          type:
+                            default: ClusterIP
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                          rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                          rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                      isolate:
+                        type: boolean
+                      tls:
+                        properties:
+                          dnsNames:
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              type: string
+                            maxItems: 32
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          issuerRef:
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            type: boolean
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          verify:
+                            default: false
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
+                    type: object
+                  mqtt:
+                    properties:
+                      ackWait:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      downgradeQos2Subscribe:
+                        type: boolean
+                      expose:
+                        properties:
+                          advertise:
+                            maxLength: 260
+                            minLength: 1
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            maxProperties: 64
+                            type: object
+                          externalTrafficPolicy:
+                            enum:
+                            - Cluster
+                            - Local
+                            type: string
+                          loadBalancerClass:
+                            maxLength: 317
+                            minLength: 1
+                            pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                            type: string
+                          loadBalancerSourceRanges:
+                            items:
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            maxItems: 64
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          type:
+                            default: ClusterIP
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                          rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                          rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                      jsDomain:
+                        maxLength: 64
+                        minLength: 1
+                        pattern: ^[-_A-Za-z0-9]+$
+                        type: string
+                      limits:
+                        properties:
+                          maxQueuedBytes:
+                            minimum: 0.0
+                            pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                            x-kubernetes-int-or-string: true
+                          maxQueuedMessages:
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxRetainedMessages:
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxSessionSubscriptions:
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxSessions:
+                            maximum: 4294967295.0
+                            minimum: 1.0
+                            type: integer
+                          maxStateBytes:
+                            minimum: 0.0
+                            pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                            x-kubernetes-int-or-string: true
+                        type: object
+                      maxAckPending:
+                        maximum: 65535.0
+                        minimum: 1.0
+                        type: integer
+                      maxSessionExpiry:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      rejectQos2Publish:
+                        type: boolean
+                      streamReplicas:
+                        maximum: 5.0
+                        minimum: 1.0
+                        type: integer
+                      tls:
+                        properties:
+                          dnsNames:
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              type: string
+                            maxItems: 32
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          issuerRef:
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            type: boolean
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          verify:
+                            default: false
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
+                      waitForStreams:
+                        type: boolean
+                    type: object
+                  websocket:
+                    properties:
+                      allowedOrigins:
+                        items:
+                          maxLength: 256
+                          pattern: ^https?://[^\s"\\/]+$
+                          type: string
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      compression:
+                        type: boolean
+                      expose:
+                        properties:
+                          advertise:
+                            maxLength: 260
+                            minLength: 1
+                            pattern: ^([A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?|\[[0-9a-fA-F:.]+\])(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            maxProperties: 64
+                            type: object
+                          externalTrafficPolicy:
+                            enum:
+                            - Cluster
+                            - Local
+                            type: string
+                          loadBalancerClass:
+                            maxLength: 317
+                            minLength: 1
+                            pattern: ^([-a-z0-9.]+/)?[A-Za-z0-9]([-_.A-Za-z0-9]*[A-Za-z0-9])?$
+                            type: string
+                          loadBalancerSourceRanges:
+                            items:
+                              maxLength: 64
+                              pattern: ^[0-9a-fA-F.:]+/[0-9]{1,3}$
+                              type: string
+                            maxItems: 64
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          type:
+                            default: ClusterIP
+                            enum:
+                            - ClusterIP
+                            - NodePort
+                            - LoadBalancer
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'loadBalancerClass and loadBalancerSourceRanges require type: LoadBalancer; set it or remove them'
+                          rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
+                        - message: externalTrafficPolicy requires type LoadBalancer or NodePort; change the type or remove it
+                          rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
+                        - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
+                          rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                      sameOrigin:
+                        type: boolean
+                      tls:
+                        properties:
+                          dnsNames:
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^(\*\.)?[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                              type: string
+                            maxItems: 32
+                            type: array
+                            x-kubernetes-list-type: atomic
+                          issuerRef:
+                            properties:
+                              group:
+                                default: cert-manager.io
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              kind:
+                                default: Issuer
+                                maxLength: 63
+                                minLength: 1
+                                pattern: ^[A-Za-z][A-Za-z0-9]*$
+                                type: string
+                              name:
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - name
+                            type: object
+                            x-kubernetes-validations:
+                            - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
+                              rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                          managed:
+                            type: boolean
+                          secretName:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          verify:
+                            default: false
+                            type: boolean
+                        type: object
+                        x-kubernetes-validations:
+                        - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the Cluster''s own CA)'
+                          rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                        - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                          rule: '!has(self.dnsNames) || !has(self.secretName)'
+                        - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
+                          rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
+                    type: object
+                type: object
+              logLevel:
+                default: Info
+                enum:
+                - Info
+                - Debug
+                - Trace
+                type: string
+              logins:
+                items:
+                  properties:
+                    anonymous:
+                      type: boolean
+                    nkey:
+                      maxLength: 56
+                      minLength: 56
+                      pattern: ^U[A-Z2-7]{55}$
+                      type: string
+                    passwordSecretRef:
+                      properties:
+                        key:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        name:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - key
+                      - name
+                      type: object
+                    tokenSecretRef:
+                      properties:
+                        key:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        name:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                      required:
+                      - key
+                      - name
+                      type: object
+                    userRef:
+                      properties:
+                        name:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        namespace:
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    username:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                  required:
+                  - userRef
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'set exactly one of username, tokenSecretRef, nkey and anonymous: true'
+                    rule: '(has(self.username) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkey) ? 1 : 0) + (has(self.anonymous) && self.anonymous ? 1 : 0) == 1'
+                  - message: username and passwordSecretRef must be set together
+                    rule: has(self.username) == has(self.passwordSecretRef)
+                maxItems: 128
+                type: array
+                x-kubernetes-list-type: atomic
+              namespaceQuotas:
+                items:
+                  properties:
+                    connections:
+                      maximum: 4294967295.0
+                      minimum: 0.0
+                      type: integer
+                    fileStore:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    memoryStore:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    namespace:
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^(\*|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
+                      type: string
+                    rateLimits:
+                      properties:
+                        apiRequests:
+                          maximum: 4294967295.0
+                          minimum: 1.0
+                          type: integer
+                        bytes:
+                          minimum: 0.0
+                          pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                          x-kubernetes-int-or-string: true
+                        messages:
+                          maximum: 4294967295.0
+                          minimum: 1.0
+                          type: integer
+                      type: object
+                    streams:
+                      maximum: 4294967295.0
+                      minimum: 0.0
+                      type: integer
+                  required:
+                  - namespace
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
+                x-kubernetes-list-type: map
+              networkPolicy:
+                default:
+                  enabled: true
+                properties:
+                  ambientMesh:
+                    type: boolean
+                  clientsFrom:
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  enabled:
+                    default: true
+                    type: boolean
+                  gatewaysFrom:
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  leafnodesFrom:
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  monitorFrom:
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  mqttFrom:
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              nodeSelector:
+                additionalProperties:
+                  type: string
+                maxProperties: 32
+                type: object
+              paused:
+                default: false
+                type: boolean
+              podDisruptionBudget:
+                default:
+                  enabled: true
+                properties:
+                  enabled:
+                    default: true
+                    type: boolean
+                type: object
+              podTemplate:
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                  containerSecurityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  envFrom:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  initContainers:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  labels:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                  nodeAffinity:
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        items:
+                          properties:
+                            preference:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                matchFields:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                              type: object
+                            weight:
+                              format: int32
+                              type: integer
+                          required:
+                          - preference
+                          - weight
+                          type: object
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        properties:
+                          nodeSelectorTerms:
+                            items:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                                matchFields:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                        x-kubernetes-list-type: atomic
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                  x-kubernetes-list-type: atomic
+                              type: object
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        required:
+                        - nodeSelectorTerms
+                        type: object
+                    type: object
+                  onePerNode:
+                    type: boolean
+                  platformIds:
+                    type: boolean
+                  priorityClassName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  securityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountAnnotations:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                  serviceAccountName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  spreadOver:
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 4
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  terminationGracePeriodSeconds:
+                    maximum: 3600.0
+                    minimum: 10.0
+                    type: integer
+                  volumeMounts:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  volumes:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+                x-kubernetes-validations:
+                - message: serviceAccountAnnotations apply only to the ServiceAccount that the operator creates; with serviceAccountName, annotate that ServiceAccount yourself
+                  rule: '!has(self.serviceAccountName) || !has(self.serviceAccountAnnotations)'
+              pools:
+                default: []
+                items:
+                  properties:
+                    name:
+                      maxLength: 15
+                      minLength: 1
+                      pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    nodeSelector:
+                      additionalProperties:
+                        type: string
+                      type: object
+                    replicas:
+                      maximum: 64.0
+                      minimum: 0.0
+                      type: integer
+                    resources:
+                      properties:
+                        limits:
+                          additionalProperties:
+                            x-kubernetes-int-or-string: true
+                          maxProperties: 16
+                          type: object
+                        requests:
+                          additionalProperties:
+                            x-kubernetes-int-or-string: true
+                          maxProperties: 16
+                          type: object
+                      type: object
+                    storage:
+                      properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          maxProperties: 32
+                          type: object
+                        className:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        retention:
+                          default:
+                            whenDeleted: Retain
+                            whenScaled: Retain
+                          properties:
+                            whenDeleted:
+                              default: Retain
+                              enum:
+                              - Retain
+                              - Delete
+                              type: string
+                            whenScaled:
+                              default: Retain
+                              enum:
+                              - Retain
+                              - Delete
+                              type: string
+                          type: object
+                        size:
+                          default: 10Gi
+                          maxLength: 32
+                          pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                          type: string
+                      type: object
+                      x-kubernetes-validations:
+                      - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
+                        rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
+                    tags:
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        pattern: ^[^\s"\\]+$
+                        type: string
+                      maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    tolerations:
+                      items:
+                        properties:
+                          effect:
+                            type: string
+                          key:
+                            type: string
+                          operator:
+                            type: string
+                          tolerationSeconds:
+                            format: int64
+                            type: integer
+                          value:
+                            type: string
+                        type: object
+                      maxItems: 32
+                      type: array
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - name
+                  - replicas
+                  type: object
+                  x-kubernetes-validations:
+                  - message: the pool name default is reserved for spec.replicas; choose another name
+                    rule: self.name != 'default'
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              replicas:
+                default: 3
+                maximum: 64.0
+                minimum: 0.0
+                type: integer
+              resources:
+                properties:
+                  limits:
+                    additionalProperties:
+                      x-kubernetes-int-or-string: true
+                    maxProperties: 16
+                    type: object
+                  requests:
+                    additionalProperties:
+                      x-kubernetes-int-or-string: true
+                    maxProperties: 16
+                    type: object
+                type: object
+              scaleDown:
+                default:
+                  policy: Evacuate
+                  timeout: 30m
+                properties:
+                  allowFewerZones:
+                    type: boolean
+                  policy:
+                    default: Evacuate
+                    enum:
+                    - Evacuate
+                    - Refuse
+                    type: string
+                  timeout:
+                    default: 30m
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                type: object
+              serverTags:
+                properties:
+                  fromNodeLabels:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 16
+                    type: object
+                  static:
+                    items:
+                      maxLength: 128
+                      minLength: 1
+                      pattern: ^[^\s"\\]+$
+                      type: string
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              storage:
+                default:
+                  retention:
+                    whenDeleted: Retain
+                    whenScaled: Retain
+                  size: 10Gi
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    maxProperties: 32
+                    type: object
+                  className:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  retention:
+                    default:
+                      whenDeleted: Retain
+                      whenScaled: Retain
+                    properties:
+                      whenDeleted:
+                        default: Retain
+                        enum:
+                        - Retain
+                        - Delete
+                        type: string
+                      whenScaled:
+                        default: Retain
+                        enum:
+                        - Retain
+                        - Delete
+                        type: string
+                    type: object
+                  size:
+                    default: 10Gi
+                    maxLength: 32
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    type: string
+                type: object
+              tokenLogin:
+                properties:
+                  oidc:
+                    items:
+                      properties:
+                        audience:
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        caBundle:
+                          maxLength: 8192
+                          minLength: 1
+                          type: string
+                        issuer:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        jwksUrl:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        maxSessionAge:
+                          maxLength: 64
+                          pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                          type: string
+                        maxTokenLifetime:
+                          maxLength: 64
+                          pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                          type: string
+                        name:
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        namespace:
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - audience
+                      - issuer
+                      - name
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  serviceAccounts:
+                    properties:
+                      maxSessionAge:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                      maxTokenLifetime:
+                        maxLength: 64
+                        pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                        type: string
+                    type: object
+                type: object
+              tolerations:
+                items:
+                  properties:
+                    effect:
+                      type: string
+                    key:
+                      type: string
+                    operator:
+                      type: string
+                    tolerationSeconds:
+                      format: int64
+                      type: integer
+                    value:
+                      type: string
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-type: atomic
+              update:
+                default:
+                  progressDeadline: 10m
+                  requireQuorum: true
+                  respread: true
+                  strategy: Rolling
+                properties:
+                  maintenanceWindows:
+                    items:
+                      properties:
+                        days:
+                          items:
+                            enum:
+                            - Monday
+                            - Tuesday
+                            - Wednesday
+                            - Thursday
+                            - Friday
+                            - Saturday
+                            - Sunday
+                            type: string
+                          maxItems: 7
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        duration:
+                          maxLength: 64
+                          pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                          type: string
+                        start:
+                          maxLength: 5
+                          minLength: 5
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                          type: string
+                      required:
+                      - duration
+                      - start
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  progressDeadline:
+                    default: 10m
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  requireQuorum:
+                    default: true
+                    type: boolean
+                  respread:
+                    default: true
+                    type: boolean
+                  strategy:
+                    default: Rolling
+                    enum:
+                    - Rolling
+                    - Manual
+                    type: string
+                type: object
+            type: object
+            x-kubernetes-validations:
+            - message: 'a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone'
+              rule: oldSelf.pools.all(old, old.replicas == 0 || self.pools.exists(new, new.name == old.name))
+            - message: existing volumes cannot change storage class or shrink, including when a pool's storage is added or removed; add a new pool and scale this one down
+              rule: 'oldSelf.pools.all(old, self.pools.all(new, new.name != old.name || has(new.storage) == has(old.storage) || ((has(new.storage) ? (has(new.storage.className) ? new.storage.className : '''') : (has(self.storage.className) ? self.storage.className : '''')) == (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '''') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '''')) && quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))'
+            - message: jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new Cluster
+              rule: '!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)'
+            - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
+              rule: self.replicas > 0 || size(self.pools) > 0
+            - message: bootstrap cannot be added to an existing Cluster; a Restore works without it
+              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
+            - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
+              rule: '!has(self.keysFrom) || has(oldSelf.keysFrom)'
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              certificates:
+                items:
+                  properties:
+                    caSwitchTime:
+                      format: date-time
+                      type: string
+                    listener:
+                      default: ''
+                      type: string
+                    notAfter:
+                      format: date-time
+                      type: string
+                    revision:
+                      type: string
+                    secretName:
+                      default: ''
+                      type: string
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              clusterId:
+                type: string
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              configHash:
+                type: string
+              endpoints:
+                properties:
+                  client:
+                    default: ''
+                    type: string
+                  clientExternal:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  clientNodePort:
+                    format: int32
+                    type: integer
+                  gateway:
+                    type: string
+                  gatewayExternal:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  gatewayNodePort:
+                    format: int32
+                    type: integer
+                  leafnode:
+                    type: string
+                  leafnodeExternal:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  leafnodeNodePort:
+                    format: int32
+                    type: integer
+                  mqtt:
+                    type: string
+                  mqttExternal:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  mqttNodePort:
+                    format: int32
+                    type: integer
+                  mqttWebsocket:
+                    type: string
+                  websocket:
+                    type: string
+                  websocketExternal:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  websocketNodePort:
+                    format: int32
+                    type: integer
+                type: object
+              fencedClusterIds:
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              image:
+                default: ''
+                type: string
+              links:
+                items:
+                  properties:
+                    connected:
+                      type: string
+                    message:
+                      type: string
+                    name:
+                      type: string
+                    reason:
+                      type: string
+                    type:
+                      enum:
+                      - Leafnode
+                      - Gateway
+                      type: string
+                  required:
+                  - connected
+                  - name
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              members:
+                items:
+                  properties:
+                    evacuating:
+                      type: boolean
+                    healthy:
+                      default: false
+                      type: boolean
+                    name:
+                      default: ''
+                      type: string
+                    node:
+                      type: string
+                    pool:
+                      default: ''
+                      type: string
+                    problem:
+                      type: string
+                    remedy:
+                      type: string
+                    storageUsed:
+                      minimum: 0.0
+                      pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                      x-kubernetes-int-or-string: true
+                    streams:
+                      minimum: 0.0
+                      type: integer
+                    tags:
+                      items:
+                        type: string
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    upToDate:
+                      default: false
+                      type: boolean
+                    zone:
+                      type: string
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              metaLeader:
+                type: string
+              mqttWaitsByDefault:
+                type: boolean
+              observedGeneration:
+                format: int64
+                type: integer
+              operatorKey:
+                type: string
+              readyReplicas:
+                default: 0
+                format: int32
+                type: integer
+              rebalance:
+                properties:
+                  done:
+                    default: false
+                    type: boolean
+                  message:
+                    default: ''
+                    type: string
+                  request:
+                    default: ''
+                    type: string
+                  steps:
+                    default: 0
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                type: object
+              recovery:
+                properties:
+                  approval:
+                    default: ''
+                    type: string
+                  clusterId:
+                    default: ''
+                    type: string
+                  completionTime:
+                    format: date-time
+                    type: string
+                  displacedBrokers:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  keptStreamCount:
+                    default: 0
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  keptStreams:
+                    items:
+                      properties:
+                        account:
+                          default: ''
+                          type: string
+                        accountName:
+                          type: string
+                        lastSequence:
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lostBrokers:
+                    default: []
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lostStreamCount:
+                    default: 0
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  lostStreams:
+                    items:
+                      properties:
+                        account:
+                          default: ''
+                          type: string
+                        accountName:
+                          type: string
+                        lastSequence:
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  phase:
+                    default: AwaitingApproval
+                    enum:
+                    - AwaitingApproval
+                    - Fencing
+                    - Rebuilding
+                    - Replicating
+                    - Completed
+                    type: string
+                  survivor:
+                    default: ''
+                    type: string
+                type: object
+              replicas:
+                default: 0
+                format: int32
+                type: integer
+              selector:
+                default: ''
+                type: string
+              servers:
+                default: ''
+                type: string
+              streamRecovery:
+                properties:
+                  approval:
+                    default: ''
+                    type: string
+                  keptStreamCount:
+                    default: 0
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  keptStreams:
+                    items:
+                      properties:
+                        account:
+                          default: ''
+                          type: string
+                        accountName:
+                          type: string
+                        lastSequence:
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lostStores:
+                    default: []
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  lostStreamCount:
+                    default: 0
+                    maximum: 4294967295.0
+                    minimum: 0.0
+                    type: integer
+                  lostStreams:
+                    items:
+                      properties:
+                        account:
+                          default: ''
+                          type: string
+                        accountName:
+                          type: string
+                        lastSequence:
+                          minimum: 0.0
+                          type: integer
+                        lastTime:
+                          format: date-time
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              unboundPools:
+                items:
+                  maxLength: 15
+                  type: string
+                maxItems: 17
+                type: array
+                x-kubernetes-list-type: atomic
+              unmanaged:
+                properties:
+                  count:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  items:
+                    default: []
+                    items:
+                      properties:
+                        adopt:
+                          default: ''
+                          type: string
+                        formerOwner:
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                        remove:
+                          default: ''
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              update:
+                properties:
+                  lastProgressTime:
+                    format: date-time
+                    type: string
+                  waiting:
+                    default: []
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              volumeSize:
+                maxLength: 32
+                pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                type: string
+              zoneDependentStreams:
+                items:
+                  properties:
+                    account:
+                      default: ''
+                      type: string
+                    accountName:
+                      type: string
+                    name:
+                      default: ''
+                      type: string
+                    zone:
+                      default: ''
+                      type: string
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+            type: object
+        required:
+        - spec
+        title: Cluster
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name is used in pod and DNS names: use at most 36 lowercase letters, digits and dashes, starting with a letter'
+          rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36
+        - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
+          rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)
+        - message: storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
+          rule: '(has(self.spec.storage.className) ? self.spec.storage.className : '''') == (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && ''default'' in self.status.unboundPools)'
+        - message: a pool's storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
+          rule: 'oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || (has(new.storage.className) ? new.storage.className : '''') == (has(old.storage.className) ? old.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools)))'
+        - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
+          rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
+    served: true
+    storage: true
+    subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .status.servers
+      name: Servers
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .status.metaLeader
+      name: Meta leader
+      priority: 1
+      type: string
+    - jsonPath: .status.image
+      name: Image
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: 'A cluster of Weir brokers: its pods, volumes, configuration and update policy.'
         properties:
           spec:
@@ -54,6 +2555,10 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: each entry must be the name of a namespace, or * for all; patterns are not supported
+                  rule: self.all(n, n.matches('^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$'))
               bootstrap:
                 description: Starts the Cluster from a backup. It can be removed later, but not added.
                 properties:
@@ -85,6 +2590,7 @@ spec:
                       type: string
                     maxItems: 256
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               clientCa:
                 description: Settings of the CA that the operator runs for listeners with `tls.managed`.
@@ -170,6 +2676,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                       type:
                         default: ClusterIP
                         description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -211,6 +2718,7 @@ spec:
                           maxItems: 16
                           minItems: 1
                           type: array
+                          x-kubernetes-list-type: atomic
                       required:
                       - name
                       - urls
@@ -234,6 +2742,7 @@ spec:
                           type: string
                         maxItems: 32
                         type: array
+                        x-kubernetes-list-type: atomic
                       issuerRef:
                         description: A cert-manager issuer, instead of `secretName`. All clusters must use the same CA.
                         properties:
@@ -302,6 +2811,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                 maxItems: 16
                 type: array
+                x-kubernetes-list-type: atomic
               ipFamilyPolicy:
                 description: 'IP family policy of the Services that clients and other clusters connect to. Default: `SingleStack`.'
                 enum:
@@ -560,6 +3070,7 @@ spec:
                         type: string
                       maxItems: 64
                       type: array
+                      x-kubernetes-list-type: atomic
                     denyImports:
                       description: Subjects that are not received from the remote.
                       items:
@@ -569,6 +3080,7 @@ spec:
                         type: string
                       maxItems: 64
                       type: array
+                      x-kubernetes-list-type: atomic
                     hub:
                       description: Act as the hub of this link although this cluster opens it, for edges that cannot connect outwards.
                       type: boolean
@@ -604,6 +3116,7 @@ spec:
                       maxItems: 16
                       minItems: 1
                       type: array
+                      x-kubernetes-list-type: atomic
                   required:
                   - accountRef
                   - name
@@ -703,6 +3216,7 @@ spec:
                               type: string
                             maxItems: 64
                             type: array
+                            x-kubernetes-list-type: atomic
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -736,6 +3250,7 @@ spec:
                               type: string
                             maxItems: 32
                             type: array
+                            x-kubernetes-list-type: atomic
                           issuerRef:
                             description: |-
                               A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
@@ -893,6 +3408,7 @@ spec:
                               type: string
                             maxItems: 64
                             type: array
+                            x-kubernetes-list-type: atomic
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -928,6 +3444,7 @@ spec:
                               type: string
                             maxItems: 32
                             type: array
+                            x-kubernetes-list-type: atomic
                           issuerRef:
                             description: |-
                               A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
@@ -1045,6 +3562,7 @@ spec:
                               type: string
                             maxItems: 64
                             type: array
+                            x-kubernetes-list-type: atomic
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -1139,6 +3657,7 @@ spec:
                               type: string
                             maxItems: 32
                             type: array
+                            x-kubernetes-list-type: atomic
                           issuerRef:
                             description: |-
                               A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
@@ -1213,6 +3732,7 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                        x-kubernetes-list-type: atomic
                       compression:
                         description: Enable WebSocket compression for clients that request it.
                         type: boolean
@@ -1260,6 +3780,7 @@ spec:
                               type: string
                             maxItems: 64
                             type: array
+                            x-kubernetes-list-type: atomic
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -1293,6 +3814,7 @@ spec:
                               type: string
                             maxItems: 32
                             type: array
+                            x-kubernetes-list-type: atomic
                           issuerRef:
                             description: |-
                               A cert-manager issuer, instead of `secretName`. The operator creates a Certificate for the brokers' DNS names
@@ -1443,6 +3965,7 @@ spec:
                     rule: has(self.username) == has(self.passwordSecretRef)
                 maxItems: 128
                 type: array
+                x-kubernetes-list-type: atomic
               namespaceQuotas:
                 description: 'Quotas for the Accounts of each namespace. Default: Accounts choose their own limits.'
                 items:
@@ -1527,6 +4050,7 @@ spec:
                               items:
                                 type: string
                               type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - cidr
                           type: object
@@ -1552,11 +4076,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1585,11 +4111,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1599,6 +4127,7 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   enabled:
                     default: true
                     description: Create the NetworkPolicy.
@@ -1619,6 +4148,7 @@ spec:
                               items:
                                 type: string
                               type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - cidr
                           type: object
@@ -1644,11 +4174,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1677,11 +4209,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1691,6 +4225,7 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   leafnodesFrom:
                     description: 'Peers that may connect to the leafnode port. Default: all.'
                     items:
@@ -1707,6 +4242,7 @@ spec:
                               items:
                                 type: string
                               type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - cidr
                           type: object
@@ -1732,11 +4268,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1765,11 +4303,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1779,6 +4319,7 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   monitorFrom:
                     description: 'Peers that may connect to the monitoring and metrics port, in addition to the operator. Default: all pods.'
                     items:
@@ -1795,6 +4336,7 @@ spec:
                               items:
                                 type: string
                               type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - cidr
                           type: object
@@ -1820,11 +4362,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1853,11 +4397,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1867,6 +4413,7 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   mqttFrom:
                     description: 'Peers that may connect to the MQTT port. Default: as `clientsFrom`.'
                     items:
@@ -1883,6 +4430,7 @@ spec:
                               items:
                                 type: string
                               type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - cidr
                           type: object
@@ -1908,11 +4456,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1941,11 +4491,13 @@ spec:
                                     items:
                                       type: string
                                     type: array
+                                    x-kubernetes-list-type: atomic
                                 required:
                                 - key
                                 - operator
                                 type: object
                               type: array
+                              x-kubernetes-list-type: atomic
                             matchLabels:
                               additionalProperties:
                                 type: string
@@ -1955,6 +4507,7 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               nodeSelector:
                 additionalProperties:
@@ -1996,10 +4549,17 @@ spec:
                   env:
                     description: Additional environment variables of the main container, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   envFrom:
                     description: ConfigMaps and Secrets to take environment variables from, as in a Pod.
                     items:
@@ -2007,15 +4567,23 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 16
                     type: array
+                    x-kubernetes-list-type: atomic
                   initContainers:
                     description: |-
                       Init containers, as in a Pod. One with `restartPolicy: Always` is a sidecar that starts before the main
                       container and stops after it.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
+                    x-kubernetes-list-type: atomic
                   labels:
                     additionalProperties:
                       type: string
@@ -2049,11 +4617,13 @@ spec:
                                         items:
                                           type: string
                                         type: array
+                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   type: array
+                                  x-kubernetes-list-type: atomic
                                 matchFields:
                                   description: A list of node selector requirements by node's fields.
                                   items:
@@ -2070,11 +4640,13 @@ spec:
                                         items:
                                           type: string
                                         type: array
+                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   type: array
+                                  x-kubernetes-list-type: atomic
                               type: object
                             weight:
                               description: Weight associated with matching the corresponding nodeSelectorTerm, in the range 1-100.
@@ -2085,6 +4657,7 @@ spec:
                           - weight
                           type: object
                         type: array
+                        x-kubernetes-list-type: atomic
                       requiredDuringSchedulingIgnoredDuringExecution:
                         description: If the affinity requirements specified by this field are not met at scheduling time, the pod will not be scheduled onto the node. If the affinity requirements specified by this field cease to be met at some point during pod execution (e.g. due to an update), the system may or may not try to eventually evict the pod from its node.
                         properties:
@@ -2109,11 +4682,13 @@ spec:
                                         items:
                                           type: string
                                         type: array
+                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   type: array
+                                  x-kubernetes-list-type: atomic
                                 matchFields:
                                   description: A list of node selector requirements by node's fields.
                                   items:
@@ -2130,13 +4705,16 @@ spec:
                                         items:
                                           type: string
                                         type: array
+                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   type: array
+                                  x-kubernetes-list-type: atomic
                               type: object
                             type: array
+                            x-kubernetes-list-type: atomic
                         required:
                         - nodeSelectorTerms
                         type: object
@@ -2178,10 +4756,17 @@ spec:
                   sidecars:
                     description: Additional containers, as in a Pod's `containers`.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
+                    x-kubernetes-list-type: atomic
                   spreadOver:
                     description: 'Topology keys (node labels) to spread brokers across. Default: `topology.kubernetes.io/zone`.'
                     items:
@@ -2190,6 +4775,7 @@ spec:
                       type: string
                     maxItems: 4
                     type: array
+                    x-kubernetes-list-type: atomic
                   terminationGracePeriodSeconds:
                     description: 'Seconds a broker has to transfer leadership and flush its data before it is killed. Default: 60.'
                     maximum: 3600.0
@@ -2198,17 +4784,31 @@ spec:
                   volumeMounts:
                     description: Additional volume mounts of the main container, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                   volumes:
                     description: Additional volumes, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-validations:
                 - message: serviceAccountAnnotations apply only to the ServiceAccount that the operator creates; with serviceAccountName, annotate that ServiceAccount yourself
@@ -2309,6 +4909,7 @@ spec:
                         type: string
                       maxItems: 32
                       type: array
+                      x-kubernetes-list-type: atomic
                     tolerations:
                       description: 'Tolerations of the pool. Default: `spec.tolerations`.'
                       items:
@@ -2333,6 +4934,7 @@ spec:
                         type: object
                       maxItems: 32
                       type: array
+                      x-kubernetes-list-type: atomic
                   required:
                   - name
                   - replicas
@@ -2416,6 +5018,7 @@ spec:
                       type: string
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               storage:
                 default:
@@ -2527,6 +5130,7 @@ spec:
                       type: object
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                   serviceAccounts:
                     description: |-
                       Accept the ServiceAccount tokens of this Kubernetes cluster that have the audience `weir.dev/NAMESPACE/NAME`, with the
@@ -2570,6 +5174,7 @@ spec:
                   type: object
                 maxItems: 32
                 type: array
+                x-kubernetes-list-type: atomic
               update:
                 default:
                   progressDeadline: 10m
@@ -2600,6 +5205,7 @@ spec:
                             type: string
                           maxItems: 7
                           type: array
+                          x-kubernetes-list-type: atomic
                         duration:
                           description: Length of the window, at most `24h`.
                           maxLength: 64
@@ -2617,6 +5223,7 @@ spec:
                       type: object
                     maxItems: 16
                     type: array
+                    x-kubernetes-list-type: atomic
                   progressDeadline:
                     default: 10m
                     description: |-
@@ -2695,6 +5302,7 @@ spec:
                       type: string
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               clusterId:
                 description: ID of the JetStream cluster that the volumes belong to. A forced recovery changes it.
                 type: string
@@ -2752,6 +5360,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   clientNodePort:
                     description: Node port of the client listener, if it is exposed.
                     format: int32
@@ -2764,6 +5373,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   gatewayNodePort:
                     description: Node port of the gateway listener, if it is exposed.
                     format: int32
@@ -2776,6 +5386,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   leafnodeNodePort:
                     description: Node port of the leafnode listener, if it is exposed.
                     format: int32
@@ -2788,6 +5399,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   mqttNodePort:
                     description: Node port of the MQTT listener, if it is exposed.
                     format: int32
@@ -2805,6 +5417,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   websocketNodePort:
                     description: Node port of the WebSocket listener, if it is exposed.
                     format: int32
@@ -2815,6 +5428,7 @@ spec:
                 items:
                   type: string
                 type: array
+                x-kubernetes-list-type: atomic
               image:
                 default: ''
                 description: Desired broker image.
@@ -2848,6 +5462,7 @@ spec:
                   - type
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               members:
                 description: Status of each broker.
                 items:
@@ -2871,6 +5486,12 @@ spec:
                       default: ''
                       description: Pool that the broker belongs to.
                       type: string
+                    problem:
+                      description: Why the pod does not run, if Kubernetes reports a cause.
+                      type: string
+                    remedy:
+                      description: What to do about `problem`.
+                      type: string
                     storageUsed:
                       description: |-
                         Approximate file storage used by messages, rounded up. Updated when actual usage has changed by about 1/16, or
@@ -2887,6 +5508,7 @@ spec:
                       items:
                         type: string
                       type: array
+                      x-kubernetes-list-type: atomic
                     upToDate:
                       default: false
                       description: Whether the broker runs the desired image, pod template and configuration.
@@ -2963,6 +5585,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   keptStreamCount:
                     default: 0
                     description: Number of streams that the survivor has a replica of.
@@ -2995,12 +5618,14 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                   lostBrokers:
                     default: []
                     description: Brokers whose volumes are gone.
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   lostStreamCount:
                     default: 0
                     description: Number of streams that the survivor has no replica of. The recovery removes them.
@@ -3033,6 +5658,7 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                   phase:
                     default: AwaitingApproval
                     description: How far the recovery is.
@@ -3100,12 +5726,14 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                   lostStores:
                     default: []
                     description: Peer IDs of the lost stores, which the recovery fences.
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                   lostStreamCount:
                     default: 0
                     description: Number of streams without a remaining replica. The recovery removes them.
@@ -3138,6 +5766,7 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               unboundPools:
                 description: Pools none of whose PVCs is bound. Their `storage.className` can still be corrected.
@@ -3146,6 +5775,7 @@ spec:
                   type: string
                 maxItems: 17
                 type: array
+                x-kubernetes-list-type: atomic
               unmanaged:
                 description: Accounts on the brokers whose Account resource is gone.
                 properties:
@@ -3176,6 +5806,7 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               update:
                 description: The rolling update or evacuation in progress.
@@ -3190,6 +5821,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               volumeSize:
                 description: |-
@@ -3222,6 +5854,7 @@ spec:
                       type: string
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
             type: object
         required:
         - spec
@@ -3239,7 +5872,7 @@ spec:
         - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
           rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true
-    storage: true
+    storage: false
     subresources:
       scale:
         labelSelectorPath: .status.selector

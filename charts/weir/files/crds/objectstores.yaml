@@ -37,6 +37,344 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              adoptionPolicy:
+                default: IfIdentical
+                enum:
+                - Never
+                - IfIdentical
+                - Always
+                type: string
+              bucket:
+                maxLength: 250
+                minLength: 1
+                pattern: ^[a-zA-Z0-9_-]+$
+                type: string
+              compression:
+                default: none
+                enum:
+                - none
+                - s2
+                - None
+                - S2
+                type: string
+              connection:
+                properties:
+                  credsSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  nkeySecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  passwordSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  servers:
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^(nats|tls|ws|wss)://[^\s/@]+(:[0-9]{1,5})?/?$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  tls:
+                    properties:
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                  tokenSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  usernameSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                required:
+                - servers
+                type: object
+                x-kubernetes-validations:
+                - message: set at most one of credsSecretRef, usernameSecretRef, tokenSecretRef and nkeySecretRef
+                  rule: '(has(self.credsSecretRef) ? 1 : 0) + (has(self.usernameSecretRef) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkeySecretRef) ? 1 : 0) <= 1'
+                - message: usernameSecretRef and passwordSecretRef must be set together
+                  rule: has(self.usernameSecretRef) == has(self.passwordSecretRef)
+              deletionPolicy:
+                default: Retain
+                enum:
+                - Delete
+                - DeleteIfEmpty
+                - Retain
+                type: string
+              description:
+                maxLength: 4096
+                type: string
+              domain:
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\s.*>]+$
+                type: string
+              limits:
+                properties:
+                  maxBytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                type: object
+              managementPolicy:
+                default: Full
+                enum:
+                - Full
+                - CreateOnly
+                - Observe
+                type: string
+              maxBytes:
+                minimum: 0.0
+                pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                x-kubernetes-int-or-string: true
+              metadata:
+                additionalProperties:
+                  type: string
+                maxProperties: 256
+                type: object
+                x-kubernetes-validations:
+                - message: keys starting with _nats or weir.dev/ are reserved; choose another key
+                  rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
+              placement:
+                properties:
+                  cluster:
+                    maxLength: 255
+                    minLength: 1
+                    type: string
+                  tags:
+                    items:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              replicas:
+                default: 1
+                maximum: 5.0
+                minimum: 1.0
+                type: integer
+              storage:
+                default: file
+                enum:
+                - file
+                - memory
+                - File
+                - Memory
+                type: string
+                x-kubernetes-validations:
+                - message: storage is immutable; create a new ObjectStore with another name and copy the objects
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
+              ttl:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
+              rule: has(self.accountRef) != has(self.connection)
+            - message: 'accountRef is immutable: an object store cannot move between accounts; create a new ObjectStore'
+              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__)))
+            - message: 'domain is immutable: an object store cannot move between domains; create a new ObjectStore'
+              rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
+            - message: maxBytes and limits.maxBytes are the same limit; set only one
+              rule: '!has(self.maxBytes) || !has(self.limits) || !has(self.limits.maxBytes)'
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              bucket:
+                type: string
+              bytes:
+                minimum: 0.0
+                type: integer
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              diff:
+                items:
+                  properties:
+                    desired:
+                      type: string
+                    field:
+                      type: string
+                    observed:
+                      type: string
+                  required:
+                  - desired
+                  - field
+                  - observed
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              lastSeen:
+                properties:
+                  created:
+                    default: ''
+                    type: string
+                  location:
+                    default: ''
+                    type: string
+                type: object
+              lastSyncTime:
+                format: date-time
+                type: string
+              leader:
+                type: string
+              moving:
+                properties:
+                  reason:
+                    default: ''
+                    type: string
+                  servers:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              observedGeneration:
+                format: int64
+                type: integer
+            type: object
+        required:
+        - spec
+        title: ObjectStore
+        type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name'
+          rule: 'has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains(''.'')'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.bucket
+      name: Bucket
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .spec.replicas
+      name: Replicas
+      type: integer
+    - jsonPath: .status.bytes
+      name: Bytes
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: A JetStream object store.
         properties:
           spec:
@@ -77,8 +415,8 @@ spec:
                 pattern: ^[a-zA-Z0-9_-]+$
                 type: string
               compression:
-                default: none
-                description: 'Storage compression: `none` or `s2`.'
+                default: None
+                description: 'Storage compression: `None` or `S2`.'
                 enum:
                 - none
                 - s2
@@ -151,6 +489,7 @@ spec:
                     maxItems: 16
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                   tls:
                     description: TLS settings of the connection.
                     properties:
@@ -210,9 +549,10 @@ spec:
                 default: Retain
                 description: |-
                   What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
-                  all its data.
+                  all its data, once no other resource refers to it. `DeleteIfEmpty` also waits for approval if it has messages.
                 enum:
                 - Delete
+                - DeleteIfEmpty
                 - Retain
                 type: string
               description:
@@ -229,7 +569,7 @@ spec:
                 description: Limits, written as in a Stream.
                 properties:
                   maxBytes:
-                    description: The same as `spec.maxBytes`.
+                    description: 'Maximum size per replica. Writes beyond it are rejected. Default: unlimited.'
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true
@@ -245,7 +585,7 @@ spec:
                 - Observe
                 type: string
               maxBytes:
-                description: 'Maximum size of the object store per replica. Writes beyond it are rejected. Default: unlimited.'
+                description: Former name of `limits.maxBytes`.
                 minimum: 0.0
                 pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                 x-kubernetes-int-or-string: true
@@ -274,6 +614,7 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               replicas:
                 default: 1
@@ -282,8 +623,8 @@ spec:
                 minimum: 1.0
                 type: integer
               storage:
-                default: file
-                description: 'Storage type: `file` or `memory`. Immutable.'
+                default: File
+                description: 'Storage type: `File` or `Memory`. Immutable.'
                 enum:
                 - file
                 - memory
@@ -303,7 +644,7 @@ spec:
             - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
               rule: has(self.accountRef) != has(self.connection)
             - message: 'accountRef is immutable: an object store cannot move between accounts; create a new ObjectStore'
-              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
+              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__)))
             - message: 'domain is immutable: an object store cannot move between domains; create a new ObjectStore'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
             - message: maxBytes and limits.maxBytes are the same limit; set only one
@@ -378,6 +719,7 @@ spec:
                   - observed
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               lastSeen:
                 description: |-
                   For a Stream, KVBucket or ObjectStore with file storage: the stream last seen on the server. If it vanishes,
@@ -411,6 +753,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
@@ -424,8 +767,8 @@ spec:
         x-kubernetes-validations:
         - fieldPath: .spec
           message: 'bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name'
-          rule: 'has(oldSelf.spec.bucket) ? has(self.spec.bucket) && self.spec.bucket == oldSelf.spec.bucket : !has(self.spec.bucket) || self.metadata.name.contains(''.'')'
+          rule: 'has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

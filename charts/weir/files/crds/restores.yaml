@@ -31,6 +31,411 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              backupId:
+                maxLength: 253
+                minLength: 1
+                type: string
+              clientCertificateSecretName:
+                maxLength: 253
+                minLength: 1
+                type: string
+              clusterRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              fromAccount:
+                maxLength: 253
+                minLength: 1
+                type: string
+              namespaces:
+                items:
+                  maxLength: 63
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              passphraseSecretRef:
+                properties:
+                  key:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                - name
+                type: object
+              podTemplate:
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    type: object
+                  containerSecurityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  env:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  envFrom:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  initContainers:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  labels:
+                    additionalProperties:
+                      type: string
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    type: object
+                  platformIds:
+                    type: boolean
+                  resources:
+                    properties:
+                      limits:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          x-kubernetes-int-or-string: true
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  securityContext:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  serviceAccountName:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  sidecars:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  tolerations:
+                    items:
+                      properties:
+                        effect:
+                          type: string
+                        key:
+                          type: string
+                        operator:
+                          type: string
+                        tolerationSeconds:
+                          format: int64
+                          type: integer
+                        value:
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  volumeMounts:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  volumes:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              replicas:
+                maximum: 5.0
+                minimum: 1.0
+                type: integer
+              repository:
+                properties:
+                  azure:
+                    properties:
+                      account:
+                        maxLength: 24
+                        minLength: 1
+                        pattern: ^[a-z0-9]+$
+                        type: string
+                      container:
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[-a-z0-9]+$
+                        type: string
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    properties:
+                      bucket:
+                        maxLength: 222
+                        minLength: 1
+                        pattern: ^[-a-z0-9._]+$
+                        type: string
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                  s3:
+                    properties:
+                      bucket:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[-a-zA-Z0-9._]+$
+                        type: string
+                      caSecretRef:
+                        properties:
+                          key:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      endpoint:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      prefix:
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      region:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                  volume:
+                    properties:
+                      claimName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      path:
+                        maxLength: 512
+                        minLength: 1
+                        pattern: ^[-\w][-\w.]*(/[-\w][-\w.]*)*$
+                        type: string
+                    required:
+                    - claimName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: set exactly one of s3, gcs, azure and volume
+                  rule: '[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(it, it)'
+              series:
+                maxLength: 253
+                minLength: 1
+                type: string
+              skipSafetyBackup:
+                default: false
+                type: boolean
+              skipStreams:
+                items:
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              streams:
+                items:
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              timeout:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              untilSequence:
+                minimum: 0.0
+                type: integer
+              untilTime:
+                format: date-time
+                type: string
+            required:
+            - repository
+            type: object
+            x-kubernetes-validations:
+            - message: set exactly one of clusterRef and accountRef
+              rule: has(self.clusterRef) != has(self.accountRef)
+            - message: untilTime and untilSequence are mutually exclusive; remove one of them
+              rule: '!has(self.untilTime) || !has(self.untilSequence)'
+            - message: fromAccount needs accountRef, and keys cannot be restored under another name
+              rule: '!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))'
+            - message: namespaces needs clusterRef
+              rule: has(self.clusterRef) || !has(self.namespaces)
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              approval:
+                type: string
+              backupId:
+                type: string
+              backupTime:
+                format: date-time
+                type: string
+              completionTime:
+                format: date-time
+                type: string
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              excludedAccounts:
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              job:
+                type: string
+              keysRestored:
+                type: boolean
+              messages:
+                minimum: 0.0
+                type: integer
+              observedGeneration:
+                format: int64
+                type: integer
+              phase:
+                default: Pending
+                enum:
+                - Pending
+                - Running
+                - AwaitingApproval
+                - Completed
+                - Failed
+                type: string
+              problem:
+                type: string
+              safetyBackupId:
+                type: string
+              streams:
+                minimum: 0.0
+                type: integer
+              verified:
+                type: boolean
+              writtenBytes:
+                minimum: 0.0
+                type: integer
+            type: object
+        required:
+        - spec
+        title: Restore
+        type: object
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.phase
+      name: Phase
+      type: string
+    - jsonPath: .status.backupId
+      name: Backup
+      type: string
+    - jsonPath: .status.messages
+      name: Messages
+      type: integer
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: Restores a backup once. It replaces streams that hold data only after approval.
         properties:
           spec:
@@ -83,6 +488,7 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               passphraseSecretRef:
                 description: |-
                   The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
@@ -119,10 +525,17 @@ spec:
                   env:
                     description: Additional environment variables of the main container, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                   envFrom:
                     description: ConfigMaps and Secrets to take environment variables from, as in a Pod.
                     items:
@@ -130,15 +543,23 @@ spec:
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 16
                     type: array
+                    x-kubernetes-list-type: atomic
                   initContainers:
                     description: |-
                       Init containers, as in a Pod. One with `restartPolicy: Always` is a sidecar that starts before the main
                       container and stops after it.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
+                    x-kubernetes-list-type: atomic
                   labels:
                     additionalProperties:
                       type: string
@@ -184,10 +605,17 @@ spec:
                   sidecars:
                     description: Additional containers, as in a Pod's `containers`.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 8
                     type: array
+                    x-kubernetes-list-type: atomic
                   tolerations:
                     description: Taints that the pod tolerates.
                     items:
@@ -211,20 +639,35 @@ spec:
                           type: string
                       type: object
                     type: array
+                    x-kubernetes-list-type: atomic
                   volumeMounts:
                     description: Additional volume mounts of the main container, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                   volumes:
                     description: Additional volumes, as in a Pod.
                     items:
+                      properties:
+                        name:
+                          description: As in a Pod, like the other fields.
+                          type: string
+                      required:
+                      - name
                       type: object
                       x-kubernetes-preserve-unknown-fields: true
                     maxItems: 32
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               replicas:
                 description: 'Replicas of each stream. Default: as in the backup.'
@@ -372,12 +815,14 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               streams:
                 description: 'Only these streams, by their names on the server; buckets are `KV_name`, object stores `OBJ_name`. Default: all.'
                 items:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               timeout:
                 description: 'Time after which the Job fails. Default: 6h.'
                 maxLength: 64
@@ -465,6 +910,7 @@ spec:
                 items:
                   type: string
                 type: array
+                x-kubernetes-list-type: atomic
               job:
                 description: The Job that does the work. Its log shows the progress.
                 type: string
@@ -511,7 +957,10 @@ spec:
         - spec
         title: Restore
         type: object
+        x-kubernetes-validations:
+        - message: the spec is immutable once the Restore runs; create a new Restore
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase in [''Pending'', ''AwaitingApproval''] || self.spec == oldSelf.spec'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}

@@ -41,6 +41,803 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
+        description: The same fields as in weir.dev/v1, which describes them.
+        properties:
+          spec:
+            properties:
+              acceptDeadLettersFrom:
+                items:
+                  maxLength: 255
+                  minLength: 1
+                  pattern: ^(\*|[^\s.*>/\\,]+)$
+                  type: string
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              accountRef:
+                properties:
+                  name:
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  namespace:
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+              acknowledgePublishes:
+                default: true
+                type: boolean
+              adoptionPolicy:
+                default: IfIdentical
+                enum:
+                - Never
+                - IfIdentical
+                - Always
+                type: string
+              allow:
+                properties:
+                  atomicPublish:
+                    default: false
+                    type: boolean
+                  batchPublish:
+                    default: false
+                    type: boolean
+                  counters:
+                    default: false
+                    type: boolean
+                  direct:
+                    default: false
+                    type: boolean
+                  messageTTL:
+                    default: false
+                    type: boolean
+                  mirrorDirect:
+                    default: false
+                    type: boolean
+                  rollup:
+                    default: false
+                    type: boolean
+                  schedules:
+                    default: false
+                    type: boolean
+                type: object
+              compression:
+                default: none
+                enum:
+                - none
+                - s2
+                - None
+                - S2
+                type: string
+              connection:
+                properties:
+                  credsSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  nkeySecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  passwordSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  servers:
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^(nats|tls|ws|wss)://[^\s/@]+(:[0-9]{1,5})?/?$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  tls:
+                    properties:
+                      secretName:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                  tokenSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  usernameSecretRef:
+                    properties:
+                      key:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                required:
+                - servers
+                type: object
+                x-kubernetes-validations:
+                - message: set at most one of credsSecretRef, usernameSecretRef, tokenSecretRef and nkeySecretRef
+                  rule: '(has(self.credsSecretRef) ? 1 : 0) + (has(self.usernameSecretRef) ? 1 : 0) + (has(self.tokenSecretRef) ? 1 : 0) + (has(self.nkeySecretRef) ? 1 : 0) <= 1'
+                - message: usernameSecretRef and passwordSecretRef must be set together
+                  rule: has(self.usernameSecretRef) == has(self.passwordSecretRef)
+              consumerLimits:
+                properties:
+                  inactiveThreshold:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  maxAckPending:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+              deletionPolicy:
+                default: Retain
+                enum:
+                - Delete
+                - DeleteIfEmpty
+                - Retain
+                type: string
+              denyDelete:
+                default: false
+                type: boolean
+                x-kubernetes-validations:
+                - message: denyDelete cannot be disabled once enabled; create a new Stream with another name
+                  rule: '!oldSelf || self'
+              denyPurge:
+                default: false
+                type: boolean
+                x-kubernetes-validations:
+                - message: denyPurge cannot be disabled once enabled; create a new Stream with another name
+                  rule: '!oldSelf || self'
+              description:
+                maxLength: 4096
+                type: string
+              discard:
+                properties:
+                  perSubject:
+                    default: false
+                    type: boolean
+                  policy:
+                    default: old
+                    enum:
+                    - old
+                    - new
+                    - Old
+                    - New
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'discard.perSubject requires discard.policy: new; set it or remove perSubject'
+                  rule: '!self.perSubject || self.policy.lowerAscii() == ''new'''
+              domain:
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\s.*>]+$
+                type: string
+              duplicateWindow:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              firstSequence:
+                minimum: 1.0
+                type: integer
+              limits:
+                properties:
+                  maxAge:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  maxBytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxConsumers:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                  maxMessageSize:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  maxMessages:
+                    minimum: 1.0
+                    type: integer
+                  maxMessagesPerSubject:
+                    minimum: 1.0
+                    type: integer
+                type: object
+              managementPolicy:
+                default: Full
+                enum:
+                - Full
+                - CreateOnly
+                - Observe
+                type: string
+              metadata:
+                additionalProperties:
+                  type: string
+                maxProperties: 256
+                type: object
+                x-kubernetes-validations:
+                - message: keys starting with _nats or weir.dev/ are reserved; choose another key
+                  rule: self.all(key, !key.startsWith('_nats') && !key.startsWith('weir.dev/'))
+              mirror:
+                properties:
+                  consumer:
+                    properties:
+                      deliverSubject:
+                        maxLength: 1024
+                        minLength: 1
+                        pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
+                        type: string
+                      name:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^[^\s.*>/\\]+$
+                        type: string
+                    required:
+                    - deliverSubject
+                    - name
+                    type: object
+                  domain:
+                    maxLength: 64
+                    minLength: 1
+                    pattern: ^[-_A-Za-z0-9]+$
+                    type: string
+                  external:
+                    properties:
+                      apiPrefix:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      deliverPrefix:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                    required:
+                    - apiPrefix
+                    type: object
+                  filterSubject:
+                    maxLength: 1024
+                    minLength: 1
+                    pattern: ^[^\s.]+(\.[^\s.]+)*$
+                    type: string
+                  name:
+                    maxLength: 255
+                    minLength: 1
+                    pattern: ^[^\s.*>/\\]+$
+                    type: string
+                  startSequence:
+                    minimum: 1.0
+                    type: integer
+                  startTime:
+                    format: date-time
+                    type: string
+                  subjectTransforms:
+                    items:
+                      properties:
+                        destination:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        source:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                      required:
+                      - destination
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: startSequence and startTime are mutually exclusive; remove one of them
+                  rule: '!has(self.startSequence) || !has(self.startTime)'
+                - message: 'filterSubject and subjectTransforms are mutually exclusive: transforms filter by their source; remove filterSubject'
+                  rule: '!has(self.filterSubject) || !has(self.subjectTransforms)'
+                - message: consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer
+                  rule: '!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))'
+                - message: 'domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove one of them'
+                  rule: '!has(self.domain) || !has(self.external)'
+              name:
+                maxLength: 255
+                minLength: 1
+                pattern: ^[^\s.*>/\\]+$
+                type: string
+              persistMode:
+                default: default
+                enum:
+                - default
+                - async
+                - Default
+                - Async
+                type: string
+                x-kubernetes-validations:
+                - message: persistMode is immutable; create a new Stream with another name and move the messages
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
+              placement:
+                properties:
+                  cluster:
+                    maxLength: 255
+                    minLength: 1
+                    type: string
+                  tags:
+                    items:
+                      maxLength: 255
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              rateLimits:
+                properties:
+                  bytes:
+                    minimum: 0.0
+                    pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                    x-kubernetes-int-or-string: true
+                  messages:
+                    maximum: 4294967295.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+              replicas:
+                default: 1
+                maximum: 5.0
+                minimum: 1.0
+                type: integer
+              republish:
+                properties:
+                  destination:
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  headersOnly:
+                    default: false
+                    type: boolean
+                  source:
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                required:
+                - destination
+                type: object
+              retention:
+                default: limits
+                enum:
+                - limits
+                - interest
+                - workqueue
+                - Limits
+                - Interest
+                - Workqueue
+                type: string
+                x-kubernetes-validations:
+                - message: retention cannot be changed to or from workqueue; create a new Stream with another name and move the messages
+                  rule: (self.lowerAscii() == 'workqueue') == (oldSelf.lowerAscii() == 'workqueue')
+              sealed:
+                default: false
+                type: boolean
+                x-kubernetes-validations:
+                - message: sealed cannot be disabled once enabled; create a new Stream with another name
+                  rule: '!oldSelf || self'
+              sources:
+                items:
+                  properties:
+                    consumer:
+                      properties:
+                        deliverSubject:
+                          maxLength: 1024
+                          minLength: 1
+                          pattern: ^[^\s.*>]+(\.[^\s.*>]+)*$
+                          type: string
+                        name:
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                      required:
+                      - deliverSubject
+                      - name
+                      type: object
+                    domain:
+                      maxLength: 64
+                      minLength: 1
+                      pattern: ^[-_A-Za-z0-9]+$
+                      type: string
+                    external:
+                      properties:
+                        apiPrefix:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        deliverPrefix:
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                      required:
+                      - apiPrefix
+                      type: object
+                    filterSubject:
+                      maxLength: 1024
+                      minLength: 1
+                      pattern: ^[^\s.]+(\.[^\s.]+)*$
+                      type: string
+                    name:
+                      maxLength: 255
+                      minLength: 1
+                      pattern: ^[^\s.*>/\\]+$
+                      type: string
+                    startSequence:
+                      minimum: 1.0
+                      type: integer
+                    startTime:
+                      format: date-time
+                      type: string
+                    subjectTransforms:
+                      items:
+                        properties:
+                          destination:
+                            maxLength: 1024
+                            minLength: 1
+                            type: string
+                          source:
+                            maxLength: 1024
+                            minLength: 1
+                            type: string
+                        required:
+                        - destination
+                        type: object
+                      maxItems: 64
+                      type: array
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: startSequence and startTime are mutually exclusive; remove one of them
+                    rule: '!has(self.startSequence) || !has(self.startTime)'
+                  - message: 'filterSubject and subjectTransforms are mutually exclusive: transforms filter by their source; remove filterSubject'
+                    rule: '!has(self.filterSubject) || !has(self.subjectTransforms)'
+                  - message: consumer cannot be combined with filterSubject, startSequence or startTime; remove them or remove consumer
+                    rule: '!has(self.consumer) || !(has(self.filterSubject) || has(self.startSequence) || has(self.startTime))'
+                  - message: 'domain and external are mutually exclusive: domain is short for external.apiPrefix: $JS.DOMAIN.API; remove one of them'
+                    rule: '!has(self.domain) || !has(self.external)'
+                maxItems: 256
+                type: array
+                x-kubernetes-list-type: atomic
+              staleReads:
+                type: boolean
+              storage:
+                default: file
+                enum:
+                - file
+                - memory
+                - File
+                - Memory
+                type: string
+                x-kubernetes-validations:
+                - message: storage is immutable; create a new Stream with another name and move the messages
+                  rule: self.lowerAscii() == oldSelf.lowerAscii()
+              subjectDeleteMarkerTTL:
+                maxLength: 64
+                pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                type: string
+              subjectTransform:
+                properties:
+                  destination:
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                  source:
+                    maxLength: 1024
+                    minLength: 1
+                    type: string
+                required:
+                - destination
+                type: object
+              subjects:
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  pattern: ^[^\s.]+(\.[^\s.]+)*$
+                  type: string
+                maxItems: 1024
+                type: array
+                x-kubernetes-list-type: atomic
+            type: object
+            x-kubernetes-validations:
+            - message: discard.perSubject requires limits.maxMessagesPerSubject; set that limit or remove perSubject
+              rule: '!has(self.discard) || !self.discard.perSubject || (has(self.limits) && has(self.limits.maxMessagesPerSubject))'
+            - message: allow.rollup and denyPurge are mutually exclusive, because a rollup purges messages; remove one of them
+              rule: '!self.denyPurge || !has(self.allow) || !self.allow.rollup'
+            - message: subjectDeleteMarkerTTL requires allow.messageTTL and allow.rollup; set both to true or remove it
+              rule: '!has(self.subjectDeleteMarkerTTL) || (has(self.allow) && self.allow.messageTTL && self.allow.rollup)'
+            - message: allow.messageTTL cannot be disabled once enabled; create a new Stream with another name
+              rule: '!has(oldSelf.allow) || !oldSelf.allow.messageTTL || (has(self.allow) && self.allow.messageTTL)'
+            - message: firstSequence is immutable; create a new Stream with another name
+              rule: '(has(self.firstSequence) ? self.firstSequence : 1) == (has(oldSelf.firstSequence) ? oldSelf.firstSequence : 1)'
+            - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
+              rule: has(self.accountRef) != has(self.connection)
+            - message: 'accountRef is immutable: a stream cannot move between accounts; create a new Stream'
+              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__)))
+            - message: 'domain is immutable: a stream cannot move between domains; create a new Stream'
+              rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
+            - message: mirror cannot be added or changed, only removed, which promotes the mirror to a regular stream; create a new Stream
+              rule: 'has(oldSelf.mirror) ? !has(self.mirror) || self.mirror == oldSelf.mirror : !has(self.mirror)'
+            - message: mirror cannot be combined with subjects or sources; remove them or remove mirror
+              rule: '!has(self.mirror) || (!has(self.subjects) && !has(self.sources))'
+            - message: allow.counters is immutable; create a new Stream with another name
+              rule: (has(self.allow) && self.allow.counters) == (has(oldSelf.allow) && oldSelf.allow.counters)
+            - message: allow.schedules cannot be disabled once enabled; create a new Stream with another name
+              rule: '!has(oldSelf.allow) || !oldSelf.allow.schedules || (has(self.allow) && self.allow.schedules)'
+            - message: allow.schedules requires allow.rollup; set it or remove schedules
+              rule: '!has(self.allow) || !self.allow.schedules || self.allow.rollup'
+            - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
+              rule: self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
+          status:
+            default:
+              observedGeneration: -1
+            properties:
+              bytes:
+                minimum: 0.0
+                type: integer
+              conditions:
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      type: integer
+                    reason:
+                      type: string
+                    status:
+                      type: string
+                    type:
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              consumers:
+                minimum: 0.0
+                type: integer
+              created:
+                format: date-time
+                type: string
+              diff:
+                items:
+                  properties:
+                    desired:
+                      type: string
+                    field:
+                      type: string
+                    observed:
+                      type: string
+                  required:
+                  - desired
+                  - field
+                  - observed
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              firstSequence:
+                minimum: 0.0
+                type: integer
+              lastSeen:
+                properties:
+                  created:
+                    default: ''
+                    type: string
+                  location:
+                    default: ''
+                    type: string
+                type: object
+              lastSequence:
+                minimum: 0.0
+                type: integer
+              lastSyncTime:
+                format: date-time
+                type: string
+              leader:
+                type: string
+              messages:
+                minimum: 0.0
+                type: integer
+              mirror:
+                properties:
+                  error:
+                    type: string
+                  gap:
+                    properties:
+                      firstSequence:
+                        default: 0
+                        minimum: 0.0
+                        type: integer
+                      lastSequence:
+                        default: 0
+                        minimum: 0.0
+                        type: integer
+                      missing:
+                        default: 0
+                        minimum: 0.0
+                        type: integer
+                    type: object
+                  lag:
+                    default: 0
+                    minimum: 0.0
+                    type: integer
+                  name:
+                    default: ''
+                    type: string
+                type: object
+              moving:
+                properties:
+                  reason:
+                    default: ''
+                    type: string
+                  servers:
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                type: object
+              observedGeneration:
+                format: int64
+                type: integer
+              replicas:
+                items:
+                  properties:
+                    current:
+                      default: false
+                      type: boolean
+                    lag:
+                      default: 0
+                      minimum: 0.0
+                      type: integer
+                    name:
+                      default: ''
+                      type: string
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              sources:
+                items:
+                  properties:
+                    error:
+                      type: string
+                    gap:
+                      properties:
+                        firstSequence:
+                          default: 0
+                          minimum: 0.0
+                          type: integer
+                        lastSequence:
+                          default: 0
+                          minimum: 0.0
+                          type: integer
+                        missing:
+                          default: 0
+                          minimum: 0.0
+                          type: integer
+                      type: object
+                    lag:
+                      default: 0
+                      minimum: 0.0
+                      type: integer
+                    name:
+                      default: ''
+                      type: string
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              stream:
+                type: string
+            type: object
+        required:
+        - spec
+        title: Stream
+        type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec
+          message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
+          rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
+    served: true
+    storage: true
+    subresources:
+      status: {}
+  - additionalPrinterColumns:
+    - jsonPath: .status.stream
+      name: Stream
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
+      type: string
+    - jsonPath: .spec.replicas
+      name: Replicas
+      type: integer
+    - jsonPath: .status.messages
+      name: Messages
+      type: integer
+    - jsonPath: .status.leader
+      name: Leader
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+      name: Reason
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    name: v1
+    schema:
+      openAPIV3Schema:
         description: 'A JetStream stream: stores and replicates the messages published to its subjects.'
         properties:
           spec:
@@ -57,6 +854,7 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               accountRef:
                 description: The Account that owns the stream. Immutable. Set exactly one of `accountRef` and `connection`.
                 properties:
@@ -126,8 +924,8 @@ spec:
                     type: boolean
                 type: object
               compression:
-                default: none
-                description: 'Storage compression: `none` or `s2`.'
+                default: None
+                description: 'Storage compression: `None` or `S2`.'
                 enum:
                 - none
                 - s2
@@ -200,6 +998,7 @@ spec:
                     maxItems: 16
                     minItems: 1
                     type: array
+                    x-kubernetes-list-type: atomic
                   tls:
                     description: TLS settings of the connection.
                     properties:
@@ -273,9 +1072,10 @@ spec:
                 default: Retain
                 description: |-
                   What happens on the server when this resource is deleted. `Retain` keeps the object. `Delete` deletes it with
-                  all its data.
+                  all its data, once no other resource refers to it. `DeleteIfEmpty` also waits for approval if it has messages.
                 enum:
                 - Delete
+                - DeleteIfEmpty
                 - Retain
                 type: string
               denyDelete:
@@ -304,8 +1104,8 @@ spec:
                     description: 'Also reject new messages when `limits.maxMessagesPerSubject` is reached. Requires `policy: new`.'
                     type: boolean
                   policy:
-                    default: old
-                    description: '`old` removes the oldest messages. `new` rejects new messages.'
+                    default: Old
+                    description: '`Old` removes the oldest messages. `New` rejects new messages.'
                     enum:
                     - old
                     - new
@@ -468,6 +1268,7 @@ spec:
                       type: object
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                 required:
                 - name
                 type: object
@@ -487,9 +1288,9 @@ spec:
                 pattern: ^[^\s.*>/\\]+$
                 type: string
               persistMode:
-                default: default
+                default: Default
                 description: |-
-                  `default` acknowledges messages once they are persisted. `async` acknowledges them on receipt, so a crash may
+                  `Default` acknowledges messages once they are persisted. `Async` acknowledges them on receipt, so a crash may
                   lose the latest. Immutable.
                 enum:
                 - default
@@ -516,6 +1317,7 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               rateLimits:
                 description: Rate limits on publishes. The excess is refused with status 429.
@@ -558,10 +1360,10 @@ spec:
                 - destination
                 type: object
               retention:
-                default: limits
+                default: Limits
                 description: |-
-                  Retention policy. `limits` keeps messages until a limit removes them, `interest` until all interested consumers
-                  have acknowledged them, `workqueue` until one consumer has. Cannot be changed to or from `workqueue`.
+                  Retention policy. `Limits` keeps messages until a limit removes them, `Interest` until all interested consumers
+                  have acknowledged them, `Workqueue` until one consumer has. Cannot be changed to or from `Workqueue`.
                 enum:
                 - limits
                 - interest
@@ -668,6 +1470,7 @@ spec:
                         type: object
                       maxItems: 64
                       type: array
+                      x-kubernetes-list-type: atomic
                   required:
                   - name
                   type: object
@@ -682,14 +1485,15 @@ spec:
                     rule: '!has(self.domain) || !has(self.external)'
                 maxItems: 256
                 type: array
+                x-kubernetes-list-type: atomic
               staleReads:
                 description: |-
                   Let each replica answer direct gets without asking the leader, even while it is cut off. Answers may then miss
                   acknowledged writes. Default: false.
                 type: boolean
               storage:
-                default: file
-                description: 'Storage type: `file` or `memory`. Immutable.'
+                default: File
+                description: 'Storage type: `File` or `Memory`. Immutable.'
                 enum:
                 - file
                 - memory
@@ -733,6 +1537,10 @@ spec:
                   type: string
                 maxItems: 1024
                 type: array
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: subjects must not overlap; remove the narrower one
+                  rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31].all(m, m >= size(self) || [self[m].split(''.'')].all(a, size(a) > 16 || [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31].all(n, n >= m || ![self[n].split(''.'')].exists(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>''])))))'
             type: object
             x-kubernetes-validations:
             - message: discard.perSubject requires limits.maxMessagesPerSubject; set that limit or remove perSubject
@@ -744,11 +1552,11 @@ spec:
             - message: allow.messageTTL cannot be disabled once enabled; create a new Stream with another name
               rule: '!has(oldSelf.allow) || !oldSelf.allow.messageTTL || (has(self.allow) && self.allow.messageTTL)'
             - message: firstSequence is immutable; create a new Stream with another name
-              rule: has(self.firstSequence) == has(oldSelf.firstSequence) && (!has(self.firstSequence) || self.firstSequence == oldSelf.firstSequence)
+              rule: '(has(self.firstSequence) ? self.firstSequence : 1) == (has(oldSelf.firstSequence) ? oldSelf.firstSequence : 1)'
             - message: set exactly one of accountRef (an Account) and connection (external NATS servers)
               rule: has(self.accountRef) != has(self.connection)
             - message: 'accountRef is immutable: a stream cannot move between accounts; create a new Stream'
-              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || self.accountRef == oldSelf.accountRef)
+              rule: has(self.accountRef) == has(oldSelf.accountRef) && (!has(self.accountRef) || (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__)))
             - message: 'domain is immutable: a stream cannot move between domains; create a new Stream'
               rule: has(self.domain) == has(oldSelf.domain) && (!has(self.domain) || self.domain == oldSelf.domain)
             - message: mirror cannot be added or changed, only removed, which promotes the mirror to a regular stream; create a new Stream
@@ -763,6 +1571,8 @@ spec:
               rule: '!has(self.allow) || !self.allow.schedules || self.allow.rollup'
             - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
               rule: self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
+            - message: duplicateWindow must not exceed limits.maxAge; shorten it or raise maxAge
+              rule: '!(has(self.limits) && has(self.duplicateWindow) && self.duplicateWindow.matches(''^([0-9]{1,5}d|([0-9]{1,5}[smh]){1,3})$'') && has(self.limits.maxAge) && self.limits.maxAge.matches(''^([0-9]{1,5}d|([0-9]{1,5}[smh]){1,3})$'')) || duration(self.limits.maxAge.replace(''d'', ''h'')).getSeconds() * (self.limits.maxAge.endsWith(''d'') ? 24 : 1) == 0 || duration(self.duplicateWindow.replace(''d'', ''h'')).getSeconds() * (self.duplicateWindow.endsWith(''d'') ? 24 : 1) <= duration(self.limits.maxAge.replace(''d'', ''h'')).getSeconds() * (self.limits.maxAge.endsWith(''d'') ? 24 : 1)'
           status:
             default:
               observedGeneration: -1
@@ -838,6 +1648,7 @@ spec:
                   - observed
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               firstSequence:
                 description: Sequence of the oldest message.
                 minimum: 0.0
@@ -920,6 +1731,7 @@ spec:
                     items:
                       type: string
                     type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
@@ -945,6 +1757,7 @@ spec:
                       type: string
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               sources:
                 description: Replication status of `sources`.
                 items:
@@ -985,6 +1798,7 @@ spec:
                       type: string
                   type: object
                 type: array
+                x-kubernetes-list-type: atomic
               stream:
                 description: Name of the stream on the server.
                 type: string
@@ -996,8 +1810,8 @@ spec:
         x-kubernetes-validations:
         - fieldPath: .spec
           message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
-          rule: 'has(oldSelf.spec.name) ? has(self.spec.name) && self.spec.name == oldSelf.spec.name : !has(self.spec.name) || self.metadata.name.contains(''.'')'
+          rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
