@@ -54,9 +54,16 @@ pub(super) fn review_users(
                 ledger.release(&id, now_s);
                 ledger.forget(&id);
             }
+            _ if is_excluded(resources, key, ledger, &id) => ledger.revoke(&id, now_s),
             _ => ledger.end_overlaps(&id, now_s, i64::MAX),
         }
     }
+}
+
+/// Whether the Account that manages the account does not allow a User's namespace. This reads nothing in that namespace.
+fn is_excluded(resources: &dyn Lookup, key: &str, ledger: &Ledger, user: &ResourceId) -> bool {
+    let owner = ledger.account().and_then(|id| account(resources, &id, key));
+    owner.is_some_and(|owner| !owner.allows(&user.namespace))
 }
 
 /// Revokes the credentials that a User may no longer have. Returns whether it may have credentials at all.
@@ -74,8 +81,14 @@ pub(super) fn review_user(
         Some(account) => {
             (has_name || account.public_key().is_some()) && account.allows(&id.namespace)
         }
-        // An Account that cannot be read or parsed may well be the same one.
-        None if resources.find(&named).is_none() && !resources.is_gone(&named) => true,
+        // An Account that cannot be read or parsed may have the same key, if the User got its credentials through it.
+        None if resources.find(&named).is_none() && !resources.is_gone(&named) => {
+            let reported = user
+                .status
+                .as_ref()
+                .and_then(|it| it.account_key.as_deref());
+            has_name || (reported == Some(key) && !is_excluded(resources, key, ledger, id))
+        }
         // A retained account keeps its Users.
         None => has_name && resources.find(&named).is_none(),
     };

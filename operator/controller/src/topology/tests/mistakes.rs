@@ -426,3 +426,41 @@ async fn a_consumer_follows_a_renamed_stream_but_moves_to_no_other() {
     }
     assert!(model.lost().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_namespace_that_cannot_be_read_can_still_be_locked_out() {
+    let mut model = Model::new(seeds().start).await;
+    model.run.edit(ACCOUNT, |it| {
+        it["spec"]["allowedNamespaces"] = json!(["other"])
+    });
+    model.run.create(
+        ("User", "other/guest"),
+        json!({"accountRef": {"name": "app", "namespace": "team"}}),
+    );
+    model.run.settle().await;
+    let (owner, guest) = (
+        model.credentials("team", "app"),
+        model.credentials("other", "guest"),
+    );
+    model.run.unreadable = Some("other");
+    model.run.restart_operator();
+    model.run.settle().await;
+    assert!(model.admits(&guest));
+    model.run.edit(ACCOUNT, |it| it["spec"] = spec(ACCOUNT));
+    model.run.settle().await;
+    assert!(model.admits(&owner) && !model.admits(&guest));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_that_is_recreated_in_an_unreadable_account_loses_its_former_access() {
+    let mut model = Model::new(seeds().start).await;
+    let former = model.credentials("team", "app");
+    model.run.create(
+        USER,
+        json!({"accountRef": {"name": "app", "namespace": "other"}}),
+    );
+    model.run.unreadable = Some("other");
+    model.run.restart_operator();
+    model.run.settle().await;
+    assert!(!model.admits(&former));
+}
