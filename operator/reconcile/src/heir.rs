@@ -46,7 +46,7 @@ impl Deletion<'_> {
         let candidates = match &asset.address {
             Address::Stream(name) => [
                 lookup.select(Selection::StreamsNamed(name)),
-                lookup.select(Selection::ConsumersOf(&asset.id, name)),
+                lookup.select(Selection::ReferrersOf(&asset.id, name)),
             ]
             .concat(),
             Address::Consumer { name, .. } => lookup.select(Selection::ConsumersNamed(name)),
@@ -59,7 +59,9 @@ impl Deletion<'_> {
             };
             let is_namesake = address == asset.address;
             let consumes = matches!((&address, &asset.address), (Address::Consumer { stream, .. }, Address::Stream(name)) if stream == name);
-            if domain != asset.domain || !(is_namesake || consumes) {
+            let is_linked =
+                matches!(&asset.address, Address::Stream(name) if links_to(&candidate, name));
+            if domain != asset.domain || !(is_namesake || consumes || is_linked) {
                 continue;
             }
             let would_manage =
@@ -151,6 +153,27 @@ impl Deletion<'_> {
             "{id} seems to replace this resource, but it is in a different account and does not have the messages of {address}"
         );
         Some(Claim::Objection(Objection::data(message)))
+    }
+}
+
+/// Whether a resource copies the stream of this name in its own account and domain, or sends dead letters to it.
+fn links_to(resource: &Resource, stream: &str) -> bool {
+    match resource {
+        Resource::Stream(it) => {
+            let mut origins = it.spec.mirror.iter().chain(&it.spec.sources);
+            origins
+                .any(|from| from.name == stream && from.domain.is_none() && from.external.is_none())
+        }
+        Resource::KVBucket(it) => {
+            let mut origins = it.spec.mirror.iter().chain(&it.spec.sources);
+            origins.any(|from| {
+                stream.strip_prefix("KV_") == Some(from.bucket.as_str())
+                    && from.domain.is_none()
+                    && from.external.is_none()
+            })
+        }
+        Resource::Consumer(it) => it.spec.dead_letter.iter().any(|to| to.stream == stream),
+        _ => false,
     }
 }
 

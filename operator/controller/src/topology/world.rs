@@ -270,14 +270,28 @@ impl Lookup for World {
                 all.extend(select(&self.users, |it| it.parent().is(account)));
                 all
             }
-            Selection::ConsumersOf(stream, name) => {
-                select(&self.consumers, |it| match &it.spec.stream_ref {
+            Selection::ReferrersOf(stream, name) => {
+                let mut all = select(&self.consumers, |it| match &it.spec.stream_ref {
                     Some(reference) => {
                         reference.name == stream.name
                             && it.metadata.namespace.as_ref() == Some(&stream.namespace)
                     }
                     None => it.spec.stream_name.as_deref() == Some(name),
-                })
+                });
+                all.extend(select(&self.consumers, |it| {
+                    it.spec.dead_letter.iter().any(|to| to.stream == name)
+                }));
+                all.extend(select(&self.streams, |it| {
+                    it.spec
+                        .mirror
+                        .iter()
+                        .chain(&it.spec.sources)
+                        .any(|from| from.name == name)
+                }));
+                all.extend(select(&self.kv_buckets, |it| {
+                    it.spec.mirror.is_some() || !it.spec.sources.is_empty()
+                }));
+                all
             }
             Selection::StreamsNamed(name) => {
                 let mut all = select(&self.streams, |it| it.stream_name() == name);

@@ -464,3 +464,40 @@ async fn a_user_that_is_recreated_in_an_unreadable_account_loses_its_former_acce
     model.run.settle().await;
     assert!(!model.admits(&former));
 }
+
+#[tokio::test(start_paused = true)]
+async fn delete_waits_for_mirrors_sources_and_dead_letters() {
+    for (kind, mut link, waits) in [
+        ("Stream", json!({"mirror": {"name": "KV_settings"}}), true),
+        (
+            "Stream",
+            json!({"sources": [{"name": "KV_settings"}]}),
+            true,
+        ),
+        (
+            "Stream",
+            json!({"sources": [{"name": "KV_settings", "domain": "hub"}]}),
+            false,
+        ),
+        (
+            "KVBucket",
+            json!({"sources": [{"bucket": "settings"}]}),
+            true,
+        ),
+        (
+            "Consumer",
+            json!({"streamName": "EVENTS", "deadLetter": {"stream": "KV_settings"}}),
+            true,
+        ),
+    ] {
+        let mut model = Model::new(seeds().start).await;
+        model.set_policy(BUCKET, "Delete").await;
+        let linked = (kind, "team/linked");
+        link["accountRef"] = json!({"name": "app"});
+        model.run.create(linked, link.clone());
+        model.prune(&[BUCKET]).await;
+        assert_eq!(model.lost().is_empty(), waits, "{link}");
+        model.prune(&[linked]).await;
+        assert_eq!(model.lost(), ["KV_settings"], "{link}");
+    }
+}
