@@ -9,7 +9,7 @@ use crate::bootstrap::RootsError;
 use crate::dereference::AccountPlace;
 use crate::keys::Entry;
 
-/// Each original with its copy. The seed comes last, because its presence marks a completed restore.
+/// Each original with its copy.
 fn entries(place: &AccountPlace, key: &str) -> [(Entry, Entry); 2] {
     let account = || key.to_owned();
     [
@@ -78,12 +78,14 @@ pub(super) async fn restore(registry: Registry<'_>, place: &AccountPlace) -> Res
     {
         return Ok(());
     }
-    if let Some(served) = registry.lookup(&key).await? {
-        accounts::keep_token(registry, &place.id, registry.sign(&served, None)?).await?;
+    let served = registry.lookup(&key).await?;
+    if let Some(served) = &served {
+        accounts::keep_token(registry, &place.id, registry.sign(served, None)?).await?;
     }
-    for (original, escrowed) in entries(place, &key) {
-        copy(registry, &escrowed, &original).await?;
-    }
+    let signers = Entry::SigningCopy { account: key };
+    signing::restore(registry, &place.id, signers, served.as_ref()).await?;
+    // The seed comes last, because its presence marks a completed restore.
+    copy(registry, &seed, &place.key).await?;
     tracing::warn!(resource = %place.id, "the account's missing keys were restored from the Cluster's copy");
     Ok(())
 }

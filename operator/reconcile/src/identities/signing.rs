@@ -147,9 +147,29 @@ pub(crate) async fn keep(
     Ok(ring)
 }
 
+/// Puts missing signing keys back from a copy. The copy may be outdated, so keys that the servers no longer list are left out.
+pub(super) async fn restore(
+    registry: Registry<'_>,
+    account: &ResourceId,
+    copy: Entry,
+    served: Option<&AccountClaims>,
+) -> Result<(), RootsError> {
+    let mut ring = read(registry, copy).await?;
+    ring.keys
+        .retain(|signer| served.is_none() || names(served, &signer.key));
+    if !ring.is_empty() && load(registry, account).await?.is_empty() {
+        let text = Secret::new(ring.to_text());
+        registry.store.save(&entry(account), &text).await?;
+    }
+    Ok(())
+}
+
 /// Loads the account's signing keys without changing them.
 pub(crate) async fn load(registry: Registry<'_>, account: &ResourceId) -> Result<Ring, RootsError> {
-    let entry = entry(account);
+    read(registry, entry(account)).await
+}
+
+async fn read(registry: Registry<'_>, entry: Entry) -> Result<Ring, RootsError> {
     let Some(text) = registry.store.load(&entry).await? else {
         return Ok(Ring::default());
     };

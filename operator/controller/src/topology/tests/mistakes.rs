@@ -501,3 +501,25 @@ async fn delete_waits_for_mirrors_sources_and_dead_letters() {
         assert_eq!(model.lost(), ["KV_settings"], "{link}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn restored_keys_include_no_withdrawn_signing_key() {
+    const SECRET: &str = "/api/v1/namespaces/team/secrets/app-account";
+    let mut model = Model::new(seeds().start).await;
+    let signers = model.claims(&model.key).body.signing_keys;
+    model.run.kubernetes.remove(SECRET);
+    model.run.settle().await;
+    assert_eq!(model.claims(&model.key).body.signing_keys, signers);
+
+    let mut secret = model.run.kubernetes.get(SECRET).unwrap();
+    secret["data"].as_object_mut().unwrap().remove("signing.nk");
+    model.run.kubernetes.put(SECRET, secret);
+    model
+        .run
+        .edit(ACCOUNT, |it| it["spec"]["signingKeys"] = Value::Null);
+    model.run.settle().await;
+    model.run.kubernetes.remove(SECRET);
+    model.run.settle().await;
+    assert!(model.run.kubernetes.get(SECRET).is_some());
+    assert!(model.claims(&model.key).body.signing_keys.is_empty());
+}
