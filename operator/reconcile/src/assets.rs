@@ -174,7 +174,7 @@ async fn observe(
     freshness: Freshness,
 ) -> Result<Seen, RequestError> {
     let observer = session.observer;
-    let mut stream_config = None;
+    let (mut stream_config, mut stream_info) = (None, None);
     if let Address::Consumer { stream, .. } = &desired.address {
         let address = Address::Stream(stream.clone());
         let Some(info) = observer.info(&address, freshness).await? else {
@@ -185,11 +185,15 @@ async fn observe(
             )));
         };
         complete_consumer(desired, stream_config.insert(observed(&info).config));
+        stream_info = Some(info);
     }
     let info = observer.info(&desired.address, freshness).await?;
     let mut found = info.as_ref().map(observed);
     if let (Some(found), Some(stream)) = (&found, &stream_config) {
         follow_stream_replicas(&mut desired.config, &found.config, stream);
+    }
+    if let (Some(found), Some(consumer), Some(stream)) = (&mut found, &info, &stream_info) {
+        found.contents.add_exhausted(consumer, stream);
     }
     if let Some(found) = &mut found
         && session.is_abandoned(found)
@@ -300,7 +304,7 @@ async fn try_delete(
         .observer
         .info(&desired.address, Freshness::Now)
         .await?;
-    let Some(found) = info.as_ref().map(observed) else {
+    let Some(mut found) = info.as_ref().map(observed) else {
         return Ok(Verdict::Gone(None));
     };
     let skipped = |cause: String| {
@@ -315,6 +319,13 @@ async fn try_delete(
             .mark()
             .map_or("no resource".to_owned(), |mark| mark.to_string());
         return skipped(format!("it is owned by {owner}"));
+    }
+    if let (Address::Consumer { stream, .. }, Some(consumer)) = (&desired.address, &info) {
+        let address = Address::Stream(stream.clone());
+        let stream = session.observer.info(&address, Freshness::Now).await?;
+        found
+            .contents
+            .add_exhausted(consumer, &stream.unwrap_or_default());
     }
     let messages = found.contents.messages;
     let objection = match deletion.claim(messages > 0).await {

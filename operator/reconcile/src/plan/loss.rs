@@ -32,6 +32,22 @@ pub(crate) struct Contents {
     pub(crate) has_position: bool,
 }
 
+impl Contents {
+    /// An interest stream keeps the messages that reached a consumer's `max_deliver`, but the consumer's info does not count them.
+    /// If the stream has any message that the consumer has passed, this assumes the worst case.
+    pub(crate) fn add_exhausted(&mut self, consumer: &Value, stream: &Value) {
+        let state = &stream["state"];
+        if stream["config"]["retention"] == "interest"
+            && limit(&consumer["config"]["max_deliver"]).is_some()
+            && state["first_seq"].as_u64() <= consumer["delivered"]["stream_seq"].as_u64()
+        {
+            self.messages = self
+                .messages
+                .max(state["messages"].as_u64().unwrap_or_default());
+        }
+    }
+}
+
 /// Decides from a difference, the contents and the time in Unix nanoseconds whether applying the difference loses something.
 type Rule = fn(&Difference, &Contents, i128) -> bool;
 

@@ -134,3 +134,23 @@ fn a_consumer_changes_freely_unless_it_would_give_up_outstanding_messages() {
         );
     }
 }
+
+#[test]
+fn messages_that_an_interest_stream_keeps_after_max_deliver_are_outstanding() {
+    for (retention, max_deliver, first_seq, expected) in [
+        ("interest", 1, 1, 5),
+        ("interest", 1, 6, 0),
+        ("interest", -1, 1, 0),
+        ("limits", 1, 1, 0),
+    ] {
+        let mut contents = Contents::default();
+        contents.add_exhausted(
+            &json!({"config": {"max_deliver": max_deliver}, "delivered": {"stream_seq": 5}}),
+            &json!({"config": {"retention": retention}, "state": {"messages": 5, "first_seq": first_seq}}),
+        );
+        assert_eq!(
+            contents.messages, expected,
+            "{retention} {max_deliver} {first_seq}"
+        );
+    }
+}
