@@ -56,6 +56,11 @@ async fn record_offline(registry: Registry<'_>, error: Error) -> Result<Vec<Stri
 async fn review(registry: Registry<'_>, open: &mut OpenLedger) -> Result<(), Error> {
     let (resources, now_s) = (registry.resources, registry.now_s());
     access::review_account(resources, &open.key, &mut open.ledger, now_s);
+    if registry.is_closing(open).await {
+        for user in open.ledger.users() {
+            open.ledger.revoke(&user, now_s);
+        }
+    }
     let awaited = awaited_users(registry, open).await;
     access::review_users(resources, &open.key, &mut open.ledger, &awaited, now_s);
     Ok(registry.commit(open).await?)

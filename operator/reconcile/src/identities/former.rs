@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use api::{Kind, Resource, ResourceId};
+use api::{DeletionPolicy, Kind, Resource, ResourceId};
 use identity::jwt::AccountClaims;
 
 use super::ledger::parse_id;
-use super::{Error, Registry, accounts};
+use super::ledgers::OpenLedger;
+use super::{Error, Registry, access, accounts};
 use crate::bootstrap::RootsError;
 use crate::broker::RequestError;
 use crate::dereference::AccountPlace;
@@ -130,6 +131,25 @@ impl Registry<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the Account is being deleted with `Delete`, and no other takes its key over.
+    /// Its Users lose access at once, even if the deletion of its data has to wait.
+    pub(super) async fn is_closing(&self, open: &OpenLedger) -> bool {
+        let Some(id) = open.ledger.account() else {
+            return false;
+        };
+        let is_deleted = access::account(self.resources, &id, &open.key).is_some_and(|it| {
+            it.metadata.deletion_timestamp.is_some()
+                && it.spec.deletion_policy == DeletionPolicy::Delete
+                && it.spec.policies().deletes()
+        });
+        // The Account's own deletion reports a failure, which must not delay other revocations.
+        is_deleted
+            && self
+                .holder_of(&open.key, &id)
+                .await
+                .is_ok_and(|holder| holder.is_none_or(|it| !self.resources.admits(&it.namespace)))
     }
 
     /// Whether a resource is an Account of this cluster with this key. `asker` is the resource that needs to know.

@@ -77,10 +77,18 @@ async fn try_reconcile(
     let tokens = issuers.tokens_of(&id.namespace, &user.spec);
     let selector = tokens.as_ref().map(|tokens| &tokens.selector);
     let (is_admitted, is_current) = review(registry, &mut open, (id, user), selector, &kept);
+    let is_closing = registry.is_closing(&open).await;
+    if is_closing {
+        open.ledger.revoke(id, registry.now_s());
+    }
     registry.commit(&mut open).await?;
     let (verdict, status) = match (desired, kept) {
         (Err(verdict), _) => plain(verdict),
         (_, Err(error)) => plain(Verdict::of_keys(&error)),
+        _ if is_closing => {
+            let message = format!("{account} is being deleted");
+            plain(Verdict::waiting(Reason::ReferenceNotUsable, &message))
+        }
         (Ok(desired), Ok(kept)) if is_admitted => {
             let provided = match &tokens {
                 None => provide(registry, &mut open, (&desired, None), kept, is_current).await,

@@ -113,6 +113,23 @@ impl Model {
         self.run.settle().await;
     }
 
+    /// Creates an Account whose `keySecretRef` names a copy of the seed that the Cluster keeps.
+    fn create_with_seed(&mut self, name: Name) {
+        let (namespace, _) = name.1.split_once('/').unwrap();
+        let ledger = format!(
+            "/api/v1/namespaces/shop/secrets/main-ledger-{}",
+            self.key.to_lowercase()
+        );
+        let ledger = self.run.kubernetes.get(&ledger).unwrap();
+        self.run.kubernetes.put(
+            &format!("/api/v1/namespaces/{namespace}/secrets/seed"),
+            json!({"metadata": {"name": "seed", "namespace": namespace}, "data": {"seed": ledger["data"]["account.nk"]}}),
+        );
+        let mut account = spec(name);
+        account["keySecretRef"] = json!({"name": "seed", "key": "seed"});
+        self.run.create(name, account);
+    }
+
     async fn approve(&mut self, name: Name) {
         let (_, message) = ready(&self.run.kubernetes, &path(name));
         self.run.edit(name, |it| {
@@ -522,4 +539,27 @@ async fn restored_keys_include_no_withdrawn_signing_key() {
     model.run.settle().await;
     assert!(model.run.kubernetes.get(SECRET).is_some());
     assert!(model.claims(&model.key).body.signing_keys.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_deletion_of_an_account_revokes_its_users_and_can_be_reverted() {
+    let mut model = Model::new(seeds().start).await;
+    let former = model.credentials("team", "app");
+    model.set_policy(ACCOUNT, "Delete").await;
+    model.prune(&[ACCOUNT]).await;
+    assert!(!model.admits(&former) && !model.admits(&model.credentials("team", "app")));
+    assert!(model.admits(&model.credentials("shop", "bystander")));
+    model.set_policy(ACCOUNT, "Retain").await;
+    model.revert("a deleted Account").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn renaming_an_account_with_its_seed_revokes_nothing() {
+    let mut model = Model::new(seeds().start).await;
+    let user = model.credentials("team", "app");
+    model.set_policy(ACCOUNT, "Delete").await;
+    model.create_with_seed(("Account", "team/renamed"));
+    model.run.delete(ACCOUNT);
+    model.run.reconcile_once(USER).await;
+    assert!(model.admits(&user));
 }
