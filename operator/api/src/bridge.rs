@@ -18,6 +18,8 @@ use crate::{AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, STORED_API_VERSION, U
 pub const KIND: &str = "Bridge";
 /// Names the Bridge on everything that it owns.
 pub const LABEL: &str = "weir.dev/bridge";
+/// On a Bridge's User, the streams that the Bridge uses, separated by spaces. Their deletion waits for that User.
+pub const STREAMS_ANNOTATION: &str = "weir.dev/bridge-streams";
 /// Where a bridge's pod serves its status and metrics. A rule of [`BridgeSpec`] repeats it.
 pub const MONITOR_PORT: u16 = 9090;
 
@@ -285,11 +287,20 @@ impl Bridge {
             allow: (!subjects.is_empty()).then(|| subjects.into_iter().collect()),
         };
         let label = (LABEL.to_owned(), self.name_or_empty().to_owned());
+        let pipeline = &self.spec.pipeline;
+        let streams = [
+            pipeline.source.stream.as_ref().map(|it| it.name.as_str()),
+            pipeline.sink.stream.as_ref().map(|it| it.name.as_str()),
+            pipeline.dead_letter.as_ref().map(|it| it.stream.as_str()),
+        ];
+        let streams: Vec<&str> = streams.into_iter().flatten().collect();
+        let annotation = (STREAMS_ANNOTATION.to_owned(), streams.join(" "));
         User {
             metadata: ObjectMeta {
                 name: Some(self.owned_name()),
                 namespace: Some(self.namespace_or_default().to_owned()),
                 labels: Some(BTreeMap::from([label])),
+                annotations: Some(BTreeMap::from([annotation])),
                 ..ObjectMeta::default()
             },
             spec: UserSpec {

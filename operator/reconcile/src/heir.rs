@@ -54,14 +54,12 @@ impl Deletion<'_> {
         let (mut referrer, mut renamed) = (None, None);
         for candidate in candidates.into_iter().filter(|it| !it.is_deleted()) {
             let candidate = inherit(lookup, &candidate).unwrap_or(candidate);
-            let Some((address, domain)) = address_of(&candidate, self.stream_of(&candidate)) else {
-                continue;
-            };
-            let is_namesake = address == asset.address;
-            let consumes = matches!((&address, &asset.address), (Address::Consumer { stream, .. }, Address::Stream(name)) if stream == name);
+            let (address, domain) = address_of(&candidate, self.stream_of(&candidate)).unzip();
+            let is_namesake = address.as_ref() == Some(&asset.address);
+            let consumes = matches!((&address, &asset.address), (Some(Address::Consumer { stream, .. }), Address::Stream(name)) if stream == name);
             let is_linked =
                 matches!(&asset.address, Address::Stream(name) if links_to(&candidate, name));
-            if domain != asset.domain || !(is_namesake || consumes || is_linked) {
+            if domain.flatten() != asset.domain || !(is_namesake || consumes || is_linked) {
                 continue;
             }
             let would_manage =
@@ -156,7 +154,7 @@ impl Deletion<'_> {
     }
 }
 
-/// Whether a resource copies the stream of this name in its own account and domain, or sends dead letters to it.
+/// Whether a resource copies or bridges the stream of this name in its own account and domain, or sends dead letters to it.
 fn links_to(resource: &Resource, stream: &str) -> bool {
     match resource {
         Resource::Stream(it) => {
@@ -173,6 +171,9 @@ fn links_to(resource: &Resource, stream: &str) -> bool {
             })
         }
         Resource::Consumer(it) => it.spec.dead_letter.iter().any(|to| to.stream == stream),
+        Resource::User(_) => resource
+            .annotation(api::bridge::STREAMS_ANNOTATION)
+            .is_some_and(|names| names.split(' ').any(|name| name == stream)),
         _ => false,
     }
 }

@@ -17,7 +17,7 @@ pub enum Selection<'a> {
     StreamsNamed(&'a str),
     /// At least the Consumers that describe a consumer of this name, of any stream.
     ConsumersNamed(&'a str),
-    /// At least the resources that consume, copy or send dead letters to this Stream, or a stream of this name in any account.
+    /// At least the resources that consume, copy, bridge or send dead letters to this Stream, or a stream of this name in any account.
     ReferrersOf(&'a ResourceId, &'a str),
     /// At least the resources whose `accountRef` names this Account.
     MembersOf(&'a ResourceId),
@@ -143,7 +143,9 @@ impl Lookup for ResourceSet {
             Selection::Accounts => &[Kind::Account],
             Selection::StreamsNamed(_) => &[Kind::Stream, Kind::KVBucket, Kind::ObjectStore],
             Selection::ConsumersNamed(_) => &[Kind::Consumer],
-            Selection::ReferrersOf(..) => &[Kind::Stream, Kind::KVBucket, Kind::Consumer],
+            Selection::ReferrersOf(..) => {
+                &[Kind::User, Kind::Stream, Kind::KVBucket, Kind::Consumer]
+            }
             Selection::MembersOf(_) => &Kind::ALL,
             // Only resources on Kubernetes have a status in which to list unmanaged assets.
             Selection::AssetsOf(_) => &[],

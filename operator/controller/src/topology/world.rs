@@ -291,6 +291,12 @@ impl Lookup for World {
                 all.extend(select(&self.kv_buckets, |it| {
                     it.spec.mirror.is_some() || !it.spec.sources.is_empty()
                 }));
+                all.extend(select(&self.users, |it| {
+                    it.metadata
+                        .annotations
+                        .as_ref()
+                        .is_some_and(|keys| keys.contains_key(api::bridge::STREAMS_ANNOTATION))
+                }));
                 all
             }
             Selection::StreamsNamed(name) => {

@@ -72,10 +72,12 @@ fn metadata(bridge: &Bridge) -> ObjectMeta {
 }
 
 pub fn user(bridge: &Bridge) -> User {
-    User {
-        metadata: metadata(bridge),
-        ..bridge.user()
-    }
+    let mut user = bridge.user();
+    user.metadata = ObjectMeta {
+        annotations: user.metadata.annotations.take(),
+        ..metadata(bridge)
+    };
+    user
 }
 
 pub fn service(bridge: &Bridge) -> Option<Service> {

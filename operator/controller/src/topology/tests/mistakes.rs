@@ -563,3 +563,37 @@ async fn renaming_an_account_with_its_seed_revokes_nothing() {
     model.run.reconcile_once(USER).await;
     assert!(model.admits(&user));
 }
+
+#[tokio::test(start_paused = true)]
+async fn delete_waits_for_a_bridge() {
+    let mut model = Model::new(seeds().start).await;
+    model.set_policy(BUCKET, "Delete").await;
+    let mut bridge = api::Bridge::new("out", api::BridgeSpec::default());
+    bridge.spec.pipeline.source.stream =
+        serde_json::from_value(json!({"name": "KV_settings"})).unwrap();
+    // The bystander's bridge uses a stream of another account.
+    for user in [USER, BYSTANDER] {
+        model.run.edit(user, |it| {
+            it["metadata"]["annotations"] = json!(bridge.user().metadata.annotations)
+        });
+    }
+    model.prune(&[BUCKET]).await;
+    assert_eq!(model.reason(BUCKET), "StillUsed");
+    model.prune(&[USER]).await;
+    assert_eq!(model.lost(), ["KV_settings"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_source_each_other_are_deleted_together() {
+    for seed in seeds() {
+        let mut model = Model::new(seed).await;
+        let (east, west) = (("Stream", "team/east"), ("Stream", "team/west"));
+        for (name, source) in [(east, "west"), (west, "east")] {
+            model.run.create(name, json!({"accountRef": {"name": "app"}, "deletionPolicy": "Delete", "sources": [{"name": source}]}));
+        }
+        model.run.settle().await;
+        assert_eq!(model.run.brokers.state.lock().assets[&model.key].len(), 6);
+        model.prune(&[east, west]).await;
+        assert_eq!(model.run.brokers.state.lock().assets[&model.key].len(), 4);
+    }
+}
