@@ -309,6 +309,8 @@ reasons! {
             => "Restore the Secret." in "on-call/disaster-recovery.md#keys-lost";
         KeyMissing: "The Secret in `keySecretRef` is missing."
             => "Create the Secret.";
+        KeyRestored: "The account's key was restored from the Cluster's copy."
+            => "Check that the namespace still belongs to the same tenant." in "on-call/disaster-recovery.md#keys-lost";
         KeysBlocked: "Keys of an ordered consumer have reached `maxDeliver`."
             => "Release them." in "on-call/troubleshooting.md#weirkeysblocked";
         MaxBytesRequired: "The Account requires a size limit, which the stream of MQTT sessions lacks."

@@ -233,7 +233,10 @@ impl<K: Topological> Reconciliation<'_, K> {
         if outcome.is_gone
             && let Some(cause) = &outcome.error
         {
-            self.report_skipped(cause).await;
+            self.warn_cluster(Reason::DeletionSkipped, cause).await;
+        }
+        if let Some((_, Reason::KeyRestored, note)) = &event {
+            self.warn_cluster(Reason::KeyRestored, note).await;
         }
         for (type_, reason, note) in event.into_iter().chain(moved) {
             let about = self.object.object_ref(&());
@@ -245,8 +248,8 @@ impl<K: Topological> Reconciliation<'_, K> {
         Ok(())
     }
 
-    /// Reports a skipped deletion on the Cluster too, because a terminating namespace accepts no Events.
-    async fn report_skipped(&self, cause: &str) {
+    /// Repeats a warning on the Cluster, where its owner sees it. A terminating namespace accepts no Events at all.
+    async fn warn_cluster(&self, reason: Reason, cause: &str) {
         let world = &self.topology.world;
         let recorded = Location::recorded(&self.resource).and_then(|it| it.cluster);
         let id = recorded.or_else(|| {
@@ -259,7 +262,7 @@ impl<K: Topological> Reconciliation<'_, K> {
             let about = (&cluster.reference, Some(self.object.object_ref(&())));
             self.topology
                 .context
-                .related_event(about, EventType::Warning, Reason::DeletionSkipped, &note)
+                .related_event(about, EventType::Warning, reason, &note)
                 .await;
         }
     }

@@ -53,10 +53,19 @@ struct Earlier {
 
 /// Publishes the desired claims of an account to the servers.
 pub(crate) async fn reconcile(registry: Registry<'_>, desired: &ValidatedAccount) -> Reconciled {
-    match try_reconcile(registry, desired).await {
-        Ok(reconciled) => reconciled,
-        Err(error) => Reconciled::not_begun(error.verdict()),
-    }
+    let outcome = match escrow::restore(registry, &desired.place).await {
+        Ok(false) => try_reconcile(registry, desired).await,
+        // This is an outcome of its own, so that no later failure hides it.
+        Ok(true) => {
+            let message = "received the keys, and so the data, of the existing account of this namespace and name";
+            Ok(Reconciled::not_begun(Verdict::retrying(
+                Reason::KeyRestored,
+                &message,
+            )))
+        }
+        Err(error) => Err(error),
+    };
+    outcome.unwrap_or_else(|error| Reconciled::not_begun(error.verdict()))
 }
 
 async fn try_reconcile(
@@ -457,7 +466,6 @@ async fn key_for(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
 ) -> Result<Option<KeyPair>, Error> {
-    escrow::restore(registry, &desired.place).await?;
     let found = key(registry, &desired.place).await?;
     if found.is_some() || !desired.may_change(false) {
         return Ok(found);

@@ -48,8 +48,8 @@ pub(super) async fn deposit(
     Ok(())
 }
 
-/// Puts the keys of an Account back, if its seed is missing.
-pub(super) async fn restore(registry: Registry<'_>, place: &AccountPlace) -> Result<(), Error> {
+/// Puts the keys of an Account back, if its seed is missing. Returns whether it did.
+pub(super) async fn restore(registry: Registry<'_>, place: &AccountPlace) -> Result<bool, Error> {
     if !applies(registry, place)
         || registry
             .store
@@ -58,13 +58,13 @@ pub(super) async fn restore(registry: Registry<'_>, place: &AccountPlace) -> Res
             .map_err(RootsError::from)?
             .is_some()
     {
-        return Ok(());
+        return Ok(false);
     }
     let key = match &place.public_key {
         Some(key) => Some(key.clone()),
         None => registry.former_key(&place.id).await?,
     };
-    let Some(key) = key else { return Ok(()) };
+    let Some(key) = key else { return Ok(false) };
     let seed = Entry::SeedCopy {
         account: key.clone(),
     };
@@ -76,7 +76,7 @@ pub(super) async fn restore(registry: Registry<'_>, place: &AccountPlace) -> Res
             .map_err(RootsError::from)?
             .is_none()
     {
-        return Ok(());
+        return Ok(false);
     }
     let served = registry.lookup(&key).await?;
     if let Some(served) = &served {
@@ -87,7 +87,7 @@ pub(super) async fn restore(registry: Registry<'_>, place: &AccountPlace) -> Res
     // The seed comes last, because its presence marks a completed restore.
     copy(registry, &seed, &place.key).await?;
     tracing::warn!(resource = %place.id, "the account's missing keys were restored from the Cluster's copy");
-    Ok(())
+    Ok(true)
 }
 
 /// Removes the copies of an account whose data is deleted.

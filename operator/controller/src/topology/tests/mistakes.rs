@@ -597,3 +597,15 @@ async fn streams_that_source_each_other_are_deleted_together() {
         assert_eq!(model.run.brokers.state.lock().assets[&model.key].len(), 4);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_key_is_reported() {
+    let mut model = Model::new(seeds().start).await;
+    model
+        .run
+        .kubernetes
+        .remove("/api/v1/namespaces/team/secrets/app-account");
+    model.run.reconcile_once(ACCOUNT).await;
+    assert_eq!(model.reason(ACCOUNT), "KeyRestored");
+    model.revert("a deleted seed").await;
+}
