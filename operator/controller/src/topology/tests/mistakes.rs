@@ -609,3 +609,25 @@ async fn a_restored_key_is_reported() {
     assert_eq!(model.reason(ACCOUNT), "KeyRestored");
     model.revert("a deleted seed").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_account_that_moved_with_its_seed_returns_only_with_the_seed() {
+    let mut model = Model::new(seeds().start).await;
+    let moved = ("Account", "other/app");
+    model.create_with_seed(moved);
+    model.prune(&TENANT).await;
+    model.prune(&[moved]).await;
+    for namespace in ["team", "other"] {
+        model
+            .run
+            .kubernetes
+            .remove_below(&format!("/api/v1/namespaces/{namespace}/"));
+    }
+    model.run.create(ACCOUNT, spec(ACCOUNT));
+    model.set_policy(ACCOUNT, "Delete").await;
+    let empty = model.run.kubernetes.get(&path(ACCOUNT)).unwrap();
+    assert_ne!(empty["status"]["publicKey"].as_str().unwrap(), model.key);
+    model.prune(&[ACCOUNT]).await;
+    model.create_with_seed(ACCOUNT);
+    model.revert("a move with the seed").await;
+}
