@@ -141,6 +141,13 @@ impl Context {
             .collect()
     }
 
+    /// Whether one of the listed namespaces is gone or being deleted. This needs no Role in it.
+    pub async fn is_deleted(&self, namespace: &str) -> bool {
+        let namespaces: Api<Namespace> = Api::all(self.client.clone());
+        let found = namespaces.get_opt(namespace).await;
+        found.is_ok_and(|found| found.is_none_or(|it| it.metadata.deletion_timestamp.is_some()))
+    }
+
     /// Whether the API server refuses new Secrets because their namespace is being deleted.
     /// A dry run shows that, so the operator needs no cluster-wide RBAC on Namespaces.
     pub async fn is_terminating(&self, namespace: &str) -> bool {

@@ -5,6 +5,7 @@
 
 use anyhow::{Context as _, bail};
 use api::Kind;
+use http::StatusCode;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client, ResourceExt};
@@ -137,7 +138,15 @@ async fn all(context: &Context, resource: &ApiResource) -> kube::Result<Vec<Dyna
     for api in context.watched_as(resource) {
         let mut page = ListParams::default().limit(PAGE);
         loop {
-            let list = api.list(&page).await?;
+            let list = api.list(&page).await;
+            // The operator's Role is deleted with its namespace.
+            if matches!(&list, Err(kube::Error::Api(status)) if status.code == StatusCode::FORBIDDEN.as_u16())
+                && let Some(namespace) = api.namespace()
+                && context.is_deleted(namespace).await
+            {
+                break;
+            }
+            let list = list?;
             all.extend(list.items);
             match list.metadata.continue_.filter(|next| !next.is_empty()) {
                 Some(next) => page = ListParams::default().limit(PAGE).continue_token(&next),
@@ -150,10 +159,13 @@ async fn all(context: &Context, resource: &ApiResource) -> kube::Result<Vec<Dyna
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+    use kube::client::Body;
     use serde_json::json;
 
     use super::*;
     use crate::kubernetes::Kubernetes;
+    use crate::options::{Cli, Command};
 
     const API: &str = "/apis/weir.dev/v1alpha1/namespaces/shop";
 
@@ -199,6 +211,36 @@ mod tests {
         assert_eq!(left("streams/orders"), json!([]));
         assert_eq!(left("streams/kept"), json!(["other"]));
         assert_eq!(kubernetes.writes().len(), 2);
+    }
+
+    #[tokio::test]
+    async fn a_forbidden_namespace_is_skipped_only_if_it_is_deleted() {
+        let kubernetes = Kubernetes::default();
+        let client = kubernetes.client();
+        let service = tower::service_fn(move |request: http::Request<Body>| {
+            let client = client.clone();
+            async move {
+                if !request.uri().path().starts_with(API) {
+                    return client.send(request).await;
+                }
+                let status = json!({"status": "Failure", "code": 403});
+                let mut response = http::Response::new(Body::from(status.to_string().into_bytes()));
+                *response.status_mut() = StatusCode::FORBIDDEN;
+                Ok(response)
+            }
+        });
+        let arguments = ["weir-operator", "run", "--watch-namespace=shop"];
+        let Command::Run(options) = Cli::parse_from(arguments).command else {
+            panic!("the program runs");
+        };
+        let metrics = Metrics::new().expect("names differ");
+        let context = Context::new(Client::new(service, "shop"), metrics, &options);
+        free(&context).await.expect("the namespace is gone");
+        kubernetes.put(
+            "/api/v1/namespaces/shop",
+            json!({"metadata": {"name": "shop"}}),
+        );
+        free(&context).await.expect_err("finalizers may remain");
     }
 
     #[tokio::test]

@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use http::StatusCode;
-use k8s_openapi::api::core::v1::Namespace;
 use kube::runtime::watcher::{self, Config, Event};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
@@ -143,7 +142,7 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + Sync + 'static> Tra
         match &event {
             Ok(Event::InitDone) => self.reached = Some(State::Current),
             Err(error) if has_lost_access(error) => {
-                if self.scope != ALL && is_deleted(&self.context, &self.scope).await {
+                if self.scope != ALL && self.context.is_deleted(&self.scope).await {
                     self.reached = Some(State::Deleted);
                     return Some(vec![Ok(Event::Init), Ok(Event::InitDone)]);
                 }
@@ -164,12 +163,6 @@ fn has_lost_access(error: &watcher::Error) -> bool {
         | watcher::Error::WatchError(status) => status.code == StatusCode::FORBIDDEN.as_u16(),
         _ => false,
     }
-}
-
-async fn is_deleted(context: &Context, namespace: &str) -> bool {
-    let namespaces: Api<Namespace> = Api::all(context.client.clone());
-    let found = namespaces.get_opt(namespace).await;
-    found.is_ok_and(|found| found.is_none_or(|it| it.metadata.deletion_timestamp.is_some()))
 }
 
 #[cfg(test)]
