@@ -146,6 +146,24 @@ def unreadable_namespace() -> None:
 
 
 @drill
+def deleted_namespace() -> None:
+    kubectl("create namespace pruned")
+    helm(f"watchNamespaces={{{PLATFORM},{TENANT},pruned}}")
+    apply("Account", "host", spec={"clusterRef": {"name": "main"}, "allowedNamespaces": ["pruned"]})
+    apply("User", "guest", "pruned", spec={"accountRef": {"name": "host", "namespace": PLATFORM}})
+    ready("users.weir.dev/guest", "pruned")
+    # A running operator could remove its finalizer before Kubernetes gets to the Role.
+    kubectl("scale deployment/weir --replicas 0", namespace=SYSTEM)
+    kubectl("delete pods --all", namespace=SYSTEM)
+    kubectl("delete namespace pruned --wait=false")
+    kubectl(f"wait --for condition=NamespaceDeletionContentFailure --timeout {TIMEOUT_SECONDS}s namespace/pruned")
+    kubectl("get role/weir rolebinding/weir", namespace="pruned")
+    kubectl("scale deployment/weir --replicas 1", namespace=SYSTEM)
+    kubectl(f"wait --for delete --timeout {TIMEOUT_SECONDS}s namespace/pruned")
+    helm()
+
+
+@drill
 def bad_image() -> None:
     patch("wcl/main", image="localhost/weir:typo", imagePullPolicy="Never")
     with diagnosed("weir:typo", "image"):
