@@ -58,7 +58,7 @@ checks! {
     StoreFull Critical "weirstorenearlyfull" "Raise max_file_store or max_memory_store. Otherwise delete messages that you no longer need.";
     QuotaFull Critical "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
     DiskSlow Warning "weirdiskslow" "Move the broker to a faster volume or node, or reduce the writes.";
-    ArchiveSuspended Warning "weirarchivesuspended" "Do what the evidence says, before the volume fills.";
+    ArchiveSuspended Warning "weirarchivesuspended" "Restore access to the archive before the volume fills. Approve a change only if the evidence names one.";
     GatewayDown Warning "weirgatewaydown" "Check the gateway's addresses, credentials and CA on both sides.";
     LeafnodeRemoteDown Warning "weirleafnoderemotedown" "Check the remote's URL, credentials and CA.";
     LoginsFailing Warning "weirloginsfailing" "Give the client current credentials, and restart it.";

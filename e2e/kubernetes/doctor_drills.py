@@ -1,6 +1,6 @@
 """Causes incidents in the layout of examples/gitops. The first finding of weir doctor must have the cause and a remedy that ends it.
 
-Usage: drills.py IMAGE [DRILL...], on the local cluster. `run --suite drills` starts it.
+Usage: doctor_drills.py IMAGE [DRILL...], on the local cluster. `run --suite drills` starts it.
 """
 
 import base64
@@ -286,7 +286,7 @@ def archive_outage() -> None:
             with second_cluster("archived", jetstream={"fileStore": "100Gi", "archive": {"bucket": "archive", "endpoint": endpoint, "secretName": "archive"}}):
                 ready("wcl/archived")
                 server.send_signal(signal.SIGSTOP)
-                with diagnosed("the archive.*does not respond", "evidence|archive", "archived"):
+                with diagnosed("the archive.*does not respond", "Restore access to the archive", "archived"):
                     server.send_signal(signal.SIGCONT)
         finally:
             server.kill()
