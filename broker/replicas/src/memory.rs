@@ -26,7 +26,7 @@ const CHECKPOINT_UNITS: u32 = 1024;
 const TRANSFER_BYTES: u64 = 16 << 20;
 /// Uploads and downloads each use at most the pool size divided by these, unless a single transfer needs more.
 const POOL_PER_UPLOADS: u64 = 8;
-const POOL_PER_DOWNLOADS: u64 = 4;
+const POOL_PER_DOWNLOADS: u64 = 3;
 /// A transfer is charged at most the pool size divided by this. So in a tiny pool, two transfers fit in the reserve and
 /// leave memory for state.
 const POOL_PER_TRANSFER_CHARGE: u64 = 11;
@@ -300,16 +300,16 @@ mod tests {
         use futures::FutureExt;
 
         let memory = Memory::new(Pool::new(176 << 20), "", ReadCache::default());
-        let first = [memory.admit_download().await, memory.admit_download().await];
+        let first = [(); 3].map(|()| memory.admit_download().now_or_never().unwrap());
         assert!(memory.admit_download().now_or_never().is_none());
         let _upload = memory.admit_upload().await;
-        assert_eq!(memory.pool.used(), 3 * TRANSFER_BYTES);
+        assert_eq!(memory.pool.used(), 4 * TRANSFER_BYTES);
         let (share, second) = (memory.pool.share(ARCHIVE_ACCOUNT), Duration::from_secs(1));
         let finish = async {
             tokio::time::advance(second).await;
             drop(first);
         };
-        let _third = futures::join!(memory.admit_download(), finish);
+        let _next = futures::join!(memory.admit_download(), finish);
         assert_eq!(share.paused(), second);
     }
 }
