@@ -83,7 +83,7 @@ fn every_name_is_understood() {
             assert!(result.is_ok(), "-{name}: {result:?}");
         }
     }
-    assert_eq!(names, 66);
+    assert_eq!(names, 67);
 }
 
 #[test]
