@@ -176,18 +176,13 @@ impl Placement<'_> {
         let namespace = self.resource.id().namespace;
         let reference = self.resource.target().0;
         let id = reference.map(|reference| reconcile::account_id(&namespace, reference));
+        let coverage = &self.topology.world.coverage;
+        let is_leaving_user = self.resource.is_deleted() && self.resource.kind() == Kind::User;
         let message = match id.or_else(|| reconcile::stream_id(self.resource)) {
             Some(id) if self.topology.world.has(&id) => {
                 format!("{id} cannot be parsed; correct it")
             }
-            Some(id)
-                if !self
-                    .topology
-                    .world
-                    .coverage
-                    .covers(&id.namespace, id.kind.as_str())
-                    && !(self.resource.is_deleted() && self.resource.kind() == Kind::User) =>
-            {
+            Some(id) if !is_leaving_user && !coverage.covers(&id.namespace, id.kind.as_str()) => {
                 format!("the operator cannot read {id}; restore its Role in that namespace")
             }
             _ if self.resource.is_deleted() => {
