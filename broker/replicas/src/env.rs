@@ -130,6 +130,11 @@ pub trait PeerCalls: Send + Sync {
     /// The other servers that are connected now.
     fn online(&self) -> Vec<NodeId>;
 
+    /// Whether a connected server's release knows the requests of this feature level, even if the level is not active.
+    fn supports(&self, _node: NodeId, _level: Level) -> bool {
+        true
+    }
+
     /// The expected size of a new cluster, not counting servers without JetStream; `None` if no such server is known.
     fn expected_servers(&self) -> Option<usize> {
         None

@@ -13,7 +13,7 @@ use consensus::{BoxFuture, NodeId};
 use engine::Engine;
 use engine::env::PeerCalls;
 use engine::foreign::{ForeignStore, StoreState};
-use engine::level::{ActiveLevel, LevelRange};
+use engine::level::{ActiveLevel, Level, LevelRange};
 use engine::peer::{Hello, Lineage, UnsupportedRpc};
 use hub::{Hub, PeerHello, RouteEvent, WatchId};
 use parking_lot::RwLock;
@@ -444,6 +444,11 @@ impl PeerCalls for RpcClient {
         let mut nodes: Vec<NodeId> = self.links.table.read().connected.keys().copied().collect();
         nodes.retain(|node| self.is_online(*node));
         nodes
+    }
+
+    fn supports(&self, node: NodeId, level: Level) -> bool {
+        let table = self.links.table.read();
+        (table.connected.get(&node)).is_some_and(|peer| peer.levels.max >= level)
     }
 
     fn expected_servers(&self) -> Option<usize> {
