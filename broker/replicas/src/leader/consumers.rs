@@ -139,6 +139,8 @@ struct Consumer {
     load: Option<loads::Load>,
     /// The cost of the consumer's last run, in units of a small message.
     last_cost: usize,
+    /// The cost of its runs since the archive last read ahead for it.
+    cost_since_read_ahead: usize,
     /// The delivery's share of the server's memory budget for state.
     memory: Holding,
     /// The consumer's part of its account's lanes, once it has run with scheduling settings.

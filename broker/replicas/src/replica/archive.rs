@@ -24,7 +24,7 @@ use std::time::Duration;
 
 pub use collect::settled_version;
 use consensus::NodeId;
-pub use fetch::request;
+pub use fetch::{read_ahead, request};
 pub use get::ArchivedGet;
 use jetstream::archive::{Change, ObjectName, ObjectTable, Step, first_message};
 use jetstream::command::Action;

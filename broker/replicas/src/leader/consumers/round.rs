@@ -26,6 +26,8 @@ const JOBS_MAX: usize = 16;
 const FEW_CONSUMERS: usize = 4;
 /// The minimum work that justifies waking another worker, in units of a small message.
 const JOB_COST: usize = 512;
+/// The archive reads ahead for a consumer each time that its runs have cost this much.
+const READ_AHEAD_COST: usize = 4096;
 /// The fixed cost of one consumer's run, and the number of bytes that cost as much as one small message.
 const RUN_COST: usize = 4;
 const BYTES_PER_COST: usize = 512;
@@ -190,6 +192,12 @@ impl Consumers {
             Some(Ok(Step::More)) => !self.loads.is_contended(),
             Some(_) => false,
         };
+        consumer.cost_since_read_ahead += consumer.last_cost;
+        if consumer.cost_since_read_ahead >= READ_AHEAD_COST {
+            consumer.cost_since_read_ahead = 0;
+            let seq = consumer.delivery.state().delivered().stream_seq;
+            crate::replica::archive::read_ahead(replica, seq);
+        }
         let had_turn = consumer.load.take_if(|_| !keeps_load).is_some();
         match run.outcome {
             Some(Ok(Step::More)) => self.ready.push(id),

@@ -182,6 +182,7 @@ impl Consumers {
                     last_cost: 0,
                     memory: replica.memory_share().holding(Purpose::State),
                     lane_memory: None,
+                    cost_since_read_ahead: 0,
                     deadline_ns: None,
                     inactivity_check_ns: None,
                     is_expiring: false,

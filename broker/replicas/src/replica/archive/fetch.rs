@@ -142,11 +142,27 @@ impl CopyHolder for Replica {
 
 /// Starts downloading a message and reads ahead, for a reader that retries until the message is readable.
 pub fn request(replica: &Replica, seq: u64) {
+    download_from(replica, seq, true);
+}
+
+/// Keeps the downloads ahead of a reader that has reached `seq`, so that it does not wait at the end of each batch of them.
+pub fn read_ahead(replica: &Replica, seq: u64) {
+    if replica.env.archive.is_some() {
+        download_from(replica, seq, false);
+    }
+}
+
+fn download_from(replica: &Replica, seq: u64, is_missing: bool) {
     // The caller may hold the stream's lock.
     let Some(replica) = replica.this() else {
         return;
     };
     task_cpu::spawn("jetstream", async move {
+        if is_missing {
+            start(&replica, seq, usize::MAX);
+        } else if replica.read(|it| it.store().archived_segment(seq).is_none()) {
+            return;
+        }
         let env = &replica.env;
         let cache_bytes = env
             .archive
@@ -154,7 +170,6 @@ pub fn request(replica: &Replica, seq: u64) {
             .map_or(0, |it| it.cache_limit_bytes(env.free_bytes()));
         let cached_max = cache_bytes / u64::from(env.options.files.segment_size_bytes);
         let ahead_max = READ_AHEAD_MAX.min((cached_max / CACHE_PER_READ_AHEAD) as usize);
-        start(&replica, seq, usize::MAX);
         for seq in replica.read(|machine| machine.store().read_ahead(seq, ahead_max)) {
             // Downloads get their slots in the order in which they ask.
             tokio::task::yield_now().await;
