@@ -3,18 +3,19 @@
 //! A task cannot use more than one core, so the busiest task's share of a broker's CPU time bounds the cores that the
 //! broker can use. Threads do not show that share, because tasks move between them.
 
-mod stopwatch;
-
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use cpu_time::ThreadTime;
 use tokio::task::JoinHandle;
 
-/// A task adds to the shared counters once it has used this much, and when it ends.
-const REPORT_AFTER: Duration = Duration::from_micros(200);
+/// Reading a thread's CPU clock is a system call, so a task times one poll for about this much work.
+const SAMPLE_INTERVAL_NS: u64 = 2_000_000;
+/// The most polls that one sample stands for.
+const STRIDE_MAX: u64 = 128;
 
 /// Spawns a measured task. `kind` is a metric label.
 pub fn spawn<F>(kind: &'static str, task: F) -> JoinHandle<F::Output>
@@ -31,7 +32,9 @@ pub fn measure<F: Future>(kind: &'static str, task: F) -> Measured<F> {
     let meter = Meter {
         kind,
         reported_ns: 0,
-        unreported: Duration::ZERO,
+        mean_ns: 0,
+        stride: 1,
+        polls: 0,
     };
     Measured { task, meter }
 }
@@ -72,11 +75,17 @@ impl<F: Future> Future for Measured<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let started = stopwatch::start();
+        let started = this.meter.count_poll().then(thread_time);
         let poll = this.task.poll(context);
-        this.meter.add(stopwatch::stop(started));
+        if let Some(started) = started {
+            this.meter.add(thread_time().saturating_sub(started));
+        }
         poll
     }
+}
+
+fn thread_time() -> Duration {
+    ThreadTime::try_now().map_or(Duration::ZERO, |time| time.as_duration())
 }
 
 /// An append-only list, so that spawning takes no lock. Kinds are literals in the source, which bounds it.
@@ -113,19 +122,33 @@ impl Kind {
 struct Meter {
     kind: &'static Kind,
     reported_ns: u64,
-    unreported: Duration,
+    /// The moving average of the timed polls.
+    mean_ns: u64,
+    /// The polls from one sample to the next, and how many of them have begun.
+    stride: u8,
+    polls: u8,
 }
 
 impl Meter {
-    fn add(&mut self, used: Duration) {
-        self.unreported += used;
-        if self.unreported >= REPORT_AFTER {
-            self.report();
-        }
+    /// Returns whether to time this poll.
+    #[inline]
+    fn count_poll(&mut self) -> bool {
+        self.polls += 1;
+        self.polls >= self.stride
     }
 
-    fn report(&mut self) {
-        let used_ns = std::mem::take(&mut self.unreported).as_nanos() as u64;
+    /// Adds a timed poll, and an estimate for the untimed ones before it. A rare long poll counts only once.
+    fn add(&mut self, used: Duration) {
+        let timed_ns = used.as_nanos() as u64;
+        let untimed = u64::from(std::mem::take(&mut self.polls).saturating_sub(1));
+        self.mean_ns = match self.mean_ns {
+            0 => timed_ns,
+            mean_ns => (7 * mean_ns + timed_ns) / 8,
+        };
+        let stride = (SAMPLE_INTERVAL_NS / self.mean_ns.max(1)).clamp(1, STRIDE_MAX);
+        // The jitter keeps the samples from following a repeating pattern of polls.
+        self.stride = (stride - self.mean_ns % stride.div_ceil(2)) as u8;
+        let used_ns = timed_ns + untimed * timed_ns.min(SAMPLE_INTERVAL_NS);
         self.reported_ns += used_ns;
         self.kind.total_ns.fetch_add(used_ns, Relaxed);
         self.kind.busiest_ns.fetch_max(self.reported_ns, Relaxed);
@@ -134,7 +157,6 @@ impl Meter {
 
 impl Drop for Meter {
     fn drop(&mut self) {
-        self.report();
         self.kind.tasks.fetch_sub(1, Relaxed);
     }
 }
@@ -162,6 +184,24 @@ mod tests {
         assert_eq!(
             (usage.tasks, usage.total, usage.busiest),
             (1, 3 * WORK, 2 * WORK)
+        );
+    }
+
+    #[test]
+    fn few_samples_estimate_a_pattern_of_short_polls() {
+        let mut meter = measure("sampled", async {}).meter;
+        let polls = (0..90_000).map(|at| Duration::from_micros([2, 5, 20][at % 3]));
+        let mut samples = 0;
+        for used in polls.clone() {
+            if meter.count_poll() {
+                samples += 1;
+                meter.add(used);
+            }
+        }
+        let ratio = usage_of("sampled").total.div_duration_f64(polls.sum());
+        assert!(
+            samples < 3000 && (0.85..1.15).contains(&ratio),
+            "{samples} {ratio}"
         );
     }
 
