@@ -1,4 +1,4 @@
-//! Fits mimalloc to the memory limit.
+//! The broker's allocator: mimalloc, fitted to the memory limit.
 //!
 //! Freed memory stays resident until mimalloc purges it, by default a second later. In that time a busy broker frees
 //! more than a small container has to spare.
@@ -6,10 +6,10 @@
 //! `.cargo/config.toml` builds mimalloc without its large pages. Each thread would keep one of 4 MiB for every size of
 //! buffer from 84 to 512 KiB.
 
-use std::ffi::{c_int, c_long};
+use std::alloc::{GlobalAlloc, Layout};
+use std::ffi::{c_int, c_long, c_void};
 
-// Links the library that has the functions below.
-use mimalloc as _;
+use mimalloc::MiMalloc;
 
 /// `mi_option_purge_delay` of `mimalloc.h`, in milliseconds.
 const PURGE_DELAY: c_int = 15;
@@ -18,13 +18,46 @@ const DEFAULT_DELAY_MS: u64 = 1000;
 const LIMIT_PER_MS_BYTES: u64 = 64 << 20;
 
 // SAFETY: the signatures are those of `mimalloc.h`. The functions take integers only, and ignore an unknown option.
-#[expect(unsafe_code, reason = "the mimalloc crate has no wrapper for options")]
+#[expect(unsafe_code, reason = "the mimalloc crate has no wrapper for them")]
 unsafe extern "C" {
+    safe fn mi_malloc(size: usize) -> *mut c_void;
     safe fn mi_option_set_default(option: c_int, value: c_long);
     #[cfg(test)]
     safe fn mi_option_get(option: c_int) -> c_long;
     #[cfg(test)]
     safe fn mi_good_size(size: usize) -> usize;
+}
+
+/// [`MiMalloc`] requests every block with an explicit alignment. For most sizes that takes a slow path and pads the
+/// block, although all blocks are aligned to a word.
+pub struct Allocator;
+
+// SAFETY: every block comes from mimalloc with at least the requested alignment. It frees and resizes blocks regardless
+// of the function that allocated them.
+#[expect(unsafe_code, reason = "the trait is unsafe")]
+unsafe impl GlobalAlloc for Allocator {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        match layout.align() <= size_of::<usize>() {
+            true => mi_malloc(layout.size()).cast(),
+            false => unsafe { MiMalloc.alloc(layout) },
+        }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        unsafe { MiMalloc.realloc(block, layout, size) }
+    }
 }
 
 /// Shortens the purge delay for a small limit, unless `MIMALLOC_PURGE_DELAY` sets it. Call it before starting threads.
@@ -36,6 +69,17 @@ pub fn fit_to_limit(limit_bytes: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[global_allocator]
+    static ALLOCATOR: Allocator = Allocator;
+
+    #[test]
+    fn blocks_of_every_size_are_aligned() {
+        let blocks = Vec::from_iter((1..1000).map(|len| (vec![1u64; len], vec![1u128; len])));
+        for (words, wide) in &blocks {
+            assert!(words.as_ptr().is_aligned() && wide.as_ptr().is_aligned());
+        }
+    }
 
     /// The default also shows that a new mimalloc has not renumbered its options.
     #[test]

@@ -47,7 +47,7 @@ use output::{Output, Reporting};
 
 /// Brokers allocate like `weir-server` does, since they are started from this program.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
