@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -9,7 +10,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::OptionFuture;
 use parking_lot::Mutex;
 use storage::wal::{self, Log};
-use tokio::sync::{Notify, mpsc, oneshot};
+use task_cpu::when_woken;
+use tokio::sync::{Notify, oneshot};
 
 use crate::checkpoint::{Captured, Checkpointer};
 use crate::codec::{Malformed, expect_end, put_varint, take_u8, take_varint};
@@ -33,7 +35,6 @@ const TERM: u64 = 1;
 
 /// A request to the apply task for a captured checkpoint and its index.
 type CaptureRequest = oneshot::Sender<(u64, Result<Captured, MachineError>)>;
-type CheckpointRequests = mpsc::Receiver<CaptureRequest>;
 
 /// Log and machine of one group.
 pub(crate) struct Local {
@@ -45,7 +46,7 @@ pub(crate) struct Local {
     durable: Arc<Durable>,
     applied: AtomicU64,
     checkpointer: Checkpointer,
-    captures: mpsc::Sender<CaptureRequest>,
+    capture: Mutex<Option<CaptureRequest>>,
     stop: Stop,
     stopped: Stop,
 }
@@ -76,7 +77,6 @@ impl Local {
         let log = options.wal.log(group);
         Kind::Local.claim(group, &log)?;
         let next = apply_all(group, &log, &*machine).await? + 1;
-        let (captures, requests) = mpsc::channel(1);
         let limits = &options.limits;
         let local = Arc::new(Self {
             group,
@@ -94,12 +94,12 @@ impl Local {
             }),
             applied: AtomicU64::new(next - 1),
             checkpointer: Checkpointer::new(&machine, options.blocking, stop.clone()),
-            captures,
+            capture: Mutex::default(),
             stop,
             stopped: Stop::new(group),
         });
         machine.role(Role::Leader { term: TERM });
-        task_cpu::spawn("applier", local.clone().run(machine, requests));
+        task_cpu::spawn("applier", local.clone().run(machine));
         Ok(local)
     }
 
@@ -138,29 +138,28 @@ impl Local {
         Ok(queue.commands.len() == 1)
     }
 
-    async fn run(self: Arc<Self>, machine: Arc<dyn Machine>, requests: CheckpointRequests) {
+    async fn run(self: Arc<Self>, machine: Arc<dyn Machine>) {
         let _end = End(&self);
-        self.stop
-            .contain_task(self.serve(&machine, requests))
-            .await
-            .ok();
+        self.stop.contain_task(self.serve(&machine)).await.ok();
         let step_down = || machine.role(Role::Follower { leader: None });
         self.stop.contain(step_down).ok();
     }
 
     /// Applies commands and captures checkpoints until the group stops.
-    async fn serve(&self, machine: &Arc<dyn Machine>, mut requests: CheckpointRequests) {
+    async fn serve(&self, machine: &Arc<dyn Machine>) {
         let mut batch = Vec::new();
+        let mut stopped = pin!(when_woken(self.stop.stopped()));
         loop {
             tokio::select! {
                 biased;
-                Some(answer) = requests.recv() => {
-                    let applied = self.applied_index();
-                    let captured = self.checkpointer.capture(encode_seal(applied)).await;
-                    let _ = answer.send((applied, captured));
-                }
                 () = self.durable.wake.notified() => {}
-                () = self.stop.stopped() => break,
+                () = &mut stopped => break,
+            }
+            let request = self.capture.lock().take();
+            if let Some(response) = request {
+                let applied = self.applied_index();
+                let captured = self.checkpointer.capture(encode_seal(applied)).await;
+                let _ = response.send((applied, captured));
             }
             loop {
                 match self.apply_some(&**machine, &mut batch).await {
@@ -227,11 +226,13 @@ impl Local {
             return Ok(());
         }
         let (request, answer) = oneshot::channel();
-        self.captures
-            .send(request)
-            .await
-            .map_err(|_| ChangeError::Closed)?;
-        let (index, captured) = answer.await.map_err(|_| ChangeError::Closed)?;
+        *self.capture.lock() = Some(request);
+        self.durable.wake.notify_one();
+        let (index, captured) = tokio::select! {
+            biased;
+            Ok(captured) = answer => captured,
+            () = self.stopped.stopped() => return Err(ChangeError::Closed),
+        };
         let written = self.checkpointer.write(captured.map_err(failed)?);
         // A purge after the group was removed would create its log again.
         let _files = written.await.map_err(failed)?;

@@ -3,6 +3,8 @@
 //! A task cannot use more than one core, so the busiest task's share of a broker's CPU time bounds the cores that the
 //! broker can use. Threads do not show that share, because tasks move between them.
 
+mod when_woken;
+
 use std::pin::Pin;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -11,6 +13,7 @@ use std::time::Duration;
 
 use cpu_time::ThreadTime;
 use tokio::task::JoinHandle;
+pub use when_woken::when_woken;
 
 /// Reading a thread's CPU clock is a system call, so a task times one poll for about this much work.
 const SAMPLE_INTERVAL_NS: u64 = 2_000_000;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use cluster::meta_group::MetaGroup;
 use consensus::{Group, Role};
 use federation::transfer;
+use futures::FutureExt;
 use futures::future::OptionFuture;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
 use replicas::leader::{Leader, Leadership, LocalStream};
 use replicas::meta::MetaState;
 use replicas::replica::Replica;
+use task_cpu::when_woken;
 
 use super::{convergence, dead_letters};
 use crate::api::backup::restore;
@@ -31,7 +31,7 @@ pub(crate) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
             tokio::select! {
                 biased;
                 () = task => {}
-                () = wake_on_changes(&replica) => {}
+                () = when_woken(wake_on_changes(&replica)) => {}
             }
         };
         replica.activity.track(watched).await;
@@ -44,9 +44,7 @@ async fn wake_on_changes(replica: &Replica) {
     // The sender lives as long as the replica.
     let assignments = async { while assignments.changed().await.is_ok() {} };
     let group = OptionFuture::from(replica.group().map(Group::watch));
-    // Unlike `join`, `FuturesUnordered` polls a watcher only when that watcher has woken the task.
-    let mut watchers = FuturesUnordered::from_iter([assignments.boxed(), group.map(drop).boxed()]);
-    while watchers.next().await.is_some() {}
+    futures::future::join(assignments.boxed(), group.boxed()).await;
 }
 
 /// Runs until the replica ends. A panic stops its group, which would otherwise keep a leader that serves no client.
@@ -88,13 +86,19 @@ async fn lead(
     drop(restored);
     api.infos.announce(&api.accounts, local);
     let leadership = leader.leadership().clone();
+    let rare_work = async {
+        tokio::select! {
+            biased;
+            () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
+            () = follow_origin(&api.cluster.meta, &local.replica, &leadership) => false,
+            is_due = transfer::until_suspended(&api.federation, local) => is_due,
+        }
+    };
     tokio::select! {
         biased;
         () = leader.run() => false,
-        () = api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count) => false,
-        () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
-        () = follow_origin(&api.cluster.meta, &local.replica, &leadership) => false,
-        is_due = transfer::until_suspended(&api.federation, local) => is_due,
+        () = when_woken(api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count)) => false,
+        is_due = when_woken(rare_work) => is_due,
     }
 }
 
@@ -138,11 +142,11 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
         };
         tokio::select! {
             biased;
-            () = local.replica.ended() => {}
+            () = when_woken(local.replica.ended()) => {}
             // The sender lives as long as the replica.
-            _ = roles.changed() => {}
+            _ = when_woken(roles.changed()) => {}
             () = work => {}
-            () = async { Box::pin(converge(&api, &local)).await }, if leads => {}
+            () = when_woken(async { Box::pin(converge(&api, &local)).await }), if leads => {}
         }
         if let Some(leader) = leader {
             routes.step_down(leader, reason(&api.cluster.meta, &local.replica));
