@@ -47,6 +47,7 @@ pub use stream::LocalStream;
 use subscriptions::Subscriptions;
 pub use subscriptions::{DIRECT_GROUP, Requests, ack_subjects};
 use tokio::sync::watch;
+use tokio::time::Instant;
 pub use updates::Update;
 
 use crate::bus::Outgoing;
@@ -59,6 +60,8 @@ const MAX_BATCHES_PER_ROUND: usize = 16;
 /// Bounds on how long a leader with consumers or deadlines sleeps. The time doubles while nothing wakes the leader.
 const RECHECK_MIN: Duration = Duration::from_millis(500);
 const RECHECK_MAX: Duration = Duration::from_secs(60);
+/// A deadline converts to a slightly different instant each time. Smaller differences than this do not move the timer.
+const TIMER_TOLERANCE: Duration = Duration::from_micros(200);
 /// The longest time that a client which changed a stream waits for the leader to adopt the change.
 const MAX_FOLLOWING: Duration = Duration::from_secs(1);
 
@@ -312,6 +315,7 @@ async fn lead(
 ) {
     greet_batches(replica);
     let (mut followed, mut recheck, mut intake) = (0, RECHECK_MIN, Intake::new());
+    let mut timer = std::pin::pin!(tokio::time::sleep(RECHECK_MIN));
     loop {
         let woken = leadership.inbox.wake.notified();
         let applied = replica.log.applied.notified();
@@ -343,10 +347,20 @@ async fn lead(
                 () = tokio::time::sleep_until(next_turn) => {}
             }
         } else {
-            let outbox_ns = outbox.next_deadline(replica);
-            recheck = match sleep(replica, leadership, outbox_ns, recheck, woken).await {
-                true => RECHECK_MIN,
-                false => RECHECK_MAX.min(2 * recheck),
+            let Some(wait) = time_to_deadline(replica, leadership, outbox) else {
+                woken.await;
+                recheck = RECHECK_MIN;
+                continue;
+            };
+            // Setting a timer takes a lock that all workers share, so one that expires too early is left running.
+            let due = Instant::now() + wait.clamp(Duration::from_millis(1), recheck);
+            if timer.is_elapsed() || due + TIMER_TOLERANCE < timer.deadline() {
+                timer.as_mut().reset(due);
+            }
+            recheck = tokio::select! {
+                biased;
+                () = woken => RECHECK_MIN,
+                () = &mut timer => RECHECK_MAX.min(2 * recheck),
             };
         }
     }
@@ -458,27 +472,15 @@ fn copy(replica: &Replica, leadership: &Arc<Leadership>) {
     copying.run(replica, leadership);
 }
 
-/// Returns whether the leader was woken.
-async fn sleep(
+fn time_to_deadline(
     replica: &Replica,
     leadership: &Leadership,
-    outbox_ns: Option<i64>,
-    recheck: Duration,
-    woken: tokio::sync::futures::Notified<'_>,
-) -> bool {
+    outbox: &Outbox,
+) -> Option<Duration> {
     let consumers_ns = leadership.with_consumers(replica, |consumers| consumers.next_deadline());
     let copying_ns = leadership.copying.lock().next_deadline();
-
-    let deadlines = [consumers_ns, copying_ns, outbox_ns];
-    match deadlines.into_iter().flatten().min() {
-        Some(due_ns) => {
-            let wait = u64::try_from(due_ns.saturating_sub(replica.now_ns())).unwrap_or(0);
-            let wait = Duration::from_nanos(wait).clamp(Duration::from_millis(1), recheck);
-            tokio::time::timeout(wait, woken).await.is_ok()
-        }
-        None => {
-            woken.await;
-            true
-        }
-    }
+    let deadlines = [consumers_ns, copying_ns, outbox.next_deadline()];
+    let due_ns = deadlines.into_iter().flatten().min()?;
+    let wait_ns = u64::try_from(due_ns.saturating_sub(replica.now_ns())).unwrap_or(0);
+    Some(Duration::from_nanos(wait_ns))
 }

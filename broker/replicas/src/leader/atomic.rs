@@ -133,11 +133,10 @@ impl AtomicBatches {
 
     /// Abandons the batches that have timed out.
     pub fn expire(&mut self, replica: &Replica) {
-        let now_ns = replica.now_ns();
-        if self.next_deadline().is_none_or(|due_ns| due_ns > now_ns) {
+        if (self.next_deadline()).is_none_or(|due_ns| due_ns > replica.now_ns()) {
             return;
         }
-        let abandoned = self.staging.expire(now_ns);
+        let abandoned = self.staging.expire(replica.now_ns());
         self.report();
         for batch in abandoned {
             self.refuse_followers(

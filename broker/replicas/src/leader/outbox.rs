@@ -39,6 +39,8 @@ pub struct Outbox {
     was_single: bool,
     /// No tick is proposed before this time.
     next_tick_ns: i64,
+    /// When the next tick is due, as of the last round.
+    tick_due_ns: Option<i64>,
     pub progress: Collected,
     waiting: VecDeque<(Vec<ConsumerProgress>, Vec<Outgoing>)>,
 }
@@ -164,6 +166,7 @@ impl Outbox {
             publishes: VecDeque::new(),
             was_single: false,
             next_tick_ns: 0,
+            tick_due_ns: None,
             progress: Collected::default(),
             waiting: VecDeque::new(),
         }
@@ -178,33 +181,22 @@ impl Outbox {
     }
 
     /// The next time at which a batch times out or a tick is due.
-    pub fn next_deadline(&self, replica: &Replica) -> Option<i64> {
-        self.atomic
-            .next_deadline()
-            .into_iter()
-            .chain(self.tick_due_ns(replica))
-            .min()
-    }
-
-    fn tick_due_ns(&self, replica: &Replica) -> Option<i64> {
-        Some(
-            replica
-                .query(|machine| machine.next_expiry_ns())?
-                .max(self.next_tick_ns),
-        )
+    pub fn next_deadline(&self) -> Option<i64> {
+        let batch_ns = self.atomic.next_deadline();
+        batch_ns.into_iter().chain(self.tick_due_ns).min()
     }
 
     /// Triggers expiry if any is due.
     pub fn tick_if_due(&mut self, replica: &Replica) {
-        let now_ns = replica.now_ns();
-        if now_ns >= self.next_tick_ns
-            && self
-                .tick_due_ns(replica)
-                .is_some_and(|due_ns| due_ns <= now_ns)
-        {
-            self.next_tick_ns = now_ns + TICK_INTERVAL_NS;
-            replica.propose(Action::Tick, None).ok();
-        }
+        let expiry_ns = replica.query(|machine| machine.next_expiry_ns());
+        self.tick_due_ns = expiry_ns.map(|expiry_ns| {
+            let now_ns = replica.now_ns();
+            if now_ns >= expiry_ns.max(self.next_tick_ns) {
+                self.next_tick_ns = now_ns + TICK_INTERVAL_NS;
+                replica.propose(Action::Tick, None).ok();
+            }
+            expiry_ns.max(self.next_tick_ns)
+        });
     }
 
     /// Proposes the queued commands, oldest first, until the log is busy.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jetstream::{ApiError, Effect};
+use jetstream::{ApiError, Effect, StreamMachine};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -19,9 +19,27 @@ pub struct Mailbox {
     /// Consumers whose dead letters are to be copied, and the signal for it.
     pub dead_letters: Mutex<BTreeSet<String>>,
     pub dead_letters_arrived: Notify,
+    /// The stream's next expiry as of the last change, if the leader waited for nothing else then.
+    pub(crate) known_expiry_ns: Mutex<Option<Option<i64>>>,
 }
 
 impl Mailbox {
+    /// Whether the leader has work after these changes. Messages alone matter only to consumers, copying and expiry.
+    pub(super) fn is_affected(&self, machine: &StreamMachine, events: &[ChangeEvent]) -> bool {
+        let config = machine.config();
+        let only_expires = machine.consumers().is_empty()
+            && config.mirror.is_none()
+            && config.sources.is_empty()
+            && events
+                .iter()
+                .all(|it| matches!(it, ChangeEvent::MessagesChanged));
+        let expiry_ns = only_expires
+            .then(|| messages::collect_cold(|| machine.next_expiry_ns()).ok())
+            .flatten();
+        std::mem::replace(&mut *self.known_expiry_ns.lock(), expiry_ns) != expiry_ns
+            || expiry_ns.is_none()
+    }
+
     pub fn post(&self, event: ChangeEvent) {
         self.events.lock().push(event);
         self.wake.notify_one();

@@ -1,5 +1,7 @@
 //! Turns the effects of applied commands into responses for clients, events for the leader's task, and budget updates.
 
+use std::sync::Arc;
+
 use jetstream::command::Action;
 use jetstream::stream::{Answer, ApplyError, BatchReply};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
@@ -8,7 +10,7 @@ use tokio::sync::oneshot;
 use super::Replica;
 use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
 use super::batch::Unanswered;
-use super::events::ChangeEvent;
+use super::events::{ChangeEvent, Mailbox};
 use super::owner::{Failure, Observer};
 use super::proposals::{Decision, Waiter};
 use crate::bus::Outgoing;
@@ -51,6 +53,8 @@ pub(super) struct Outcome<'a> {
     republished: Vec<Outgoing>,
     unanswered: Vec<Unanswered>,
     events: Vec<ChangeEvent>,
+    /// The leader's mailbox, if the events concern it.
+    mailbox: Option<Arc<Mailbox>>,
     purges: Vec<(String, u64)>,
     /// Fast batches that were refused because too many are open.
     refused_batches: usize,
@@ -139,10 +143,12 @@ impl Observer for Outcome<'_> {
         self.has_backlog = machine.store().backlog().is_some();
         let now = replica.env.clock.read();
         replica.role.clock.lock().applied(machine.timeline(), now);
-        if !self.purges.is_empty()
+        if !self.events.is_empty()
             && let Some(mailbox) = replica.role.mailbox()
+            && mailbox.is_affected(machine, &self.events)
         {
             mailbox.purges.lock().append(&mut self.purges);
+            self.mailbox = Some(mailbox);
         }
         if after.steps != before.steps
             || after.bytes / MEMORY_REPORT_BYTES > before.bytes / MEMORY_REPORT_BYTES
@@ -169,6 +175,7 @@ impl Outcome<'_> {
             republished: Vec::new(),
             unanswered: Vec::new(),
             events: Vec::new(),
+            mailbox: None,
             purges: Vec::new(),
             refused_batches: 0,
             refused_as_full: 0,
@@ -184,17 +191,15 @@ impl Outcome<'_> {
     pub(super) fn deliver(mut self) {
         let replica = self.replica;
         // Queue the events before the responses are sent, because a client may query the consumers right after its response.
-        let mailbox = replica.role.mailbox().filter(|_| !self.events.is_empty());
-        if let Some(mailbox) = &mailbox {
+        if let Some(mailbox) = &self.mailbox {
             mailbox.events.lock().append(&mut self.events);
         }
         // Send republished messages before the responses, because a client may expect them right after its response.
-        self.republished.append(&mut self.messages);
         if !self.republished.is_empty() {
-            replica
-                .env
-                .bus
-                .publish(&replica.account(), &self.republished);
+            self.messages.splice(..0, self.republished);
+        }
+        if !self.messages.is_empty() {
+            (replica.env.bus).publish(replica.memory_share().account(), &self.messages);
         }
         drop(self.unanswered);
         if self.refused_batches > 0 {
@@ -207,7 +212,7 @@ impl Outcome<'_> {
                 .memory_share()
                 .refuse(budget::Reason::StreamFull, self.refused_as_full);
         }
-        if let Some(mailbox) = mailbox {
+        if let Some(mailbox) = self.mailbox {
             mailbox.wake.notify_one();
         }
         for (requester, answer) in self.answers {

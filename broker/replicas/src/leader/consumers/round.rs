@@ -69,6 +69,10 @@ impl Consumers {
         if self.is_suspended() {
             return Rest::Suspended;
         }
+        if self.all.is_empty() {
+            self.finish_loads();
+            return Rest::Nothing;
+        }
         let now_ns = replica.now_ns();
         self.check_time(replica, now_ns);
         self.finish_loads();
