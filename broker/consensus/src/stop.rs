@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::FutureExt;
+use task_cpu::chain;
 use tokio::sync::watch;
 
 use crate::{GroupId, Machine, MachineError};
@@ -86,6 +87,7 @@ impl Stop {
         machine: &dyn Machine,
         commands: &mut Vec<(u64, Bytes)>,
     ) -> Result<(), MachineError> {
+        chain::before_work(commands.iter().map(|(_, command)| command.len()).sum());
         let Some(pending) = self.guard(|| machine.apply_batch(commands))? else {
             return Ok(());
         };
@@ -103,7 +105,7 @@ impl Stop {
     /// Spawns a task of the group. A panic fails the group.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let (stop, task) = (self.clone(), Box::pin(task));
-        task_cpu::spawn("raft", async move { stop.contain_task(task).await.ok() });
+        task_cpu::spawn_chained("raft", async move { stop.contain_task(task).await.ok() });
     }
 
     fn panicked(&self, panic: &(dyn Any + Send)) -> MachineError {

@@ -155,16 +155,16 @@ impl Peers {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
         let call = self
             .link(to, traffic)
-            .request(flow, id, channel as u8, request);
+            .request(flow, id, channel as u8, request, timeout);
         Box::pin(async move {
-            match tokio::time::timeout(timeout, call).await {
-                Ok(Ok(response)) => Ok(response),
-                Ok(Err(RequestError::Rejected(reason))) => {
+            match call.await {
+                Ok(response) => Ok(response),
+                Err(RequestError::Rejected(reason)) => {
                     tracing::warn!(peer = %to, ?reason, "peer rejected a request");
                     Err(TransportError::Rejected { to, reason })
                 }
-                Ok(Err(RequestError::Closed(reason))) => Err(TransportError::Lost { to, reason }),
-                Err(_) => Err(TransportError::Timeout {
+                Err(RequestError::Closed(reason)) => Err(TransportError::Lost { to, reason }),
+                Err(RequestError::Timeout) => Err(TransportError::Timeout {
                     to,
                     timeout_ms: timeout.as_millis() as u64,
                 }),
@@ -220,7 +220,7 @@ impl Peers {
         let link = Arc::new(Link::new(queue_bytes_max, self.shared.keepalive_timeout));
         links.insert((to, traffic), link.clone());
         let connection = link.clone().dial(self.shared.dialer.dial(to));
-        task_cpu::spawn("peer", async move {
+        task_cpu::spawn_chained("peer", async move {
             if let reason @ CloseReason::IdleTimeout(_) = connection.await {
                 tracing::warn!(peer = %to, ?traffic, "outbound peer connection closed: {reason}");
             }

@@ -7,7 +7,7 @@
 //! [`Link::dial`] and [`Link::accept`] are the only ways to drive a connection, and both run the
 //! [`keepalive`].
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use engine::peer::frame::{self, Kind};
 use parking_lot::Mutex;
+use task_cpu::{chain, when_woken};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinSet;
@@ -28,19 +29,23 @@ const READ_BYTES: usize = 64 * 1024;
 const READ_SPARE_BYTES_MIN: usize = 16 * 1024;
 /// A longer body is not copied into the shared buffer.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
+/// A larger buffer for small frames is freed after its write.
+const KEPT_BYTES_MAX: usize = 4 * SMALL_BYTES_MAX;
 /// Maximum number of requests handled concurrently per connection.
 const CONCURRENT_REQUESTS_MAX: usize = 4096;
 /// Keepalives have their own flow, so that no backlog delays them.
 const KEEPALIVE_FLOW: u64 = u64::MAX;
 /// A dial, with its handshakes, may take this many keepalive timeouts.
 const DIAL_TIMEOUTS: u32 = 2;
+/// A timeout of at least this length needs no timer of its own, because it may be a keepalive interval late.
+const COARSE_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 pub(super) struct Link {
     outbox: Mutex<Outbox>,
     bytes_max: usize,
     wake: Notify,
     closed: Notify,
-    pending: Mutex<HashMap<u64, PendingRequest>>,
+    pending: Mutex<BTreeMap<u64, PendingRequest>>,
     /// How long the peer may be silent.
     timeout: Duration,
     /// Bytes arrived since the last check.
@@ -53,6 +58,8 @@ pub(super) struct Link {
 /// A request that awaits its response.
 struct PendingRequest {
     bytes: usize,
+    /// Counted down at each keepalive.
+    time_left: Duration,
     response: oneshot::Sender<Result<Bytes, RequestError>>,
 }
 
@@ -71,6 +78,7 @@ pub(super) enum CloseReason {
 pub(super) enum RequestError {
     Closed(String),
     Rejected(String),
+    Timeout,
 }
 
 #[derive(Default)]
@@ -155,10 +163,12 @@ impl Link {
         id: u64,
         channel: u8,
         body: Bytes,
+        timeout: Duration,
     ) -> impl Future<Output = Result<Bytes, RequestError>> {
         let (sender, response) = oneshot::channel();
         let pending = PendingRequest {
             bytes: body.len(),
+            time_left: timeout,
             response: sender,
         };
         self.pending.lock().insert(id, pending);
@@ -175,9 +185,23 @@ impl Link {
         async move {
             let _guard = guard;
             queued?;
-            response
-                .await
-                .map_err(|_| RequestError::Closed("connection closed".into()))?
+            let response = match timeout < COARSE_TIMEOUT_MIN {
+                true => tokio::time::timeout(timeout, response).await,
+                false => Ok(response.await),
+            };
+            let response = response.map_err(|_| RequestError::Timeout)?;
+            response.map_err(|_| RequestError::Closed("connection closed".into()))?
+        }
+    }
+
+    /// Fails the requests whose time had run out at the previous keepalive.
+    fn expire_requests(&self) {
+        let has_expired = |_: &u64, it: &mut PendingRequest| {
+            let rest = it.time_left.saturating_sub(keepalive::INTERVAL);
+            std::mem::replace(&mut it.time_left, rest).is_zero()
+        };
+        for (_, expired) in self.pending.lock().extract_if(.., has_expired) {
+            expired.response.send(Err(RequestError::Timeout)).ok();
         }
     }
 
@@ -225,7 +249,7 @@ impl Link {
             ..Outbox::default()
         };
         self.closed.notify_one();
-        for (_, pending) in self.pending.lock().drain() {
+        for (_, pending) in std::mem::take(&mut *self.pending.lock()) {
             pending
                 .response
                 .send(Err(RequestError::Closed(reason.to_owned())))
@@ -243,15 +267,15 @@ impl Link {
             let (reader, writer) = tokio::io::split(dialed.map_err(io::Error::from)??);
             let frames = async {
                 tokio::select! {
-                    result = self.read_responses(reader) => result,
-                    result = self.clone().write_frames(writer) => result,
+                    result = when_woken(self.read_responses(reader)) => result,
+                    result = when_woken(self.clone().write_frames(writer)) => result,
                 }
             };
             self.with_keepalive(Side::Dialing, frames).await
         };
         tokio::select! {
             result = exchange => self.end(result),
-            () = self.closed.notified() => CloseReason::Closed,
+            () = when_woken(self.closed.notified()) => CloseReason::Closed,
         }
     }
 
@@ -265,11 +289,12 @@ impl Link {
         let (reader, writer) = tokio::io::split(stream);
         // A separate task, so that responses are written while requests keep arriving.
         let mut writing = JoinSet::new();
-        writing.spawn(task_cpu::measure("peer", self.clone().write_frames(writer)));
+        let write = task_cpu::measure("peer", self.clone().write_frames(writer));
+        writing.spawn(chain::chained(write));
         let frames = async {
             tokio::select! {
                 result = self.read_requests(reader, handle) => result,
-                Some(result) = writing.join_next() => result?,
+                Some(result) = when_woken(writing.join_next()) => result?,
             }
         };
         self.end(self.with_keepalive(Side::Accepting, frames).await)
@@ -292,6 +317,7 @@ impl Link {
             loop {
                 self.send_keepalive(side);
                 tokio::time::sleep(keepalive::INTERVAL).await;
+                self.expire_requests();
                 if let Some(idle) = timer.check(self.take_activity(), || self.largest_request()) {
                     return CloseReason::IdleTimeout(idle);
                 }
@@ -299,7 +325,7 @@ impl Link {
         };
         tokio::select! {
             biased;
-            reason = dead => Err(reason),
+            reason = when_woken(dead) => Err(reason),
             result = frames => Ok(result?),
         }
     }
@@ -334,15 +360,22 @@ impl Link {
     }
 
     async fn write_frames<W: AsyncWrite + Unpin>(self: Arc<Self>, mut writer: W) -> io::Result<()> {
+        let mut small = BytesMut::new();
         loop {
-            let (small, large) = {
+            small.clear();
+            if small.capacity() > KEPT_BYTES_MAX {
+                small = BytesMut::new();
+            }
+            let large = {
                 let mut outbox = self.outbox.lock();
-                (outbox.small.split(), outbox.next_large())
+                std::mem::swap(&mut small, &mut outbox.small);
+                outbox.next_large()
             };
             if small.is_empty() && large.is_none() {
                 self.wake.notified().await;
                 continue;
             }
+            chain::before_work(small.len() + large.as_ref().map_or(0, |it| it.body.len()));
             writer.write_all(&small).await?;
             if let Some(frame) = large.filter(|frame| {
                 frame.kind != Kind::Request || self.pending.lock().contains_key(&frame.id)
@@ -416,13 +449,23 @@ impl Link {
             self.is_throttled.store(false, Ordering::Relaxed);
             // Dispatched here to preserve request order; only the response is awaited in another
             // task.
+            let (is_raft, bytes) = (
+                body.first() == Some(&(Channel::Consensus as u8)),
+                body.len(),
+            );
             let Some(response) = handle(body) else { break };
             let link = self.clone();
-            tokio::spawn(async move {
+            let respond = async move {
                 let (kind, body) = response.await;
                 link.respond(kind, id, body);
                 drop(slot);
-            });
+            };
+            // Other requests do their work in that task, and may take long.
+            match is_raft {
+                true => chain::detach(respond),
+                false => drop(tokio::spawn(respond)),
+            }
+            chain::before_work(bytes);
         }
         Ok(())
     }

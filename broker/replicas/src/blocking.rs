@@ -5,6 +5,7 @@ pub mod parallel;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+pub use task_cpu::chain::block_in_place as hand_off;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// How long a worker waits for a lock before it hands its other tasks to another thread.
@@ -26,14 +27,6 @@ pub fn run<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 pub async fn off_worker<T>(work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     std::future::poll_fn(|context| run(true, || work.as_mut().poll(context))).await
-}
-
-/// Runs `work` on this thread, while another takes over its tasks if it is a runtime worker.
-pub fn hand_off(work: &mut dyn FnMut()) {
-    match has_threads() {
-        true => tokio::task::block_in_place(work),
-        false => work(),
-    }
 }
 
 /// Runs `work` on a blocking thread.

@@ -349,7 +349,10 @@ impl PeerServices {
             .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
                 if let Some(from) = Hello::decode(&hello.hello) {
                     let stream: Box<dyn PeerStream> = Box::new(stream);
-                    task_cpu::spawn("peer", peers::serve(from, stream, service.clone(), max_rtt));
+                    task_cpu::spawn_chained(
+                        "peer",
+                        peers::serve(from, stream, service.clone(), max_rtt),
+                    );
                 }
             }));
         hub.routes.set_info_extra(links.hello());

@@ -1,8 +1,9 @@
-//! The CPU time of long-lived tasks, by kind.
+//! Spawns long-lived tasks, measures their CPU time by kind, and saves them polls and thread switches.
 //!
 //! A task cannot use more than one core, so the busiest task's share of a broker's CPU time bounds the cores that the
 //! broker can use. Threads do not show that share, because tasks move between them.
 
+pub mod chain;
 mod when_woken;
 
 use std::pin::Pin;
@@ -26,6 +27,14 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     tokio::spawn(measure(kind, task))
+}
+
+/// Spawns a measured task that runs in a [`chain`] with the tasks that wake it.
+pub fn spawn_chained<F>(kind: &'static str, task: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    tokio::spawn(chain::chained(measure(kind, task)))
 }
 
 /// Measures a future that the caller spawns as a task of its own.

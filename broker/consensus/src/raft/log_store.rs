@@ -14,6 +14,7 @@ use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
 use storage::wal::{self, Log};
+use task_cpu::chain;
 use tokio::sync::oneshot;
 
 use super::invariants::{Invariants, Step};
@@ -46,12 +47,17 @@ const ROOM_RETRY: Duration = Duration::from_millis(50);
 /// The retry delay while the WAL writer is behind.
 const BUSY_RETRY: Duration = Duration::from_millis(2);
 
+/// Entries up to this size that come one at a time are assumed to have a client that waits for each.
+const SINGLE_ENTRY_BYTES_MAX: usize = 4096;
+
 /// The log of one group.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Log,
     invariants: Invariants,
     append_bytes_max: u64,
+    /// Whether the last append was one small entry.
+    was_single: bool,
 }
 
 impl LogStore {
@@ -65,6 +71,7 @@ impl LogStore {
             log,
             invariants,
             append_bytes_max,
+            was_single: false,
         };
         if let Some(purged) = store.purged()?
             && store.log.first_index() <= purged.index
@@ -151,6 +158,12 @@ impl LogStore {
             }
         }
         Ok(entries)
+    }
+
+    /// The log, for a change that this thread may write at once. That blocks if the disk hangs.
+    fn log_for_write(&self) -> &Log {
+        chain::release();
+        &self.log
     }
 
     /// Tries again while there is no room, until the group stops.
@@ -262,9 +275,10 @@ impl RaftLogStorage<Types> for LogStore {
         let mut durable = None;
         self.with_room(|| {
             let (done, wait) = oneshot::channel();
-            self.log.set_state(key::VOTE, vote.clone(), move |result| {
-                let _ = done.send(result);
-            })?;
+            self.log_for_write()
+                .set_state(key::VOTE, vote.clone(), move |result| {
+                    let _ = done.send(result);
+                })?;
             durable = Some(wait);
             Ok(())
         })
@@ -311,15 +325,24 @@ impl RaftLogStorage<Types> for LogStore {
         };
         // The WAL drops the callback of a rejected append, so keep it here until an append succeeds.
         let callback = Arc::new(Mutex::new(Some(callback)));
+        let bytes = records.iter().map(Bytes::len).sum();
+        chain::before_work(bytes);
         self.with_room(|| {
             let callback = callback.clone();
-            self.log.append(first, records.clone(), move |result| {
+            self.log.append_lazy(first, records.clone(), move |result| {
                 if let Some(callback) = callback.lock().take() {
                     callback.io_completed(result.map_err(to_io));
                 }
             })
         })
-        .await
+        .await?;
+        // A leader sends the entries first, so that its followers write them at the same time.
+        let is_single = records.len() == 1 && bytes <= SINGLE_ENTRY_BYTES_MAX;
+        let rests = std::mem::replace(&mut self.was_single, is_single) && is_single;
+        let log = self.log.clone();
+        chain::defer(move || log.write(rests));
+        chain::before_work(bytes);
+        Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
@@ -330,7 +353,7 @@ impl RaftLogStorage<Types> for LogStore {
             return Ok(());
         }
         self.invariants.check(Step::Truncate { from })?;
-        self.with_room(|| self.log.truncate_from(from, |_| {}))
+        self.with_room(|| self.log_for_write().truncate_from(from, |_| {}))
             .await
     }
 
@@ -339,7 +362,8 @@ impl RaftLogStorage<Types> for LogStore {
         let purged = encode_log_id_option(Some(&upto));
         self.with_room(|| self.log.set_state_lazy(key::PURGED, purged.clone()))
             .await?;
-        self.with_room(|| self.log.purge_to(upto.index)).await
+        self.with_room(|| self.log_for_write().purge_to(upto.index))
+            .await
     }
 }
 

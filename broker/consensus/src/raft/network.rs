@@ -6,8 +6,11 @@ mod reversions;
 mod snapshot;
 mod unanswered;
 
+use std::collections::VecDeque;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -214,24 +217,23 @@ impl RaftNetworkV2<Types> for Peer {
         let coalesces = self.network.coalesces_commits;
         let is_notice =
             move |rpc: &AppendEntriesRequest<Types>| coalesces && rpc.entries.is_empty();
-        let answers = commits::coalesce(input, is_notice)
-            .map(move |rpc| {
-                let (prev, last) = range(&rpc);
-                let unanswered = &this.network.unanswered;
-                let last_index = rpc.entries.last().map(|entry| entry.log_id.index);
-                if let Some(index) = last_index {
-                    unanswered.sent(this.to, index);
+        let sent = commits::coalesce(input, is_notice).map(move |rpc| {
+            let (prev, last) = range(&rpc);
+            let unanswered = &this.network.unanswered;
+            let last_index = rpc.entries.last().map(|entry| entry.log_id.index);
+            if let Some(index) = last_index {
+                unanswered.sent(this.to, index);
+            }
+            let answer = this.append(rpc);
+            async move {
+                let answer = answer.await?;
+                if let Some(index) = last_index.filter(|_| answer == AppendResponse::Success) {
+                    unanswered.acknowledged(this.to, index);
                 }
-                let answer = this.append(rpc);
-                async move {
-                    let answer = answer.await?;
-                    if let Some(index) = last_index.filter(|_| answer == AppendResponse::Success) {
-                        unanswered.acknowledged(this.to, index);
-                    }
-                    Ok::<_, RPCError<Types>>((answer, prev, last))
-                }
-            })
-            .buffered(window);
+                Ok::<_, RPCError<Types>>((answer, prev, last))
+            }
+        });
+        let answers = pipeline(Box::pin(sent), window);
         let results = stream::unfold(Some((Box::pin(answers), None)), |state| async move {
             let (mut answers, acked) = state?;
             let (answer, prev, last) = match answers.next().await? {
@@ -320,6 +322,35 @@ impl RaftNetworkV2<Types> for Peer {
 }
 
 type Results<'s> = openraft::rt::BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>;
+
+/// Keeps up to `window` requests in flight, and yields their responses in order. `StreamExt::buffered` would poll each of
+/// them, and wake its own task after doing so.
+fn pipeline<F: Future>(
+    sent: impl Stream<Item = F> + Unpin,
+    window: usize,
+) -> impl Stream<Item = F::Output> {
+    let (mut sent, mut in_flight) = (sent.fuse(), VecDeque::new());
+    stream::poll_fn(move |context| {
+        // The oldest response comes first, because looking for another request is the larger part of a poll.
+        loop {
+            if let Some(Poll::Ready(response)) = in_flight
+                .front_mut()
+                .map(|it: &mut Pin<Box<F>>| it.as_mut().poll(context))
+            {
+                in_flight.pop_front();
+                return Poll::Ready(Some(response));
+            }
+            if in_flight.len() >= window {
+                return Poll::Pending;
+            }
+            match ready!(sent.poll_next_unpin(context)) {
+                Some(request) => in_flight.push_back(Box::pin(request)),
+                None if in_flight.is_empty() => return Poll::Ready(None),
+                None => return Poll::Pending,
+            }
+        }
+    })
+}
 
 /// The positions before and at the end of a request.
 fn range(rpc: &AppendEntriesRequest<Types>) -> (Option<LogId>, Option<LogId>) {

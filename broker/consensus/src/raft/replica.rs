@@ -206,6 +206,7 @@ impl Replica {
         }
     }
 
+    /// The rare requests are boxed, because this future is copied for every append.
     async fn answer_one(&self, request: Request) -> Bytes {
         let raft = &self.raft;
         let stopped = || refuse(Refused::Stopped);
@@ -218,7 +219,7 @@ impl Replica {
             Request::Vote(rpc) | Request::PreVote(rpc) if rpc.last_log_id < self.former_end => {
                 refuse(Refused::Busy)
             }
-            Request::Vote(rpc) => match self.vote_for(rpc.clone()).await {
+            Request::Vote(rpc) => match Box::pin(self.vote_for(rpc.clone())).await {
                 Ok(response) => {
                     if roles::wins_split_vote(self.options.node, &rpc, &response) {
                         self.split_vote.notify_one();
@@ -229,7 +230,7 @@ impl Replica {
             },
             Request::PreVote(rpc) => {
                 self.show_leadership();
-                match raft.pre_vote(rpc).await {
+                match Box::pin(raft.pre_vote(rpc)).await {
                     Ok(mut response) => {
                         response.vote_granted &= !self.has_idle_leader();
                         vote_answer(&response)
@@ -242,13 +243,13 @@ impl Replica {
                 self.forget_idle_leader();
                 self.follower_lease
                     .release(rpc.from_leader().leader_id.term);
-                match raft.handle_transfer_leader(rpc).await {
+                match Box::pin(raft.handle_transfer_leader(rpc)).await {
                     Ok(_) => transfer_answer(),
                     Err(_) => stopped(),
                 }
             }
             Request::Idle(_) => refuse(Refused::Malformed),
-            Request::ResumePoint => self.resume_point().await,
+            Request::ResumePoint => Box::pin(self.resume_point()).await,
             Request::Snapshot(part)
                 if !self.follower_lease.grant(part.vote.leader_id.term, true) =>
             {
@@ -256,7 +257,7 @@ impl Replica {
             }
             Request::Snapshot(part) => {
                 self.taken.fetch_add(1, Ordering::AcqRel);
-                self.receive(part).await
+                Box::pin(self.receive(part)).await
             }
         }
     }

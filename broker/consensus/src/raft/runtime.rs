@@ -1,4 +1,4 @@
-//! Tokio as openraft's runtime, with the CPU time of its tasks measured, and with channels that suit thousands of groups.
+//! Tokio as openraft's runtime, with its tasks chained and measured, and with channels that suit thousands of groups.
 
 mod mpsc;
 mod watch;
@@ -28,7 +28,7 @@ impl AsyncRuntime for MeasuredTokio {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        task_cpu::spawn("raft", future)
+        task_cpu::spawn_chained("raft", future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

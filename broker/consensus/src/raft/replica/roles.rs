@@ -1,6 +1,7 @@
 //! Elections that do not wait for the timeout, and the reporting of role changes to the machine.
 
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use task_cpu::when_woken;
 
 use super::super::frame::read_vote_answer;
 use super::*;
@@ -328,17 +329,20 @@ impl Replica {
     async fn report_roles(&self) {
         let mut metrics = self.raft.server_metrics();
         let (mut last, mut last_view) = (None, None);
+        // Leaves out the time of the last contact with the leader, which changes with every append.
+        let view_of = |it: &RaftServerMetrics<Types>| {
+            let members = [&it.membership_config, &it.committed_membership_config];
+            (
+                it.vote,
+                it.state,
+                it.current_leader,
+                members.map(|it| *it.log_id()),
+            )
+        };
         loop {
             let (role, view) = {
                 let metrics = metrics.borrow_and_update();
-                // A follower's metrics also change with every append.
-                let members = [
-                    &metrics.membership_config,
-                    &metrics.committed_membership_config,
-                ];
-                let members = members.map(|it| *it.log_id());
-                let view = (metrics.vote, metrics.state, metrics.current_leader, members);
-                (role_of(&metrics), view)
+                (role_of(&metrics), view_of(&metrics))
             };
             if last_view.replace(view) != Some(view) {
                 self.changed.notify_waiters();
@@ -356,12 +360,12 @@ impl Replica {
             }
             tokio::select! {
                 biased;
-                () = self.stop.stopped() => break,
-                () = self.continuity.interrupted.notified() => {
+                () = when_woken(self.stop.stopped()) => break,
+                () = when_woken(self.continuity.interrupted.notified()) => {
                     self.pause().await;
                     last = None;
                 }
-                changed = metrics.changed() => if changed.is_err() { break },
+                changed = metrics.wait_until(|it| view_of(it) != view) => if changed.is_err() { break },
             }
         }
     }
