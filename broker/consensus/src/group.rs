@@ -179,6 +179,13 @@ impl Group {
         }
     }
 
+    /// On the leader: stops [holding back](crate::Machine::follower_lag_max) the commits up to a follower's read index.
+    pub fn announce_commit(&self, index: u64) {
+        if let Driver::Replicated(replica) = &self.driver {
+            replica.announce_commit(index);
+        }
+    }
+
     /// Waits until this replica has applied a read index. False if it stops first.
     pub fn until_applied(&self, index: u64) -> BoxFuture<'_, bool> {
         match &self.driver {

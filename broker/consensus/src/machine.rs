@@ -1,6 +1,7 @@
 //! What a replica does with the commands of its log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -52,9 +53,10 @@ pub trait Machine: Send + Sync + 'static {
         false
     }
 
-    /// Whether followers may apply commands a few milliseconds later, which saves a busy group half of its messages.
-    fn may_lag_on_followers(&self) -> bool {
-        false
+    /// How much later than the leader its followers may apply a command. That saves a busy group half of its messages.
+    /// May be called from any task.
+    fn follower_lag_max(&self, _command: &Bytes) -> Duration {
+        Duration::ZERO
     }
 
     /// Makes everything applied so far durable, atomically together with `seal`.

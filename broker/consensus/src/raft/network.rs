@@ -8,8 +8,8 @@ mod unanswered;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use futures::Stream;
 use futures::stream::{self, StreamExt};
 use openraft::OptionalSend;
+use openraft::async_runtime::WatchSender;
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
@@ -32,13 +33,14 @@ use super::frame::{
 };
 
 use super::lease_claim::LeaseClaim;
+use super::runtime::watch;
 use super::state::{SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
 
 use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
-    Blocking, BoxFuture, GroupId, Lane, Limits, NodeId, Timing, Transport, TransportError,
+    Blocking, BoxFuture, GroupId, Lane, Limits, Machine, NodeId, Timing, Transport, TransportError,
 };
 
 pub(crate) use reversions::Reversions;
@@ -60,8 +62,9 @@ pub(crate) struct Network {
     /// See [`crate::Group::announced_commit`].
     pub announced_commit: Arc<AtomicU64>,
     pub lease_claim: Arc<LeaseClaim>,
-    /// See [`crate::Machine::may_lag_on_followers`].
-    pub coalesces_commits: bool,
+    /// See [`crate::Group::announce_commit`].
+    pub requested_commit: watch::Sender<u64>,
+    pub machine: Weak<dyn Machine>,
     /// Numbers the snapshot transfers of this replica.
     pub transfers: Arc<AtomicU64>,
     /// See [`Limits::snapshot_window`].
@@ -214,10 +217,12 @@ impl RaftNetworkV2<Types> for Peer {
     {
         let window = self.network.limits.append_window.max(1);
         let this = &*self;
-        let coalesces = self.network.coalesces_commits;
-        let is_notice =
-            move |rpc: &AppendEntriesRequest<Types>| coalesces && rpc.entries.is_empty();
-        let sent = commits::coalesce(input, is_notice).map(move |rpc| {
+        let lag_max = move |command: &Bytes| match this.network.machine.upgrade() {
+            Some(machine) => machine.follower_lag_max(command),
+            None => Duration::ZERO,
+        };
+        let requested = self.network.requested_commit.subscribe();
+        let sent = commits::hold_back(input, lag_max, requested).map(move |rpc| {
             let (prev, last) = range(&rpc);
             let unanswered = &this.network.unanswered;
             let last_index = rpc.entries.last().map(|entry| entry.log_id.index);

@@ -66,6 +66,7 @@ pub(crate) struct Replica {
     lease_claim: Arc<LeaseClaim>,
     unanswered: Unanswered,
     announced_commit: Arc<AtomicU64>,
+    requested_commit: super::runtime::watch::Sender<u64>,
     /// The term of the last leadership confirmation by a majority, and when it was requested.
     confirmed: parking_lot::Mutex<Option<(u64, Instant)>>,
     /// The latest term in which this replica, as leader, started a leadership transfer.

@@ -1,7 +1,7 @@
 //! Tokio as openraft's runtime, with its tasks chained and measured, and with channels that suit thousands of groups.
 
 mod mpsc;
-mod watch;
+pub(super) mod watch;
 
 use std::time::Duration;
 

@@ -170,10 +170,6 @@ impl State {
         self.applied.clone()
     }
 
-    pub(super) fn may_lag_on_followers(&self) -> bool {
-        self.machine.may_lag_on_followers()
-    }
-
     pub(super) fn continuity(&self) -> Arc<Continuity> {
         self.continuity.clone()
     }

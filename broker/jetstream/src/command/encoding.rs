@@ -103,6 +103,11 @@ impl Command {
         })
     }
 
+    /// Whether an encoded command has only plain publishes or consumers' progress.
+    pub fn is_traffic(encoded: &[u8]) -> bool {
+        matches!(encoded, [PUBLISH_BATCH | CONSUMER_PROGRESS, ..])
+    }
+
     fn size_hint(&self) -> usize {
         match &self.action {
             Action::PublishBatch(messages) | Action::AtomicBatch { messages, .. } => {

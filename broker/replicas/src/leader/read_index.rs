@@ -70,5 +70,7 @@ pub async fn for_follower(local: &LocalStream) -> Option<u64> {
     }
     // The machine acknowledges a command before the group counts it as applied.
     let applied = local.replica.read(StreamMachine::applied_index);
-    Some(applied.max(group.announced_commit()))
+    let index = applied.max(group.announced_commit());
+    group.announce_commit(index);
+    Some(index)
 }

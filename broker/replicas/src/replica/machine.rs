@@ -6,6 +6,7 @@ mod tests;
 
 use std::iter::Peekable;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{
@@ -24,6 +25,11 @@ use super::reads::Preload;
 use super::{Replica, snapshot};
 use crate::blocking;
 use crate::level::Level;
+
+/// How late followers may apply a command whose effect clients see only through the leader or its read index.
+const HIDDEN_LAG_MAX: Duration = Duration::from_millis(100);
+/// The same for other commands.
+const VISIBLE_LAG_MAX: Duration = Duration::from_millis(2);
 
 impl Machine for Replica {
     fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<PendingApply> {
@@ -91,9 +97,11 @@ impl Machine for Replica {
         Command::decode(command.clone()).is_ok_and(|it| LogGate::applies_to(&it.action))
     }
 
-    /// Followers may apply late, because the leader serves the clients.
-    fn may_lag_on_followers(&self) -> bool {
-        true
+    fn follower_lag_max(&self, command: &Bytes) -> Duration {
+        match Command::is_traffic(command) && !self.assignment.read().config.allows_stale_reads() {
+            true => HIDDEN_LAG_MAX,
+            false => VISIBLE_LAG_MAX,
+        }
     }
 
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {

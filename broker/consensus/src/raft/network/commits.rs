@@ -1,118 +1,154 @@
-//! Piggybacks the commit index on the next entries while they arrive in quick succession.
+//! Decides when a follower learns of commits.
 //!
-//! openraft announces each commit to followers in an empty append. For a client that waits for each response, that
-//! doubles the messages. Every append carries the commit index, so the announcement is redundant when another append
-//! follows.
+//! openraft announces each commit at once, in an empty append (a *notice*). That doubles the messages of a client that
+//! waits for each response, and has the follower apply one entry at a time. So while entries keep coming, the commit
+//! index is held back for as long as the machine [allows](crate::Machine::follower_lag_max). A lower commit index is
+//! always safe.
 
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::pin::{Pin, pin};
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use futures::stream::{self, Fuse, Stream, StreamExt};
-use tokio::time::{Instant, timeout_at};
+use bytes::Bytes;
+use futures::stream::{self, Stream, StreamExt};
+use openraft::EntryPayload;
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
+use tokio::time::{Instant, Sleep, sleep_until};
 
-/// How long a commit notice waits at most.
-const DELAY: Duration = Duration::from_millis(2);
+use crate::raft::runtime::watch::Receiver;
+use crate::raft::types::{Entry, LogId, Types};
 
-struct Appends<S> {
-    input: Fuse<S>,
-    /// Until when the latest notice could wait, if no entries have come since.
-    deadline: Option<Instant>,
-    /// Whether entries followed the previous notice within [`DELAY`]. Only then does a notice wait.
-    is_busy: bool,
+/// The appends and bytes after which the next append carries the commit index. They bound a follower's pause to apply.
+const HELD_APPENDS_MAX: usize = 32;
+const HELD_BYTES_MAX: usize = 16 << 10;
+
+type Append = AppendEntriesRequest<Types>;
+
+/// The commits that one follower does not know yet.
+#[derive(Default)]
+struct Unannounced {
+    announced: Option<LogId>,
+    /// The last index of each append, and when its commit is due. Both ascend.
+    deadlines: VecDeque<(u64, Instant)>,
+    /// The bytes sent since the last announcement.
+    bytes: usize,
+    last_entries_at: Option<Instant>,
 }
 
-/// The appends for one follower, without the commit notices that a later append makes superfluous.
-pub(super) fn coalesce<S: Stream + Unpin>(
-    input: S,
-    is_notice: impl Fn(&S::Item) -> bool + Copy,
-) -> impl Stream<Item = S::Item> {
-    let appends = Appends {
-        input: input.fuse(),
-        deadline: None,
-        is_busy: false,
-    };
-    stream::unfold(appends, move |mut appends| async move {
-        let mut append = appends.input.next().await?;
-        if is_notice(&append) {
-            let deadline = *appends.deadline.insert(Instant::now() + DELAY);
-            while appends.is_busy && is_notice(&append) {
-                match timeout_at(deadline, appends.input.next()).await {
-                    Ok(Some(later)) => append = later,
-                    Ok(None) | Err(_) => appends.is_busy = false,
+impl Unannounced {
+    /// Until when commits may be held back, if a reader waits for the `requested` index.
+    fn deadline(&self, requested: u64) -> Option<Instant> {
+        let (_, deadline) = self.deadlines.front()?;
+        (self.announced?.index >= requested).then_some(*deadline)
+    }
+
+    fn announce(&mut self, commit: Option<LogId>) {
+        (self.announced, self.bytes) = (commit, 0);
+        let index = commit.map(|it| it.index);
+        self.deadlines.retain(|(last, _)| Some(*last) > index);
+    }
+
+    /// Sets the commit index of an append that ends at `last_index`, and whose own commit may be `lag` late.
+    fn send_entries(
+        &mut self,
+        append: &mut Append,
+        last_index: u64,
+        lag: Duration,
+        requested: u64,
+    ) {
+        let now = Instant::now();
+        let gap = self.last_entries_at.replace(now).map(|at| now - at);
+        // Holding back saves nothing unless further entries are likely to come in time.
+        let gap = gap.filter(|gap| *gap < lag);
+        let next_expected = gap.map(|gap| now + 2 * gap);
+        let may_hold = next_expected.is_some_and(|at| Some(at) < self.deadline(requested))
+            && self.deadlines.len() < HELD_APPENDS_MAX
+            && self.bytes < HELD_BYTES_MAX;
+        let due = gap.map_or(now, |_| now + lag);
+        while self.deadlines.pop_back_if(|it| it.1 > due).is_some() {}
+        self.deadlines.push_back((last_index, due));
+        match may_hold {
+            true => append.leader_commit = self.announced,
+            false => self.announce(append.leader_commit),
+        }
+        self.bytes += append
+            .entries
+            .iter()
+            .filter_map(command)
+            .map(Bytes::len)
+            .sum::<usize>();
+    }
+}
+
+fn command(entry: &Entry) -> Option<&Bytes> {
+    match &entry.payload {
+        EntryPayload::Normal(command) => Some(&command.bytes),
+        _ => None,
+    }
+}
+
+/// The appends for one follower, with their commits held back. Those up to the `requested` index are not.
+pub(super) fn hold_back(
+    input: impl Stream<Item = Append> + Unpin,
+    lag_max: impl Fn(&Bytes) -> Duration,
+    mut requested: Receiver<u64>,
+) -> impl Stream<Item = Append> {
+    let (mut input, mut held) = (input.fuse(), Unannounced::default());
+    let mut notice: Option<Append> = None;
+    let mut timer: Option<Pin<Box<Sleep>>> = None;
+    stream::poll_fn(move |context| {
+        loop {
+            let next = input.poll_next_unpin(context);
+            let is_waiting = next.is_pending();
+            match next {
+                Poll::Pending => {}
+                Poll::Ready(None) => return Poll::Ready(notice.take()),
+                Poll::Ready(Some(mut append)) => {
+                    let last = append.entries.last().map(|it| it.log_id);
+                    notice = Some(Append {
+                        prev_log_id: last.or(append.prev_log_id),
+                        entries: Vec::new(),
+                        ..append
+                    });
+                    if let Some(last) = last {
+                        let lags = append.entries.iter().map(|it| command(it).map(&lag_max));
+                        let lag = lags.min().flatten().unwrap_or_default();
+                        held.send_entries(
+                            &mut append,
+                            last.index,
+                            lag,
+                            *requested.borrow_watched(),
+                        );
+                        // The held commits still need a notice, in case these entries are never committed.
+                        notice.take_if(|it| it.leader_commit == held.announced);
+                        return Poll::Ready(Some(append));
+                    }
+                }
+            }
+            let Some(commit) = notice.as_ref().map(|it| it.leader_commit) else {
+                return Poll::Pending;
+            };
+            let deadline = held.deadline(*requested.borrow_and_update());
+            let Some(deadline) = deadline.filter(|it| Instant::now() < *it) else {
+                held.announce(commit);
+                return Poll::Ready(notice.take());
+            };
+            if is_waiting {
+                let timer = timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+                if timer.deadline() != deadline {
+                    timer.as_mut().reset(deadline);
+                }
+                if timer.as_mut().poll(context).is_pending()
+                    && ready!(pin!(requested.changed()).poll(context)).is_err()
+                {
+                    return Poll::Ready(notice.take());
                 }
             }
         }
-        if !is_notice(&append)
-            && let Some(deadline) = appends.deadline.take()
-        {
-            appends.is_busy = Instant::now() <= deadline;
-        }
-        Some((append, appends))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Takes and returns appends with their times in milliseconds. Negative numbers are notices.
-    async fn sent(appends: &[(u64, i32)]) -> Vec<(u64, i32)> {
-        let start = Instant::now();
-        let input = stream::iter(appends).then(|(ms, append)| async move {
-            tokio::time::sleep_until(start + Duration::from_millis(*ms)).await;
-            *append
-        });
-        coalesce(Box::pin(input), |append| *append < 0)
-            .map(|append| (start.elapsed().as_millis() as u64, append))
-            .collect()
-            .await
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn occasional_commits_are_announced_at_once() {
-        let appends = [
-            (0, 1),
-            (1, -1),
-            (10, 2),
-            (11, -2),
-            (20, 3),
-            (21, -3),
-            (30, 4),
-        ];
-        assert_eq!(sent(&appends).await, appends);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_busy_group_announces_only_its_last_commit() {
-        let appends = [
-            (0, 1),
-            (1, -1),
-            (2, 2),
-            (3, -2),
-            (4, 3),
-            (4, 4),
-            (5, -3),
-            (6, -4),
-            (50, 5),
-            (51, -5),
-            (60, 6),
-        ];
-        let expected = [
-            (0, 1),
-            (1, -1),
-            (2, 2),
-            (4, 3),
-            (4, 4),
-            (7, -4),
-            (50, 5),
-            (51, -5),
-            (60, 6),
-        ];
-        assert_eq!(sent(&appends).await, expected);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_waiting_notice_is_sent_when_the_appends_end() {
-        let appends = [(0, -1), (1, 2), (2, -2)];
-        assert_eq!(sent(&appends).await, appends);
-    }
 }

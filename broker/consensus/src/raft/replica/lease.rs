@@ -1,5 +1,6 @@
 //! Leader leases, and how followers respect them when they vote.
 
+use openraft::async_runtime::WatchSender;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 
@@ -53,6 +54,11 @@ impl Replica {
 
     pub(crate) fn announced_commit(&self) -> u64 {
         self.announced_commit.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn announce_commit(&self, index: u64) {
+        let raise = |it: &mut u64| std::mem::replace(it, index.max(*it)) < index;
+        self.requested_commit.send_if_modified(raise);
     }
 
     pub(crate) async fn until_applied(&self, index: u64) -> bool {

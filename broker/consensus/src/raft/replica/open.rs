@@ -1,9 +1,12 @@
 //! Opens a replica from its stored state and starts it.
 
+use openraft::async_runtime::Watch;
+
 use super::super::invariants::Invariants;
 use super::super::log_store::LogStore;
 use super::super::network::{Network, Reversions};
 use super::super::rejoin;
+use super::super::runtime::watch::CompactWatch;
 use super::super::sole_voter;
 use super::super::tombstone;
 use super::super::types::Runtime;
@@ -61,9 +64,6 @@ impl Replica {
             }
             _ => false,
         };
-        let unanswered = Unanswered::default();
-        let announced_commit = Arc::<AtomicU64>::default();
-        let lease_claim = LeaseClaim::new(resources.may_waive_leases.clone());
         let network = Network {
             group,
             node: options.node,
@@ -73,15 +73,16 @@ impl Replica {
             blocking: options.blocking,
             stop: stop.clone(),
             reachable: resources.reachable.clone(),
-            unanswered: unanswered.clone(),
+            unanswered: Unanswered::default(),
             reversions: Reversions::new(group, resources.log_reversions.clone()),
-            announced_commit: announced_commit.clone(),
-            lease_claim: lease_claim.clone(),
-            coalesces_commits: state.may_lag_on_followers(),
+            announced_commit: Arc::default(),
+            lease_claim: LeaseClaim::new(resources.may_waive_leases.clone()),
+            requested_commit: CompactWatch::channel(0).0,
+            machine: Arc::downgrade(&machine),
             snapshot_window: resources.snapshot_window.clone(),
             transfers: Arc::new(AtomicU64::new(0)),
         };
-        let raft = run_raft(options, network, store, state).await?;
+        let raft = run_raft(options, network.clone(), store, state).await?;
         let (follower_lease, votes_from) = restore_lease(&raft, options);
         let limits = &options.limits;
         let replica = Arc::new(Self {
@@ -99,9 +100,10 @@ impl Replica {
             reachable: resources.reachable.clone(),
             election_slots: resources.election_slots.clone(),
             follower_lease,
-            lease_claim,
-            unanswered,
-            announced_commit,
+            lease_claim: network.lease_claim,
+            unanswered: network.unanswered,
+            announced_commit: network.announced_commit,
+            requested_commit: network.requested_commit,
             confirmed: parking_lot::Mutex::default(),
             handed_over: AtomicU64::new(0),
             votes_from,
