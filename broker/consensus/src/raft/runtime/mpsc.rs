@@ -127,7 +127,10 @@ impl<T> Receiver<T> {
             return Err(TryRecvError::Disconnected);
         }
         if let Some(waker) = waker {
-            state.receiver = Some(waker.clone());
+            match &mut state.receiver {
+                Some(known) => known.clone_from(waker),
+                none => *none = Some(waker.clone()),
+            }
             if state.queue.capacity() > KEPT_CAPACITY_MAX {
                 state.queue = VecDeque::new();
             }

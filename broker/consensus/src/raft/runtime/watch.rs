@@ -28,6 +28,8 @@ struct Channel<T> {
     state: Mutex<State>,
 }
 
+type Waiting = smallvec::SmallVec<[(u64, Waker); 2]>;
+
 #[derive(Default)]
 struct State {
     /// Changes only while the value is locked for writing.
@@ -36,7 +38,7 @@ struct State {
     receivers: usize,
     last_id: u64,
     /// At most one for each receiver, with its ID.
-    waiting: Vec<(u64, Waker)>,
+    waiting: Waiting,
 }
 
 impl State {
@@ -64,7 +66,7 @@ impl Watch for CompactWatch {
     }
 }
 
-fn wake_all(waiting: Vec<(u64, Waker)>) {
+fn wake_all(waiting: Waiting) {
     waiting.into_iter().for_each(|(_, waker)| waker.wake());
 }
 
@@ -132,11 +134,12 @@ impl<T> Receiver<T> {
     }
 
     fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RecvError>> {
-        let budget = ready!(coop::poll_proceed(context));
         let mut state = self.channel.state.lock();
-        let is_changed = std::mem::replace(&mut self.seen, state.version) != state.version;
+        let (version, is_changed) = (state.version, state.version != self.seen);
         if is_changed || state.senders == 0 {
-            budget.made_progress();
+            drop(state);
+            ready!(coop::poll_proceed(context)).made_progress();
+            self.seen = version;
             return Poll::Ready(is_changed.then_some(()).ok_or(RecvError(())));
         }
         let is_registered =
