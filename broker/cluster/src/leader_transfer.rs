@@ -25,7 +25,10 @@ pub async fn hand_over_all(servers: &Servers, registry: &Registry, is_stopping: 
                 // At shutdown, skip the orderly handover if the other replicas have no quorum: the successor could
                 // neither serve nor end the waiting pulls.
                 let transfer = match is_stopping && !others_have_quorum(servers, group) {
-                    true => group.transfer_leader(Some(target)).await,
+                    true => {
+                        local.commit_progress().await;
+                        group.transfer_leader(Some(target)).await
+                    }
                     false => {
                         local
                             .transfer_leader(

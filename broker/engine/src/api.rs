@@ -509,6 +509,7 @@ async fn dispatch_to_stream(
     if let Some(leadership) = local.leadership() {
         match request.verb {
             StreamInfo => leadership.settle(&local.replica).await,
+            StreamSnapshot => local.commit_progress().await,
             // These requests need not wait for acks to be committed, because consumer info reflects acks at once.
             StreamMsgGet | ConsumerInfo | ConsumerList => leadership.inbox.settle().await,
             _ => {}

@@ -40,7 +40,7 @@ pub use direct::{GetHandler, TO_LEADER};
 use intake::Intake;
 use jetstream::command::Action;
 use jetstream::config::Retention;
-use jetstream::consumer::End;
+use jetstream::consumer::{End, State};
 use outbox::Outbox;
 use parking_lot::Mutex;
 pub use stream::LocalStream;
@@ -175,24 +175,26 @@ impl Leadership {
         if replica.read(|machine| machine.config().retention) == Retention::Limits {
             return;
         }
-        let finished =
-            self.with_settled_consumers(replica, |consumers| consumers.finished(replica));
-        let removed = async {
-            loop {
-                let applied = replica.log.applied.notified();
-                let is_applied = replica.read(|machine| {
-                    finished.iter().all(|(name, count)| {
-                        let consumer = machine.consumers().get(name);
-                        consumer.is_none_or(|it| it.state.finished() >= *count)
-                    })
-                });
-                if is_applied {
-                    return;
-                }
-                applied.await;
-            }
-        };
+        let removed = self.progress_applied(replica, State::finished);
         tokio::time::timeout(SETTLE_MAX, removed).await.ok();
+    }
+
+    /// Waits until each consumer's replicated state has reached the `count` that its delivery has now.
+    async fn progress_applied(&self, replica: &Replica, count: fn(&State) -> u64) {
+        let targets = self.with_settled_consumers(replica, |it| it.flush_unapplied(replica, count));
+        loop {
+            let applied = replica.log.applied.notified();
+            let is_applied = replica.read(|machine| {
+                targets.iter().all(|(name, target)| {
+                    let consumer = machine.consumers().get(name);
+                    consumer.is_none_or(|it| count(&it.state) >= *target)
+                })
+            });
+            if is_applied {
+                return;
+            }
+            applied.await;
+        }
     }
 }
 
@@ -235,8 +237,14 @@ impl Leader {
     }
 
     /// Ends the leadership. Unproposed publishes are deferred to the next leader; unhandled requests are returned.
-    pub fn stop(self, why: End) -> Vec<inbox::Request> {
+    pub fn stop(mut self, why: End) -> Vec<inbox::Request> {
         drop(self.subscriptions);
+        // The replica still leads if the stream is about to be frozen for a move.
+        let mut consumers = crate::blocking::lock(&self.leadership.consumers);
+        consumers.end_deferral();
+        consumers.collect(&self.local.replica, &mut self.outbox.progress);
+        drop(consumers);
+        self.outbox.flush_progress(&self.local.replica);
         self.local.end_leadership(why);
         let requests = self.leadership.inbox.take_requests();
         self.outbox.leave_over(&self.local.replica);

@@ -50,7 +50,10 @@ pub async fn step_down(
                 .transfer_leader(target, consumer, "a client asked for it")
                 .await
         }
-        None => group.transfer_leader(None).await,
+        None => {
+            local.commit_progress().await;
+            group.transfer_leader(None).await
+        }
     };
     let outcome = respond(transfer, request.verb);
     if matches!(outcome, Outcome::Response(_)) {

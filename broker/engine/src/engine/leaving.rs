@@ -31,6 +31,7 @@ impl Engine {
         self.env().bus.stop_listening();
         let settled = async {
             for local in self.cluster.registry.all() {
+                local.commit_progress().await;
                 while !local.is_drained() {
                     tokio::time::sleep(SETTLE_POLL).await;
                 }

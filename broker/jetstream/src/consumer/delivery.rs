@@ -9,6 +9,7 @@
 mod acks;
 mod choice;
 mod dead_letters;
+mod deferral;
 mod exhaustion;
 mod inactivity;
 mod leases;
@@ -102,6 +103,7 @@ pub struct Delivery {
     ack_prefix: AckPrefix,
     state: State,
     progress: Progress,
+    recorded: deferral::Recorded,
     scheduler: Scheduler,
     budget: Budget,
     overdraft: Option<memory::Overdraft>,
@@ -146,6 +148,7 @@ impl Delivery {
         let mut delivery = Delivery {
             ack_prefix: AckPrefix::new(stream, consumer),
             progress: Progress::default(),
+            recorded: deferral::Recorded::default(),
             scheduler: Scheduler::new(&state),
             budget: Budget::new(),
             overdraft: None,
@@ -196,12 +199,13 @@ impl Delivery {
         if let Some(barrier) = (self.scheduler.lanes_mut()).and_then(|lanes| lanes.next_barrier()) {
             self.record(barrier);
         }
-        (!self.progress.is_empty()).then(|| self.progress.take(MAX_FACTS))
+        self.recorded = deferral::Recorded::default();
+        self.has_progress().then(|| self.progress.take(MAX_FACTS))
     }
 
     /// Whether the delivery should run even if no receiver is waiting.
     pub fn has_work(&self) -> bool {
-        !self.progress.is_empty() || (self.scheduler.lanes()).is_some_and(|it| it.has_upkeep())
+        self.has_progress() || (self.scheduler.lanes()).is_some_and(|it| it.has_upkeep())
     }
 
     /// Records that a [`Fact::Barrier`] of this delivery's progress has been applied. Run the delivery afterwards.
@@ -661,6 +665,7 @@ impl Delivery {
         }
         self.state
             .apply_fact(&fact, self.config.ack_policy, &mut self.done);
+        self.recorded.add(&fact, !self.done.is_empty());
         self.done.clear();
         if let Some(lanes) = self.scheduler.lanes_mut() {
             lanes.observe(&fact, &self.state);

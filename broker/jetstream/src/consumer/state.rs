@@ -192,6 +192,11 @@ impl State {
         self.delivered.consumer_seq.saturating_sub(unfinished)
     }
 
+    /// A count that grows when a delivery is made and when it finishes. Only a reset lowers it.
+    pub fn steps(&self) -> u64 {
+        self.delivered.consumer_seq.saturating_add(self.finished())
+    }
+
     /// The sequence at which the search for the next new message starts.
     pub fn next_seq(&self) -> u64 {
         self.delivered.stream_seq.max(self.passed) + 1

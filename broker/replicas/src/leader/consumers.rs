@@ -7,6 +7,7 @@ mod inactivity;
 mod lane_memory;
 mod loads;
 mod pauses;
+mod progress;
 mod requests;
 mod round;
 mod source;
@@ -19,15 +20,12 @@ use budget::Holding;
 use handover::Phase;
 use jetstream::ApiError;
 use jetstream::api::consumer::ReleaseRequest;
-use jetstream::command::ConsumerProgress;
-use jetstream::config::Retention;
 use jetstream::consumer::feed::{Feed, Subscription};
-use jetstream::consumer::{
-    AckPolicy, Action, ConsumerConfig, Delivery, End, State, validate_reset,
-};
+use jetstream::consumer::{Action, ConsumerConfig, Delivery, End, State, validate_reset};
 use jetstream::registry::Registry;
 use jetstream::timestamp::Timestamp;
 use messages::Filters;
+pub use progress::Collected;
 pub use requests::nobody_listens;
 
 use super::interest::InterestWatch;
@@ -40,11 +38,6 @@ use crate::replica::events::{ChangeEvent, Mailbox};
 /// Distant deadlines of push consumers are rounded up to this, so that their heartbeats share wake-ups.
 const TIMER_SLACK_NS: i64 = 20_000_000;
 const DISTANT_NS: i64 = 1_000_000_000;
-/// How long the progress of ordered consumers may be delayed, so that a key-value put with a watcher costs one log
-/// entry instead of two.
-const ORDERED_PROGRESS_DELAY_NS: i64 = 10_000_000;
-/// How long the progress of a mirror's or source's consumer may be delayed. The copying stream tracks its own position.
-const DIRECT_PROGRESS_DELAY_NS: i64 = 1_000_000_000;
 
 /// The deliveries of all of the stream's consumers, with queues of those that have work.
 #[derive(Default)]
@@ -59,7 +52,7 @@ pub struct Consumers {
     loads: loads::Loads,
     /// Consumers that may have progress to be collected.
     touched: Queue,
-    /// Ordered consumers with uncollected progress, which is collected for all of them at `deferred_until_ns`.
+    /// Consumers with deferred progress, which is collected for all of them at `deferred_until_ns`.
     deferred: Queue,
     deferred_until_ns: Option<i64>,
     /// Consumers whose progress may not be applied yet.
@@ -156,19 +149,6 @@ struct Consumer {
     interest: Option<InterestWatch>,
 }
 
-/// Progress for the log, and the clients to notify once it is there.
-#[derive(Default)]
-pub struct Collected {
-    pub progress: Vec<ConsumerProgress>,
-    pub confirmations: Vec<Outgoing>,
-}
-
-impl Collected {
-    pub fn is_empty(&self) -> bool {
-        self.progress.is_empty() && self.confirmations.is_empty()
-    }
-}
-
 impl Consumers {
     pub fn new(account: String, mailbox: Arc<Mailbox>) -> Consumers {
         Consumers {
@@ -198,27 +178,6 @@ impl Consumers {
     /// A consumer's delivery. Its count of pending messages may be out of date; see [`Consumers::inspect`].
     pub fn delivery(&self, name: &str) -> Option<&Delivery> {
         self.get(name).map(|consumer| &consumer.delivery)
-    }
-
-    /// Each consumer's count of finished deliveries, for the consumers whose replicated state has not reached that
-    /// count yet.
-    pub fn finished(&mut self, replica: &Replica) -> Vec<(String, u64)> {
-        self.touched
-            .order
-            .iter()
-            .for_each(|id| self.unapplied.push(*id));
-        let ids: Vec<u32> = std::iter::from_fn(|| self.unapplied.pop()).collect();
-        replica.read(|machine| {
-            let behind = ids.into_iter().filter_map(|id| {
-                let (name, consumer) = self.all.get(id)?;
-                let count = consumer.delivery.state().finished();
-                (machine.consumers().get(name)?.state.finished() < count).then(|| {
-                    self.unapplied.push(id);
-                    (name.clone(), count)
-                })
-            });
-            behind.collect()
-        })
     }
 
     /// How often the stream's configuration has changed under this leader.
@@ -422,50 +381,11 @@ impl Consumers {
         })? {
             self.ready.push(id);
         }
+        // What a client has been shown should survive a crash.
+        if self.all.get(id)?.1.delivery.has_progress() {
+            self.end_deferral();
+        }
         Some(&self.all.get(id)?.1.delivery)
-    }
-
-    /// Queues a message to be sent once the consumers' progress so far is committed.
-    pub fn confirm(&mut self, message: Outgoing) {
-        self.confirmations.push(message);
-    }
-
-    /// Moves the consumers' progress into `into`, to be proposed to the log.
-    pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
-        let now_ns = std::cell::LazyCell::new(|| replica.now_ns());
-        let is_due = !self.confirmations.is_empty()
-            || self.is_suspended()
-            || self
-                .deferred_until_ns
-                .is_some_and(|due_ns| due_ns <= *now_ns);
-        if is_due {
-            self.deferred_until_ns = None;
-            while let Some(id) = self.deferred.pop() {
-                self.touched.push(id);
-            }
-        }
-        while let Some(id) = self.touched.pop() {
-            let Some((name, consumer)) = self.all.get_mut(id) else {
-                continue;
-            };
-            if !is_due
-                && let Some(delay_ns) = consumer.progress_delay_ns()
-                && replica.read(|machine| machine.config().retention == Retention::Limits)
-            {
-                self.deferred.push(id);
-                let due_ns = *now_ns + delay_ns;
-                self.deferred_until_ns = Some(due_ns.min(self.deferred_until_ns.unwrap_or(due_ns)));
-                continue;
-            }
-            while let Some(progress) = consumer.delivery.take_progress() {
-                self.unapplied.push(id);
-                into.progress.push(ConsumerProgress {
-                    consumer: name.clone(),
-                    progress,
-                });
-            }
-        }
-        into.confirmations.append(&mut self.confirmations);
     }
 
     /// The next time at which a consumer's timer is due.
@@ -534,19 +454,6 @@ impl Consumers {
 }
 
 impl Consumer {
-    /// How long an ordered consumer's progress may be delayed; `None` for other consumers. The delay is safe because
-    /// the client of an ordered consumer detects the messages that a new leader repeats.
-    fn progress_delay_ns(&self) -> Option<i64> {
-        let config = self.delivery.config();
-        let is_ordered = config.ack_policy == AckPolicy::None
-            && (config.mem_storage || config.direct)
-            && config.durable_name.is_empty();
-        is_ordered.then_some(match config.direct {
-            true => DIRECT_PROGRESS_DELAY_NS,
-            false => ORDERED_PROGRESS_DELAY_NS,
-        })
-    }
-
     fn next_deadline(&self, now_ns: i64) -> Option<i64> {
         // Wake up at the end of a pause to publish its advisory, even if no client is waiting.
         let pause_ns = self

@@ -14,8 +14,6 @@ use super::{Consumers, Leadership, LocalStream};
 use crate::level::Level;
 use crate::peer::{WaitingPulls, rpc};
 
-/// Longest wait for the consumers' progress to commit. The successor repeats the deliveries that were not committed.
-const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for the successor to accept publishes.
 const SUCCESSOR_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -41,6 +39,7 @@ impl LocalStream {
         tracing::info!(account, stream, ?reason, "handing over stream leadership");
         let carries_pulls = replica.env.level.get() >= Level::V3 && to != replica.env.node();
         let Some(leadership) = self.leadership().filter(|_| carries_pulls) else {
+            self.commit_progress().await;
             return group.transfer_leader(Some(to)).await;
         };
         let _only_transfer = leadership.transfer.lock().await;
@@ -54,9 +53,7 @@ impl LocalStream {
             return group.transfer_leader(Some(to)).await;
         }
         let suspension = Suspension::begin(self, &leadership);
-        timeout(COMMIT_WAIT_MAX, suspension.progress_applied())
-            .await
-            .ok();
+        self.commit_progress().await;
         suspension.report(to, consumer).await;
         let leader = group.transfer_leader(Some(to)).await?;
         leadership.over().await;
@@ -143,16 +140,6 @@ impl<'a> Suspension<'a> {
 
     fn still_leads(&self) -> bool {
         self.local.replica.is_leader() && self.local.replica.role.count() == self.role_count
-    }
-
-    async fn progress_applied(&self) {
-        loop {
-            let applied = self.local.replica.log.applied.notified();
-            if self.with_consumers(|it| it.is_progress_applied(&self.local.replica)) {
-                return;
-            }
-            applied.await;
-        }
     }
 
     /// Sends the final reports. Any replica may win the election, but only the successor is waited for.

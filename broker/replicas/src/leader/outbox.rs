@@ -201,6 +201,14 @@ impl Outbox {
 
     /// Proposes the queued commands, oldest first, until the log is busy.
     pub fn flush(&mut self, replica: &Replica) {
+        self.flush_progress(replica);
+        if self.waiting.is_empty() {
+            self.propose(replica);
+        }
+    }
+
+    /// Proposes the consumers' progress, until the log is busy.
+    pub fn flush_progress(&mut self, replica: &Replica) {
         let collected = std::mem::take(&mut self.progress);
         // Drop the progress if the replica has failed: a consumer that could not read the index may have skipped messages.
         if !collected.is_empty() && replica.failure().is_none() {
@@ -226,7 +234,6 @@ impl Outbox {
                 return;
             }
         }
-        self.propose(replica);
     }
 
     /// Queues publishes. They are proposed at once unless the log is busy.

@@ -1,8 +1,9 @@
 //! A replica together with its leadership.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use jetstream::consumer::End;
+use jetstream::consumer::{End, State};
 use parking_lot::Mutex;
 
 use super::Leadership;
@@ -10,6 +11,9 @@ use super::direct::Gets;
 use super::remote_pulls::RemotePulls;
 use super::updates::PendingUpdates;
 use crate::replica::Replica;
+
+/// Longest wait for the consumers' progress to commit. The next leader repeats the deliveries that were not committed.
+const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A replica on this server, with the state that only its leader has.
 pub struct LocalStream {
@@ -46,6 +50,14 @@ impl LocalStream {
             .is_none_or(|leadership| leadership.inbox.is_empty())
             && self.replica.is_settled()
             && Arc::strong_count(&self.buffered) == 1
+    }
+
+    /// On a leader, waits until the replicated state has all deliveries and acks so far, or until the wait times out.
+    pub async fn commit_progress(&self) {
+        if let Some(leadership) = self.leadership() {
+            let applied = leadership.progress_applied(&self.replica, State::steps);
+            tokio::time::timeout(COMMIT_WAIT_MAX, applied).await.ok();
+        }
     }
 
     /// Ends the leadership, and notifies the waiting clients of the reason.

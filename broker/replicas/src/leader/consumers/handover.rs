@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use consensus::Role;
 use jetstream::StreamConfig;
-use jetstream::consumer::{Delivery, End, State};
+use jetstream::consumer::{Delivery, End};
 use tokio::sync::Notify;
 
 use super::Consumers;
@@ -13,7 +13,6 @@ use crate::bus::Outgoing;
 use crate::leader::LocalStream;
 use crate::level::Level;
 use crate::peer::{PullReport, Reader, WaitingPulls};
-use crate::replica::Replica;
 
 /// The maximum number of one consumer's pull requests that are reported to the other replicas in case of a crash. Any
 /// further ones are reported as lost by the servers that forwarded them.
@@ -200,20 +199,5 @@ impl Consumers {
 
     pub fn is_handed_over(&self) -> bool {
         self.phase == Phase::HandedOver
-    }
-
-    /// Whether the replicated state has all deliveries and acks.
-    pub(crate) fn is_progress_applied(&self, replica: &Replica) -> bool {
-        let position = |state: &State| (state.delivered().consumer_seq, state.finished());
-        replica.read(|machine| {
-            self.all
-                .ids()
-                .filter_map(|id| self.all.get(id))
-                .all(|(name, live)| {
-                    let replicated = machine.consumers().get(name);
-                    replicated
-                        .is_none_or(|it| position(&it.state) >= position(live.delivery.state()))
-                })
-        })
     }
 }
