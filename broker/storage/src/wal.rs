@@ -24,6 +24,7 @@ use writer::Core;
 
 mod buffer;
 mod cache;
+mod callbacks;
 mod claims;
 mod driver;
 mod error;

@@ -11,7 +11,7 @@ use parking_lot::{Condvar, MutexGuard};
 use super::shared::Shared;
 use super::sync::SyncTurn;
 use super::upkeep::{RETRY_INTERVAL, Upkeep};
-use super::writer::{Core, Writer, answer};
+use super::writer::{Core, Writer};
 use super::{Error, SyncPolicy};
 use crate::failure::catch_panic;
 
@@ -27,18 +27,27 @@ const QUICK_SYNC: Duration = Duration::from_micros(500);
 pub(super) const UNKNOWN_SYNC: Duration = Duration::from_millis(1);
 
 impl Core {
-    /// Runs a step of a log that has not failed, and fails the log if the step does. Returns whether it did any work.
+    /// Runs a step of a log that has not failed, and then the callbacks. Fails the log if the step fails. Returns whether
+    /// it did any work.
     fn step<'a>(
         &self,
         mut writer: MutexGuard<'a, Writer>,
         step: impl FnOnce(&mut MutexGuard<'a, Writer>) -> Result<bool, Error>,
     ) -> bool {
-        let is_intact = self.shared.lock().failed.is_none();
-        is_intact
-            && self.contain(|| step(&mut writer)).unwrap_or_else(|error| {
-                self.fail(&mut writer, error);
+        if writer.has_failed {
+            return false;
+        }
+        match self.contain(|| step(&mut writer)) {
+            Ok(has_worked) => {
+                drop(writer);
+                self.run_callbacks();
+                has_worked
+            }
+            Err(error) => {
+                self.fail(writer, error);
                 false
-            })
+            }
+        }
     }
 
     /// Reports a panic as an error, which fails the log.
@@ -51,8 +60,19 @@ impl Core {
         Some(self.sync_turn.lock()).filter(|_| !self.shared.lock().closed)
     }
 
-    /// One group commit; `true` if it wrote or synced anything.
+    /// One group commit with its end mark; `true` if it wrote or synced anything.
     fn commit(&self, turn: &SyncTurn<'_>) -> bool {
+        self.write_and_sync(turn) & self.mark()
+    }
+
+    /// Writes the end mark if it is missing; `false` if the log has failed.
+    fn mark(&self) -> bool {
+        self.step(self.writer.lock(), |writer| {
+            self.mark_end(writer).map(|()| true)
+        })
+    }
+
+    fn write_and_sync(&self, turn: &SyncTurn<'_>) -> bool {
         self.step(self.writer.lock(), |writer| {
             // A batch that spans two segments still needs only one sync.
             let has_written = self.write_to_active(writer)? | self.write_to_next(writer)?;
@@ -60,7 +80,6 @@ impl Core {
             if is_due {
                 self.sync(turn, writer)?;
             }
-            self.mark_end(writer)?;
             Ok(has_written || is_due)
         })
     }
@@ -71,9 +90,8 @@ impl Core {
             if !is_wanted(writer) {
                 return Ok(false);
             }
-            self.sync(turn, writer)?;
-            self.mark_end(writer).map(|()| true)
-        })
+            self.sync(turn, writer).map(|()| true)
+        }) && self.mark()
     }
 
     /// One group commit and all upkeep, on this thread; `true` if anything was done.
@@ -100,7 +118,7 @@ impl Core {
             && self
                 .contain(|| self.maintain(upkeep))
                 .unwrap_or_else(|error| {
-                    self.fail(&mut self.writer.lock(), error);
+                    self.fail(self.writer.lock(), error);
                     false
                 })
     }
@@ -122,7 +140,9 @@ impl Core {
         };
         let is_stuck = !queued.is_empty();
         let callbacks = queued.into_iter().filter_map(|record| record.done);
-        answer(callbacks, &Err(Error::Closed));
+        self.callbacks.push(callbacks, &Err(Error::Closed));
+        self.run_callbacks();
+        self.callbacks.join();
         // Release the directory lock. Nothing more is written, even through remaining handles.
         self.lock.lock().take();
         match failed {
@@ -234,7 +254,7 @@ impl Core {
                 let thread = std::thread::Builder::new().name(name.to_owned());
                 if let Err(error) = thread.spawn_scoped(scope, move || run(self)) {
                     let error = Error::io("start a thread for", &self.store.dir, error);
-                    self.fail(&mut self.writer.lock(), error);
+                    self.fail(self.writer.lock(), error);
                 }
             };
             spawn("wal-write-ahead", Core::run_write_ahead);

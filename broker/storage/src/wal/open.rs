@@ -138,9 +138,12 @@ fn start_writer(store: &Store, recovered: &mut Recovered, now: Duration) -> Resu
     let segment = Segment::new(file.clone(), size.into());
     recovered.segments.0.insert(number, segment);
     Ok(Writer {
-        active: Active::new(file, number, size),
+        active: Active::new(file, number, store.seed(number), size),
         previous: Vec::new(),
         unanswered: VecDeque::new(),
+        callbacks: VecDeque::new(),
+        records: Vec::new(),
+        has_failed: false,
         last_sync: now,
         usual_sync: UNKNOWN_SYNC,
         is_crowded: false,
@@ -205,6 +208,7 @@ fn assemble(
         shared: Mutex::new(shared),
         writer: Mutex::new(writer),
         upkeep: Mutex::default(),
+        callbacks: Default::default(),
         claims: Default::default(),
         sync_turn: Mutex::default(),
         wake_commit: Condvar::new(),

@@ -16,6 +16,9 @@ pub(super) type Done = Box<dyn FnOnce(Result<(), Error>) + Send>;
 /// Values queued without a commit of their own start one when this many bytes wait.
 const LAZY_LIMIT_BYTES: u64 = 1 << 20;
 
+/// Lists that are reused for each batch free their capacity beyond this.
+pub(super) const KEEP_RECORDS: usize = 256;
+
 /// A record on its way to the disk.
 pub(super) struct Pending {
     pub kind: Kind,
@@ -35,7 +38,6 @@ pub(super) struct Pending {
 
 /// One group commit.
 pub(super) struct Batch {
-    pub records: Vec<Pending>,
     pub bytes: u64,
     /// When the batch's first record was queued.
     pub since: Duration,
@@ -160,8 +162,14 @@ impl Queue {
         self.bytes > LAZY_LIMIT_BYTES && self.hurry()
     }
 
-    /// Takes records from the front, up to `limit` bytes (but at least one) and `room` bytes.
-    pub(super) fn take(&mut self, limit: u64, room: u64, now: Duration) -> Option<Batch> {
+    /// Moves records from the front to `taken`, up to `limit` bytes (but at least one) and `room` bytes.
+    pub(super) fn take(
+        &mut self,
+        limit: u64,
+        room: u64,
+        taken: &mut Vec<Pending>,
+        now: impl FnOnce() -> Duration,
+    ) -> Option<Batch> {
         let mut bytes = 0;
         let mut count = 0;
         while let Some((unit_count, unit_bytes)) = self.unit_at(count) {
@@ -176,15 +184,14 @@ impl Queue {
             self.urgent = !self.records.is_empty();
             return None;
         }
-        let rest = self.records.split_off(count);
-        let records = std::mem::replace(&mut self.records, rest).into();
+        taken.extend(self.records.drain(..count));
+        let since = self.since;
         self.urgent = !self.records.is_empty();
-        let since = std::mem::replace(&mut self.since, now);
-        Some(Batch {
-            records,
-            bytes,
-            since,
-        })
+        match self.urgent {
+            true => self.since = now(),
+            false => self.records.shrink_to(KEEP_RECORDS),
+        }
+        Some(Batch { bytes, since })
     }
 
     /// The bytes of a batch were written.

@@ -35,7 +35,7 @@ impl Core {
         }
     }
 
-    /// Makes everything written so far durable and fires its callbacks. Unlocks the writer meanwhile.
+    /// Makes everything written so far durable, and its callbacks ready. Unlocks the writer meanwhile.
     pub(super) fn sync(
         &self,
         _turn: &SyncTurn<'_>,
@@ -53,6 +53,8 @@ impl Core {
         let (start, may_spawn) = ((self.options.now)(), writer.may_spawn);
         writer.last_sync = start;
         let took = MutexGuard::unlocked(writer, || {
+            // Batches that need no sync must not wait for this one.
+            self.run_callbacks();
             let synced = match previous.is_empty() {
                 true => self.sync_segment(&active),
                 false => self.finish_rolls(&previous, &active, may_spawn),
@@ -61,24 +63,22 @@ impl Core {
             self.shared.lock().is_syncing = false;
             synced.map(|()| took)
         })?;
-        {
-            let mut shared = self.shared.lock();
-            shared.check_intact()?;
-            writer.note_synced(&active, took);
-            let ended = writer.previous.drain(..previous.len());
-            shared.unsynced_endings.extend(ended.map(|it| it.number));
-            shared.provisional -= previous.len();
-            shared.request_next_spare();
-            shared.segments.release(releases);
-            shared.unsynced = !writer.active.is_synced();
-            shared.unmarked = !shared.unsynced;
-            shared.stats.syncs += 1;
-            shared.stats.sync_duration_us.record_us(took);
-        }
+        let mut shared = self.shared.lock();
+        shared.check_intact()?;
+        writer.note_synced(&active, took);
+        let ended = writer.previous.drain(..previous.len());
+        shared.unsynced_endings.extend(ended.map(|it| it.number));
+        shared.provisional -= previous.len();
+        shared.request_next_spare();
+        shared.segments.release(releases);
+        shared.unsynced = !writer.active.is_synced();
+        shared.unmarked = !shared.unsynced;
+        shared.stats.syncs += 1;
+        shared.stats.sync_duration_us.record_us(took);
         for batch in writer.unanswered.range_mut(..covered) {
             batch.needs_sync = false;
         }
-        self.answer_finished(writer);
+        self.finish_batches(writer, &mut shared, || start + took);
         Ok(())
     }
 

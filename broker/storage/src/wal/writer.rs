@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::buffer::Buffer;
+use super::callbacks::Callbacks;
 use super::claims::Claims;
 use super::group::MAX_SEGMENT;
-use super::queue::{Batch, Done, Pending};
-use super::record::{self, Ending, HEADER_LEN};
+use super::queue::{Batch, Done, KEEP_RECORDS, Pending};
+use super::record::{self, Ending, HEADER_LEN, Seed};
 use super::segment::{FIRST_RECORD, Segment, Store};
 use super::shared::Shared;
 use super::sync_mark::{Note, SyncMark};
@@ -29,6 +30,7 @@ pub(super) struct Core {
     pub writer: Mutex<Writer>,
     /// Never held during any I/O.
     pub shared: Mutex<Shared>,
+    pub callbacks: Callbacks,
     pub wake_commit: Condvar,
     pub wake_write_ahead: Condvar,
     pub wake_upkeep: Condvar,
@@ -48,11 +50,17 @@ pub(super) struct Writer {
     pub previous: Vec<Active>,
     /// Batches whose callbacks have not fired, oldest first.
     pub unanswered: VecDeque<Written>,
+    /// The callbacks of those batches.
+    pub callbacks: VecDeque<Done>,
+    /// The records of the batch that is being written.
+    pub records: Vec<Pending>,
+    /// Whether [`Shared::failed`] is set.
+    pub has_failed: bool,
     /// When the last sync began.
     pub last_sync: Duration,
     /// How long a sync has taken lately.
     pub usual_sync: Duration,
-    /// Whether the last batch had several records. If so, more are likely to follow and can share the next sync.
+    /// Whether the last batch had several callbacks. If so, more are likely to follow and can share the next sync.
     pub is_crowded: bool,
     /// False in a simulation, which must stay deterministic.
     pub may_spawn: bool,
@@ -65,6 +73,7 @@ pub(super) struct Writer {
 pub(super) struct Active {
     pub file: Arc<dyn File>,
     pub number: u32,
+    pub seed: Seed,
     /// Length of the file.
     pub size: u32,
     /// Where the next record goes.
@@ -77,7 +86,7 @@ pub(super) struct Active {
 pub(super) struct Written {
     /// If false, the batch only waits for the batches before it.
     pub needs_sync: bool,
-    callbacks: Vec<Done>,
+    callback_count: usize,
     queued_at: Duration,
 }
 
@@ -85,11 +94,14 @@ impl Core {
     /// Writes one batch if the next record fits the active segment.
     pub(super) fn write_to_active(&self, writer: &mut Writer) -> Result<bool, Error> {
         let (limit, room) = (self.options.batch_limit_bytes, writer.active.room());
-        let now = (self.options.now)();
-        let Some(batch) = self.shared.lock().queue.take(limit, room, now) else {
+        let (records, now) = (&mut writer.records, &*self.options.now);
+        let Some(batch) = self.shared.lock().queue.take(limit, room, records, now) else {
             return Ok(false);
         };
-        self.write_batch(writer, batch).map(|()| true)
+        let written = self.write_batch(writer, batch);
+        writer.records.clear();
+        writer.records.shrink_to(KEEP_RECORDS);
+        written.map(|()| true)
     }
 
     /// Writes one batch to the spare if the next record needs that. It is provisional until the next sync.
@@ -102,7 +114,7 @@ impl Core {
             };
             let segment = Segment::new(file.clone(), size.into());
             shared.segments.0.insert(number, segment);
-            let next = Active::new(file, number, size);
+            let next = Active::new(file, number, self.store.seed(number), size);
             shared.room = next.room();
             self.publish_limits(&shared);
             next
@@ -129,61 +141,74 @@ impl Core {
     }
 
     fn write_batch(&self, writer: &mut Writer, batch: Batch) -> Result<(), Error> {
-        let Batch {
-            mut records,
-            bytes,
-            since,
-        } = batch;
-        writer.is_crowded = records.len() > 1;
+        let (Batch { bytes, since }, records) = (batch, &mut writer.records);
         let is_roll = writer.active.head == FIRST_RECORD && !writer.previous.is_empty();
         let needs_sync = self.options.sync == SyncPolicy::Always
             || is_roll && !self.shared.lock().allows_provisional
             || records.iter().any(Pending::forces_sync);
         let callbacks = records.iter_mut().filter_map(|record| record.done.take());
-        writer.unanswered.push_back(Written {
-            needs_sync,
-            callbacks: callbacks.collect(),
-            queued_at: since,
-        });
+        let earlier = writer.callbacks.len();
+        writer.callbacks.extend(callbacks);
         #[cfg(test)]
         if self.options.acknowledge_before_sync {
-            let batches = writer.unanswered.iter_mut();
-            answer(batches.flat_map(|it| it.callbacks.drain(..)), &Ok(()));
+            writer.callbacks.drain(..).for_each(|done| done(Ok(())));
         }
-        let Writer { active, buffer, .. } = writer;
-        let (seed, keys) = (self.store.seed(active.number), self.store.fs.keys());
-        for record in &records {
+        let callback_count = writer.callbacks.len() - earlier;
+        writer.is_crowded = callback_count > 1;
+        writer.unanswered.push_back(Written {
+            needs_sync,
+            callback_count,
+            queued_at: since,
+        });
+        let (active, buffer) = (&mut writer.active, &mut writer.buffer);
+        let (seed, keys) = (active.seed, self.store.fs.keys());
+        for record in records.iter() {
             buffer.push(seed, keys, &record.header(active.synced_to), &record.body);
         }
         let written = buffer.write_to(&*active.file, active.head.into());
         written.map_err(self.store.io("write", active.number))?;
-        {
-            let shared = &mut *self.shared.lock();
-            for record in &mut records {
-                shared.record_written(record, active.number, active.head);
-                shared.releases_at_sync.append(&mut record.releases.0);
-                active.head += record.encoded_len() as u32;
-            }
-            shared.queue.written(bytes);
-            shared.room = active.room();
-            (shared.unsynced, shared.unmarked) = (true, false);
-            shared.needs_sync |= needs_sync;
-            // The entries are in a file now, so the cache may evict them.
-            shared
-                .cache
-                .shrink_to(self.options.cache_limit_bytes, &mut shared.groups);
-            shared.stats.count_batch(records.len() as u64, bytes);
+        let shared = &mut *self.shared.lock();
+        for record in records.iter_mut() {
+            shared.record_written(record, active.number, active.head);
+            shared.releases_at_sync.append(&mut record.releases.0);
+            active.head += record.encoded_len() as u32;
         }
-        self.answer_finished(writer);
+        shared.queue.written(bytes);
+        shared.room = active.room();
+        (shared.unsynced, shared.unmarked) = (true, false);
+        shared.needs_sync |= needs_sync;
+        // The entries are in a file now, so the cache may evict them.
+        shared
+            .cache
+            .shrink_to(self.options.cache_limit_bytes, &mut shared.groups);
+        shared.stats.count_batch(records.len() as u64, bytes);
+        self.finish_batches(writer, shared, &*self.options.now);
         Ok(())
     }
 
-    /// Fires the callbacks up to the first batch that still needs a sync.
-    pub(super) fn answer_finished(&self, writer: &mut Writer) {
+    /// Makes the callbacks ready to run, up to the first batch that still needs a sync.
+    pub(super) fn finish_batches(
+        &self,
+        writer: &mut Writer,
+        shared: &mut Shared,
+        now: impl Fn() -> Duration,
+    ) {
         while let Some(batch) = writer.unanswered.pop_front_if(|batch| !batch.needs_sync) {
-            let took = (self.options.now)().saturating_sub(batch.queued_at);
-            self.shared.lock().stats.commit_latency_us.record_us(took);
-            answer(batch.callbacks, &Ok(()));
+            let took = now().saturating_sub(batch.queued_at);
+            shared.stats.commit_latency_us.record_us(took);
+            let callbacks = writer.callbacks.drain(..batch.callback_count);
+            self.callbacks.push(callbacks, &Ok(()));
+        }
+        if writer.callbacks.is_empty() {
+            writer.callbacks.shrink_to(KEEP_RECORDS);
+        }
+    }
+
+    /// Runs the callbacks that are ready, and fails the log if one panics. The caller must not hold the writer's lock.
+    pub(super) fn run_callbacks(&self) {
+        if let Err(panic) = self.callbacks.run() {
+            let error = Error::io("write", &self.store.dir, panic);
+            self.fail(self.writer.lock(), error);
         }
     }
 
@@ -210,34 +235,38 @@ impl Core {
     }
 
     pub(super) fn write_ending(&self, segment: &Active, ending: Ending) -> Result<(), Error> {
-        let mark = record::mark(self.store.seed(segment.number), segment.head, ending);
+        let mark = record::mark(segment.seed, segment.head, ending);
         let written = segment.file.write_all_at(&mark, segment.head.into());
         written.map_err(self.store.io("write", segment.number))
     }
 
     /// Fails the log. No later write is reported as durable.
-    pub(super) fn fail(&self, writer: &mut Writer, error: Error) {
-        let (is_first, queued) = {
+    #[cold]
+    pub(super) fn fail(&self, mut writer: MutexGuard<'_, Writer>, error: Error) {
+        let queued = {
             let mut shared = self.shared.lock();
-            let is_first = shared.failed.is_none();
             shared.failed.get_or_insert_with(|| error.clone());
-            (is_first, shared.queue.abandon())
+            shared.queue.abandon()
         };
-        if is_first {
+        if !std::mem::replace(&mut writer.has_failed, true) {
             (self.options.on_fatal)(&error);
         }
-        let written = writer.unanswered.drain(..).flat_map(|it| it.callbacks);
+        writer.unanswered.clear();
         let queued = queued.into_iter().filter_map(|record| record.done);
-        answer(written.chain(queued), &Err(error));
+        let callbacks = writer.callbacks.drain(..).chain(queued);
+        self.callbacks.push(callbacks, &Err(error));
+        drop(writer);
+        self.run_callbacks();
         self.wake_all();
     }
 }
 
 impl Active {
-    pub(super) fn new(file: Arc<dyn File>, number: u32, size: u32) -> Active {
+    pub(super) fn new(file: Arc<dyn File>, number: u32, seed: Seed, size: u32) -> Active {
         Active {
             file,
             number,
+            seed,
             size,
             head: FIRST_RECORD,
             synced_to: FIRST_RECORD,
@@ -252,11 +281,5 @@ impl Active {
 
     pub(super) fn is_synced(&self) -> bool {
         self.synced_to == self.head
-    }
-}
-
-pub(super) fn answer(callbacks: impl IntoIterator<Item = Done>, result: &Result<(), Error>) {
-    for done in callbacks {
-        done(result.clone());
     }
 }

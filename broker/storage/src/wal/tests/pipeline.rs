@@ -224,3 +224,32 @@ fn the_records_of_an_interrupted_roll_never_come_back() {
         );
     }
 }
+
+#[test]
+fn writes_go_on_during_a_callback_and_are_answered_after_it() {
+    let rig = Rig::start(SyncPolicy::Interval(WAIT), "wal");
+    let ((begin, begun), (end, ended)) = (mpsc::channel(), mpsc::channel::<()>());
+    let slow = move |_| {
+        begin.send(()).unwrap();
+        ended.recv().ok();
+    };
+    // The commit thread writes an entry of this size.
+    rig.log.append(0, vec![entry(1, 0, LARGE)], slow).unwrap();
+    begun.recv_timeout(WAIT).unwrap();
+    let second = rig.append(10);
+    assert_eq!(rig.wal.stats().queued_bytes, 0);
+    assert!(second.try_recv().is_err());
+    drop(end);
+    assert!(is_durable(&second));
+    rig.stop().unwrap();
+}
+
+#[test]
+fn a_callback_that_panics_fails_the_log() {
+    let wal = open(&SimFs::new(1));
+    let log = wal.log(GroupId(1));
+    log.append(0, vec![entry(1, 0, 1)], |_| panic!("bug"))
+        .unwrap();
+    commit_all(&wal);
+    log.append(1, vec![entry(1, 1, 1)], ignore).unwrap_err();
+}
