@@ -19,12 +19,18 @@ use crate::failure::catch_panic;
 const WRITE_AT_ONCE_BYTES: u64 = 32 << 10;
 /// Less than this is written faster in one piece after the running sync.
 pub(super) const WRITE_AHEAD_BYTES: u64 = 32 << 10;
-/// How long to delay the end mark after an appender's own write, because more records often follow.
+/// How long the end mark may be delayed. More records often follow, and they show what is durable just as well.
 const MARK_DELAY: Duration = Duration::from_millis(20);
 /// An appender syncs on its own thread only while syncs are faster than this.
 const QUICK_SYNC: Duration = Duration::from_micros(500);
 /// The disk counts as slow until syncs have been timed.
 pub(super) const UNKNOWN_SYNC: Duration = Duration::from_millis(1);
+
+/// Why a thread has stopped waiting.
+enum Wake {
+    Work,
+    Timeout,
+}
 
 impl Core {
     /// Runs a step of a log that has not failed, and then the callbacks. Fails the log if the step fails. Returns whether
@@ -270,16 +276,33 @@ impl Core {
             shared.has_commit_timer = delay.is_some();
             delay
         };
-        while self.wait(&self.wake_commit, has_work, delay)
+        let mut next_mark = Duration::ZERO;
+        while let Some(reason) = self.wait(&self.wake_commit, has_work, delay)
             && let Some(turn) = self.turn()
         {
-            self.commit(&turn);
+            match (self.options.sync, reason) {
+                (SyncPolicy::Interval(_), _) => _ = self.commit(&turn),
+                // Lazy values stay queued, because writing them would take another sync.
+                (SyncPolicy::Always, Wake::Timeout) => _ = self.mark(),
+                (SyncPolicy::Always, Wake::Work) => {
+                    self.write_and_sync(&turn);
+                    // A rare commit is marked at once, and frequent ones share a mark.
+                    let now = (self.options.now)();
+                    if now >= next_mark && self.shared.lock().wants_mark() {
+                        self.mark();
+                        next_mark = now + MARK_DELAY;
+                    }
+                }
+            }
             MutexGuard::unlock_fair(turn);
         }
     }
 
     fn run_write_ahead(&self) {
-        while self.wait(&self.wake_write_ahead, Shared::wants_write_ahead, |_| None) {
+        while self
+            .wait(&self.wake_write_ahead, Shared::wants_write_ahead, |_| None)
+            .is_some()
+        {
             self.write_ahead();
         }
     }
@@ -293,7 +316,10 @@ impl Core {
 
     fn run_upkeep(&self) {
         let retry = |shared: &mut Shared| shared.full.then_some(RETRY_INTERVAL);
-        while self.wait(&self.wake_upkeep, Shared::wants_upkeep, retry) {
+        while self
+            .wait(&self.wake_upkeep, Shared::wants_upkeep, retry)
+            .is_some()
+        {
             let mut upkeep = self.upkeep.lock();
             if !self.shared.lock().closed {
                 self.maintain_or_fail(&mut upkeep);
@@ -309,13 +335,13 @@ impl Core {
         }
     }
 
-    /// Blocks until the thread has work or its timeout has passed; `false` when the log has ended.
+    /// Blocks until the thread has work or its timeout has passed; `None` when the log has ended.
     fn wait(
         &self,
         wake: &Condvar,
         has_work: impl Fn(&Shared) -> bool,
         timeout: impl Fn(&mut Shared) -> Option<Duration>,
-    ) -> bool {
+    ) -> Option<Wake> {
         let mut shared = self.shared.lock();
         self.wake_helpers(&shared);
         while shared.check_open().is_ok() && !has_work(&shared) {
@@ -325,7 +351,11 @@ impl Core {
                 None => wake.wait(&mut shared),
             }
         }
-        shared.check_open().is_ok()
+        shared.check_open().ok()?;
+        Some(match has_work(&shared) {
+            true => Wake::Work,
+            false => Wake::Timeout,
+        })
     }
 }
 
@@ -333,6 +363,11 @@ impl Shared {
     /// Whether a commit was asked for, and the next record has somewhere to go.
     fn wants_write(&self) -> bool {
         self.queue.is_urgent() && self.queue.front_bytes() <= self.room.max(self.spare.room())
+    }
+
+    /// Whether the end mark is missing, and no record is about to take its place.
+    pub(super) fn wants_mark(&self) -> bool {
+        self.unmarked && !self.wants_write()
     }
 
     fn wants_write_ahead(&self) -> bool {

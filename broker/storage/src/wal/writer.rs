@@ -217,7 +217,7 @@ impl Core {
     pub(super) fn mark_end(&self, writer: &mut Writer) -> Result<(), Error> {
         {
             let mut shared = self.shared.lock();
-            if !shared.unmarked || !shared.queue.is_empty() {
+            if !shared.wants_mark() {
                 return Ok(());
             }
             shared.unmarked = false;

@@ -253,3 +253,21 @@ fn a_callback_that_panics_fails_the_log() {
     commit_all(&wal);
     log.append(1, vec![entry(1, 1, 1)], ignore).unwrap_err();
 }
+
+#[test]
+fn the_last_commit_is_marked_without_a_sync_for_a_lazy_value() {
+    let rig = Rig::start(SyncPolicy::Always, "wal");
+    // The clock stands still, so only the first commit is marked at once.
+    for _ in 0..3 {
+        let answer = rig.append(10);
+        let sync = rig.next_sync();
+        rig.log.set_state_lazy(1, "committed".into()).unwrap();
+        drop(sync);
+        assert!(is_durable(&answer));
+        let core = &rig.wal.core;
+        let head = core.writer.lock().active.head;
+        rig.until(|_| sync_mark::read(&core.store).is_some_and(|note| note.offset == head));
+    }
+    assert_eq!(rig.wal.stats().syncs, 3);
+    rig.stop().unwrap();
+}
