@@ -15,11 +15,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::fs::FileSystem;
 use queue::NewEntry;
 use shared::Shared;
+use view::SharedView;
 use writer::Core;
 
 mod buffer;
@@ -45,6 +46,7 @@ mod stats;
 mod sync;
 mod sync_mark;
 mod upkeep;
+mod view;
 mod window;
 mod writer;
 
@@ -126,6 +128,8 @@ pub struct Wal {
 pub struct Log {
     core: Arc<Core>,
     group: GroupId,
+    /// The group's view, once it has been looked up.
+    view: Arc<Mutex<Option<SharedView>>>,
 }
 
 impl Wal {
@@ -148,6 +152,7 @@ impl Wal {
         Log {
             core: self.core.clone(),
             group,
+            view: Arc::default(),
         }
     }
 
@@ -320,17 +325,17 @@ impl Log {
     /// The index of the first entry, or of the next one to append when there is none.
     /// 0 for a log that never held anything.
     pub fn first_index(&self) -> u64 {
-        self.core.shared.lock().bounds(self.group).0
+        self.view(|view| view.first)
     }
 
     /// One past the index of the last entry. 0 for a log that never held anything.
     pub fn next_index(&self) -> u64 {
-        self.core.shared.lock().bounds(self.group).1
+        self.view(|view| view.next)
     }
 
     /// Bytes of the entries it holds.
     pub fn size_bytes(&self) -> u64 {
-        self.core.shared.lock().entry_bytes(self.group)
+        self.view(|view| view.entry_bytes)
     }
 
     /// Appends entries. Readable on return, durable when `done` fires. `first_index` must be
@@ -370,7 +375,10 @@ impl Log {
     /// Reads the entries of `range` in order, stopping before `max_bytes` are passed but never
     /// before the first entry. Every index of the range must be in the log.
     pub fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Bytes>, Error> {
-        read::read(&self.core, self.group, range, max_bytes)
+        match self.view(|view| view.read(&range, max_bytes)) {
+            Some(entries) => Ok(entries),
+            None => read::read(&self.core, self.group, range, max_bytes),
+        }
     }
 
     /// Drops the entries from `index` on. Takes effect at once, durable when `done` fires.

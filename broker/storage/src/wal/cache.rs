@@ -49,7 +49,7 @@ impl Cache {
                 break;
             }
             if let Some(group) = groups.get_mut(&run.group) {
-                let (freed, all) = evict(group, run.first + run.count);
+                let (freed, all) = group.evict_before(run.first + run.count);
                 self.bytes -= freed;
                 if !all {
                     break;
@@ -58,19 +58,4 @@ impl Cache {
             self.runs.pop_front();
         }
     }
-}
-
-/// Evicts the entries before `end`. Returns the bytes freed, and whether all of those entries were evicted.
-fn evict(group: &mut Group, end: u64) -> (u64, bool) {
-    let mut freed = 0;
-    while group.first_recent() < end.min(group.next()) {
-        if group
-            .place(group.first_recent())
-            .is_some_and(|place| place.is_queued())
-        {
-            return (freed, false);
-        }
-        freed += group.evict_first();
-    }
-    (freed, true)
 }

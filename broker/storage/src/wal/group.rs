@@ -1,10 +1,12 @@
 //! What is kept in memory about one group: where its entries are, its recent entries, its values.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::segment::Release;
+use super::view::{SharedView, View};
 
 /// A queue shrinks when its capacity is this many times its length.
 const SPARE_ROOM_FACTOR: usize = 4;
@@ -124,8 +126,7 @@ pub(super) struct Group {
     is_scattered: bool,
     /// Length of the bodies of all entries.
     entry_bytes: u64,
-    /// The bytes of the newest entries. This queue and `entries` end with the same entry.
-    recent: VecDeque<Bytes>,
+    view: SharedView,
     pub values: BTreeMap<u8, Value>,
 }
 
@@ -162,14 +163,21 @@ impl Group {
         self.entries.get(usize::try_from(at).ok()?).copied()
     }
 
-    pub(super) fn recent(&self, index: u64) -> Option<&Bytes> {
-        let at = index.checked_sub(self.first_recent())?;
-        self.recent.get(usize::try_from(at).ok()?)
+    pub(super) fn recent(&self, index: u64) -> Option<Bytes> {
+        let view = self.view.lock();
+        let at = index.checked_sub(view.first_recent())?;
+        view.recent.get(usize::try_from(at).ok()?).cloned()
     }
 
-    /// Index of the oldest entry whose bytes are in memory.
-    pub(super) fn first_recent(&self) -> u64 {
-        self.next() - self.recent.len() as u64
+    pub(super) fn view(&self) -> SharedView {
+        self.view.clone()
+    }
+
+    /// Shows readers a change of the entries. `update` makes the same change to the recent ones.
+    fn publish<T>(&self, update: impl FnOnce(&mut VecDeque<Bytes>) -> T) -> T {
+        let mut view = self.view.lock();
+        (view.first, view.next, view.entry_bytes) = (self.first, self.next(), self.entry_bytes);
+        update(&mut view.recent)
     }
 
     /// The oldest segment that holds an entry, if any was written.
@@ -191,14 +199,14 @@ impl Group {
     pub(super) fn push(&mut self, place: Place, bytes: Bytes) {
         self.entry_bytes += place.body_len() as u64;
         self.entries.push_back(place);
-        self.recent.push_back(bytes);
+        self.publish(|recent| recent.push_back(bytes));
     }
 
     /// Appends an entry found on disk.
     pub(super) fn push_stored(&mut self, place: Place) {
-        self.recent.clear();
         self.entry_bytes += place.body_len() as u64;
         self.entries.push_back(place);
+        self.publish(VecDeque::clear);
     }
 
     /// Puts lost entries before the first, which becomes `first`.
@@ -207,53 +215,59 @@ impl Group {
             self.entries.push_front(Place::lost());
         }
         self.first = first;
+        self.publish(|_| ());
     }
 
     /// Sets where an empty log starts.
     pub(super) fn start_at(&mut self, first: u64) {
         self.first = first;
+        self.publish(|_| ());
     }
 
     /// Drops the entries from `index` on. Returns the bytes of memory freed.
     pub(super) fn truncate_from(&mut self, index: u64, releases: &mut Releases) -> u64 {
-        let mut freed = 0;
-        while self.next() > index.max(self.first) {
-            freed += self.recent.pop_back().map_or(0, |bytes| bytes.len() as u64);
-            if let Some(place) = self.entries.pop_back() {
-                self.entry_bytes -= place.body_len() as u64;
-                releases.entry(place);
-            }
-        }
-        freed
+        let dropped = self.position(index)..self.entries.len();
+        let count = dropped.len();
+        self.drop_entries(dropped, releases);
+        self.publish(|recent| total_len(recent.drain(recent.len().saturating_sub(count)..)))
     }
 
     /// Drops the entries before `first`. Returns the bytes of memory freed.
     pub(super) fn purge_below(&mut self, first: u64, releases: &mut Releases) -> u64 {
-        let mut freed = 0;
-        while self.first < first {
-            if self.recent.len() == self.entries.len() {
-                freed += self.evict_first();
-            }
-            match self.entries.pop_front() {
-                Some(place) => {
-                    self.entry_bytes -= place.body_len() as u64;
-                    releases.entry(place);
-                }
-                None => break,
-            }
-            self.first += 1;
-        }
+        self.drop_entries(0..self.position(first), releases);
         self.first = self.first.max(first);
         shrink(&mut self.entries);
-        shrink(&mut self.recent);
-        freed
+        self.publish(|recent| {
+            let freed = total_len(recent.drain(..recent.len().saturating_sub(self.entries.len())));
+            shrink(recent);
+            freed
+        })
     }
 
-    /// Evicts the oldest cached entry, and returns its length.
-    pub(super) fn evict_first(&mut self) -> u64 {
-        self.recent
-            .pop_front()
-            .map_or(0, |bytes| bytes.len() as u64)
+    /// The number of entries before `index`.
+    fn position(&self, index: u64) -> usize {
+        index
+            .saturating_sub(self.first)
+            .min(self.entries.len() as u64) as usize
+    }
+
+    fn drop_entries(&mut self, positions: Range<usize>, releases: &mut Releases) {
+        for place in self.entries.drain(positions) {
+            self.entry_bytes -= place.body_len() as u64;
+            releases.entry(place);
+        }
+    }
+
+    /// Evicts the written entries before `end`. Returns the bytes freed, and whether none of those entries is left.
+    pub(super) fn evict_before(&mut self, end: u64) -> (u64, bool) {
+        let (mut view, mut freed) = (self.view.lock(), 0);
+        for index in view.first_recent()..end.min(view.next) {
+            if self.place(index).is_some_and(Place::is_queued) {
+                return (freed, false);
+            }
+            freed += total_len(view.recent.pop_front());
+        }
+        (freed, true)
     }
 
     /// The entries in a segment, the last one first.
@@ -272,6 +286,7 @@ impl Group {
             self.entry_bytes += place.body_len() as u64;
             self.entry_bytes -= old.body_len() as u64;
             releases.entry(old);
+            self.publish(|_| ());
         }
     }
 
@@ -288,16 +303,17 @@ impl Group {
         }
     }
 
-    /// Drops everything. Returns the bytes of memory freed.
+    /// Drops everything, before the group is removed. Returns the bytes of memory freed.
     pub(super) fn clear(&mut self, releases: &mut Releases) -> u64 {
-        let freed = self.truncate_from(self.first, releases);
+        let View { recent, .. } = std::mem::take(&mut *self.view.lock());
+        self.drop_entries(0..self.entries.len(), releases);
         if let Some(floor) = self.floor.take() {
             releases.value(floor);
         }
         for value in std::mem::take(&mut self.values).into_values() {
             releases.value(value.place);
         }
-        freed
+        total_len(recent)
     }
 
     /// A queued entry was written; `true` if it is still part of the log.
@@ -345,6 +361,10 @@ fn written(slot: Option<&mut Place>, ticket: u32, place: Place) -> bool {
         }
         _ => false,
     }
+}
+
+fn total_len(entries: impl IntoIterator<Item = Bytes>) -> u64 {
+    entries.into_iter().map(|bytes| bytes.len() as u64).sum()
 }
 
 fn shrink<T>(queue: &mut VecDeque<T>) {

@@ -36,7 +36,7 @@ impl Log {
     pub fn lend(&self, index: u64, suffix: &[u8]) -> Option<Loan> {
         let mut shared = self.core.shared.lock();
         let group = shared.groups.get(&self.group)?;
-        let (place, cached) = (group.place(index)?, group.recent(index).cloned());
+        let (place, cached) = (group.place(index)?, group.recent(index));
         let (segment, prefix_len) = (
             place.segment()?,
             place.body_len().checked_sub(suffix.len())?,

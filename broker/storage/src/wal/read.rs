@@ -196,7 +196,7 @@ impl Shared {
             return Err(damaged);
         };
         if let Some(bytes) = group.recent(index) {
-            return Ok(Source::Memory(bytes.clone()));
+            return Ok(Source::Memory(bytes));
         }
         let place = group.place(index).ok_or_else(|| damaged.clone())?;
         let segment = place.segment().ok_or_else(|| damaged.clone())?;

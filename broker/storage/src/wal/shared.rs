@@ -543,10 +543,6 @@ impl Shared {
             .collect()
     }
 
-    pub(super) fn entry_bytes(&self, group: GroupId) -> u64 {
-        self.groups.get(&group).map_or(0, Group::entry_bytes)
-    }
-
     pub(super) fn groups_above(&self, bytes: u64) -> Vec<GroupId> {
         self.groups
             .iter()

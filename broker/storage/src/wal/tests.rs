@@ -503,3 +503,22 @@ fn a_vote_survives_a_power_failure_despite_a_sync_interval() {
         assert_eq!(open(&fs).log(GroupId(1)).state(1).unwrap(), "vote");
     }
 }
+
+#[test]
+fn a_handle_reads_recent_entries_without_the_shared_lock_also_after_a_removal() {
+    let wal = open(&SimFs::new(1));
+    let reader = wal.log(GroupId(1));
+    for first in [7, 0, 3] {
+        assert_eq!((reader.next_index(), reader.size_bytes()), (0, 0));
+        append(&wal.log(GroupId(1)), first, 3, 10);
+        assert_eq!(reader.first_index(), first);
+        let shared = wal.core.shared.lock();
+        assert_eq!((reader.next_index(), reader.size_bytes()), (first + 3, 30));
+        assert_entries(&reader, first..first + 3, 10);
+        let count = |max_bytes| reader.read(first..first + 3, max_bytes).unwrap().len();
+        assert_eq!([0, 19, 20, 30].map(count), [1, 1, 2, 3]);
+        drop(shared);
+        wal.remove(GroupId(1)).unwrap();
+    }
+    assert_eq!(wal.stats().cached_bytes, 0);
+}
