@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,17 +21,29 @@ const BAD_PLACES_MAX: usize = 8;
 const BAD_PLACE_LIFETIME: Duration = Duration::from_secs(15);
 const BLOCK_BYTES: u64 = 4096;
 const WHOLE_FILE: Range<u64> = 0..u64::MAX;
+/// Threads list their running operations in this many places, so that they rarely share a lock.
+const SHARDS: usize = 32;
+
+static NEXT_SHARD: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static SHARD: usize = NEXT_SHARD.fetch_add(1, Ordering::Relaxed) % SHARDS;
+}
 
 /// The observed health of one disk.
 pub struct DiskWatch {
     now: Now,
+    running: [Running; SHARDS],
     record: Mutex<Record>,
 }
 
+/// When each running operation began, on a cache line of its own. There is at most one for each thread.
+#[derive(Default)]
+#[repr(align(64))]
+struct Running(Mutex<Vec<Duration>>);
+
 #[derive(Default)]
 struct Record {
-    /// When each running operation began. There is at most one for each thread.
-    running: Vec<Duration>,
     /// When the last successful sync ended, and how long it took.
     last_sync: Option<(Duration, Duration)>,
     last_full: Option<Duration>,
@@ -86,33 +99,34 @@ pub struct Symptoms {
 
 /// Counts as running until it is dropped.
 pub struct Operation<'a> {
-    watch: &'a DiskWatch,
+    running: &'a Running,
     began: Duration,
 }
 
 impl DiskWatch {
     pub fn new(now: Now) -> Arc<DiskWatch> {
-        let record = Mutex::default();
-        Arc::new(DiskWatch { now, record })
+        let (running, record) = Default::default();
+        Arc::new(DiskWatch {
+            now,
+            running,
+            record,
+        })
     }
 
     pub fn begin(&self) -> Operation<'_> {
         let began = (self.now)();
-        self.record.lock().running.push(began);
-        Operation { watch: self, began }
+        let running = &self.running[SHARD.with(|shard| *shard)];
+        running.0.lock().push(began);
+        Operation { running, began }
     }
 
     pub fn symptoms(&self) -> Symptoms {
         let (now, record) = ((self.now)(), self.record.lock());
         let age = |time: Duration| now.saturating_sub(time);
+        let oldest = |running: &Running| running.0.lock().iter().copied().min();
+        let oldest = self.running.iter().filter_map(oldest).min();
         Symptoms {
-            stalled: record
-                .running
-                .iter()
-                .copied()
-                .map(age)
-                .max()
-                .unwrap_or_default(),
+            stalled: oldest.map(age).unwrap_or_default(),
             synced: record.last_sync.map(|(at, took)| (age(at), took)),
             full: record.last_full.map(age),
             error: (record.last_error.as_ref()).map(|(at, text)| (age(*at), text.clone())),
@@ -178,7 +192,7 @@ impl DiskWatch {
 
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
-        let running = &mut self.watch.record.lock().running;
+        let mut running = self.running.0.lock();
         if let Some(at) = running.iter().rposition(|began| *began == self.began) {
             running.swap_remove(at);
         }
@@ -314,11 +328,12 @@ impl File for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let began = (self.watch.now)();
-        self.watch
-            .run(Access::Sync, &self.path, || self.inner.sync_data())?;
+        let running = self.watch.begin();
+        self.watch.check(Access::Sync, &self.path, WHOLE_FILE, || {
+            self.inner.sync_data()
+        })?;
         let now = (self.watch.now)();
-        self.watch.record.lock().last_sync = Some((now, now.saturating_sub(began)));
+        self.watch.record.lock().last_sync = Some((now, now.saturating_sub(running.began)));
         Ok(())
     }
 
@@ -360,6 +375,23 @@ mod tests {
     use rustix::io::Errno;
 
     use super::*;
+
+    #[test]
+    fn the_oldest_operation_of_any_thread_is_the_stall() {
+        let time = Arc::new(Mutex::new(Duration::ZERO));
+        let clock = time.clone();
+        let watch = DiskWatch::new(Arc::new(move || *clock.lock()));
+        let ages = (1..=2 * SHARDS as u64).rev();
+        let running = Vec::from_iter(ages.map(|age| {
+            let operation = std::thread::scope(|scope| scope.spawn(|| watch.begin()).join());
+            *time.lock() += Duration::from_secs(1);
+            (age, operation.unwrap())
+        }));
+        for (age, _operation) in running {
+            assert_eq!(watch.symptoms().stalled.as_secs(), age);
+        }
+        assert_eq!(watch.symptoms(), Symptoms::default());
+    }
 
     #[test]
     fn one_bad_sector_is_no_disk_fault_but_many_are() {
