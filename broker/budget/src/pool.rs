@@ -19,8 +19,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::refusal::Reason;
+use counter::{Counter, Padded};
 
 mod backlogs;
+mod counter;
 mod refusals;
 
 pub use backlogs::{Evictable, Registration};
@@ -29,6 +31,7 @@ pub use backlogs::{Evictable, Registration};
 pub const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 /// See [`Pool::used_for_state`]. A checkpoint takes up to a segment's size for a moment.
 const CHECKPOINT_BYTES: u64 = 10 << 20;
+const UNLIMITED: u64 = u64::MAX / 2;
 
 /// What memory is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,11 +83,11 @@ pub enum Priority {
 #[derive(Debug, Default)]
 pub struct Pool {
     limit: Option<u64>,
-    used: AtomicU64,
-    /// The parts of `used` that are in caches, in backlogs, and in sessions and state.
-    cached: AtomicU64,
-    backlogged: AtomicU64,
-    retained: AtomicU64,
+    /// The bytes in queues, in backlogs, in caches, and in sessions and state.
+    queued: Counter,
+    backlogged: Counter,
+    cached: Padded<AtomicU64>,
+    retained: Padded<AtomicU64>,
     has_overdrafts: AtomicBool,
     /// The sum of the accounts' emergency memory.
     emergency: AtomicU64,
@@ -98,33 +101,53 @@ impl Pool {
     pub fn new(limit: u64) -> Arc<Pool> {
         Arc::new(Pool {
             limit: Some(limit),
+            queued: Counter::for_limit(limit),
+            backlogged: Counter::for_limit(limit),
             ..Pool::default()
         })
     }
 
     pub fn unlimited() -> Arc<Pool> {
-        Arc::default()
+        Pool::new(UNLIMITED)
     }
 
     #[inline]
     pub fn limit(&self) -> u64 {
-        self.limit.unwrap_or(u64::MAX / 2)
+        self.limit.unwrap_or(UNLIMITED)
     }
 
+    /// The exact usage, for reports. It reads the counters of all threads.
     pub fn used(&self) -> u64 {
-        self.used.load(Relaxed)
+        self.retained_and_cached() + self.queued.sum() + self.backlogged.sum()
     }
 
+    /// The usage that limits are checked against. It is off by less than 0.4% of the pool.
+    #[inline]
+    fn estimate(&self) -> u64 {
+        self.retained_and_cached() + self.queued.estimate() + self.backlogged.estimate()
+    }
+
+    #[inline]
+    fn retained_and_cached(&self) -> u64 {
+        // A counter is below zero for a moment if a release overtakes its addition.
+        let sum = self
+            .retained
+            .0
+            .load(Relaxed)
+            .wrapping_add(self.cached.0.load(Relaxed));
+        (sum as i64).max(0) as u64
+    }
+
+    /// The free memory, to within 0.4% of the pool.
     pub fn free(&self) -> u64 {
-        self.limit().saturating_sub(self.used())
+        self.limit().saturating_sub(self.estimate())
     }
 
     /// The usage that limits the growth of state. Queues count only beyond the reserve, which exists for them. Backlogs
     /// never count, because they are evicted.
     fn used_for_state(&self) -> u64 {
-        let used = self.used().saturating_sub(self.backlogged.load(Relaxed));
-        let queued = used.saturating_sub(self.retained.load(Relaxed) + self.cached.load(Relaxed));
-        used - queued.min(self.reserve().max(CHECKPOINT_BYTES.min(self.limit() / 3)))
+        let exempt = self.reserve().max(CHECKPOINT_BYTES.min(self.limit() / 3));
+        self.retained_and_cached() + self.queued.estimate().saturating_sub(exempt)
     }
 
     /// How far that usage reaches into the reserve. No account's overdraft is larger.
@@ -140,7 +163,7 @@ impl Pool {
     /// The memory that each account may add, regardless of the other accounts. Well above the limit, all accounts divide
     /// the floors of sixteen.
     fn floor(&self) -> u64 {
-        match self.used() >= self.limit() + self.limit() / 8 {
+        match self.estimate() >= self.limit() + self.limit() / 8 {
             true => self.limit() / 32 / self.shares.lock().len().max(16) as u64,
             false => self.limit() / 512,
         }
@@ -153,7 +176,7 @@ impl Pool {
 
     /// Whether sessions and state alone exceed the pool, as they can after a restart with a lower limit.
     pub fn is_overrun(&self) -> bool {
-        self.retained.load(Relaxed) > self.limit()
+        self.retained.0.load(Relaxed) > self.limit()
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
@@ -208,7 +231,7 @@ pub struct Share {
     pool: Arc<Pool>,
     account: Box<str>,
     /// The bytes in use, indexed by [`Purpose`].
-    used: [AtomicU64; 8],
+    used: Padded<[AtomicU64; 8]>,
     /// The part of its queues that has stalled.
     pub(crate) stalled: AtomicU64,
     /// The sessions and state that it has added since the pool was down to its reserve.
@@ -233,7 +256,7 @@ impl Share {
 
     #[inline]
     pub fn used(&self, purpose: Purpose) -> u64 {
-        self.used[purpose as usize].load(Relaxed)
+        self.used.0[purpose as usize].load(Relaxed)
     }
 
     /// An empty holding.
@@ -298,7 +321,7 @@ impl Share {
     /// floor. Queues do not count, so that a burst of one account does not block others.
     fn is_overdrawn(&self) -> bool {
         let pool = &*self.pool;
-        let left = pool.limit().saturating_sub(pool.retained.load(Relaxed));
+        let left = pool.limit().saturating_sub(pool.retained.0.load(Relaxed));
         self.overdraft() > left.min(pool.reserve() / 2).max(pool.floor())
     }
 
@@ -336,7 +359,7 @@ impl Share {
     /// The memory that is free for those queues, including what they hold already.
     #[inline]
     pub fn queue_limit(&self) -> u64 {
-        let others = self.pool.used().saturating_sub(self.queued());
+        let others = self.pool.estimate().saturating_sub(self.queued());
         let free = self.pool.limit().saturating_sub(others);
         free.max(self.pool.limit() / 128)
     }
@@ -381,21 +404,18 @@ impl Share {
             PayloadReference => Backlogs,
             other => other,
         };
-        self.used[counter as usize].fetch_add(change, Relaxed);
-        if matches!(purpose, Deliveries | Copies | PayloadReference) {
-            return;
-        }
-        self.pool.used.fetch_add(change, Relaxed);
+        self.used.0[counter as usize].fetch_add(change, Relaxed);
         match purpose {
-            Backlogs | SharedPayload => _ = self.pool.backlogged.fetch_add(change, Relaxed),
-            Caches => _ = self.pool.cached.fetch_add(change, Relaxed),
+            Queues => self.pool.queued.add(change as i64),
+            Backlogs | SharedPayload => self.pool.backlogged.add(change as i64),
+            Caches => _ = self.pool.cached.0.fetch_add(change, Relaxed),
             Sessions | State => self.count_retained(purpose, change as i64),
-            _ => {}
+            Deliveries | Copies | PayloadReference => {}
         }
     }
 
     fn count_retained(&self, purpose: Purpose, change: i64) {
-        self.pool.retained.fetch_add(change as u64, Relaxed);
+        self.pool.retained.0.fetch_add(change as u64, Relaxed);
         if add_clamped(&self.overdraft, change, self.pool.shortfall()) != 0 {
             self.pool.has_overdrafts.store(true, Relaxed);
         }
@@ -457,7 +477,7 @@ impl Holding {
             // All caches share a twelfth of the pool. An account may take at most half of what the others leave of
             // that.
             Purpose::Caches => {
-                let left = (pool.limit() / 12).saturating_sub(pool.cached.load(Relaxed));
+                let left = (pool.limit() / 12).saturating_sub(pool.cached.0.load(Relaxed));
                 share.used(Purpose::Caches) < left && self.amount() < self.ceiling()
             }
             _ => true,
@@ -475,7 +495,9 @@ impl Holding {
         let others = |used: u64| used.saturating_sub(own);
         let available = match self.purpose {
             Purpose::Queues => share.queue_limit().saturating_sub(others(share.queued())),
-            Purpose::Caches => pool.state_capacity().saturating_sub(others(pool.used())),
+            Purpose::Caches => pool
+                .state_capacity()
+                .saturating_sub(others(pool.estimate())),
             _ => own + share.headroom(),
         };
         available / 2

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -44,8 +43,8 @@ impl Pool {
     /// The size of all backlogs, and their limit. They leave an eighth of the free memory, into which everything else
     /// grows until the next eviction. Their minimum lets clients consume from a broker that is full.
     fn backlogs_and_limit(&self) -> (u64, u64) {
-        let backlogged = self.backlogged.load(Relaxed);
-        let free = (self.limit() + backlogged).saturating_sub(self.used());
+        let backlogged = self.backlogged.estimate();
+        let free = (self.limit() + backlogged).saturating_sub(self.estimate());
         (backlogged, (free / 8 * 7).max(self.limit() / 16))
     }
 

@@ -266,3 +266,25 @@ fn clients_can_connect_whatever_has_filled_the_pool() {
         assert_eq!(pool.emergency.load(Relaxed), 0);
     }
 }
+
+#[test]
+fn thousands_of_holdings_on_many_threads_are_reported_exactly_and_estimated_closely() {
+    for limit in [16 * MIB, 192 * MIB, 4096 * MIB] {
+        let pool = Pool::new(limit);
+        let check = |used: u64| {
+            assert_eq!(pool.used(), used);
+            assert!(pool.free().abs_diff(limit - used) < limit / 256);
+        };
+        let hold = |number: usize| {
+            let purpose = [Purpose::Queues, Purpose::Backlogs][number % 2];
+            pool.share(&number.to_string()).hold(purpose, 999)
+        };
+        let holdings = std::thread::scope(|scope| {
+            let threads = [(); 40].map(|()| scope.spawn(|| Vec::from_iter((0..250).map(hold))));
+            threads.map(|thread| thread.join().unwrap())
+        });
+        check(40 * 250 * 999);
+        holdings.iter().flatten().for_each(|holding| holding.set(0));
+        check(0);
+    }
+}
