@@ -4,9 +4,10 @@
 //! While an account publishes [interactively](Contention::note_interactive), the others therefore work in short
 //! [`Turns`]. Otherwise batches are as large as their senders make them.
 
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long an account counts as interactive after such a publish. The time is short, so a rare publish costs other
@@ -20,26 +21,52 @@ pub const TURN_TIME: Duration = Duration::from_millis(2);
 /// A message counts as one more small message for each multiple of this size.
 pub(crate) const BYTES_PER_MESSAGE: usize = 4096;
 
-/// The last two accounts that have published interactively, and when.
+/// Until when the last two accounts that have published interactively count as such.
+///
+/// Times are whole milliseconds, so that a busy account rarely writes here. A race between two accounts can only
+/// change the size of batches for [`CONTENTION_TIME`].
 #[derive(Default)]
-pub struct Contention(Mutex<[(String, Option<Instant>); 2]>);
+pub struct Contention {
+    epoch: OnceLock<Instant>,
+    /// The [`hash`] of the latest account.
+    latest: AtomicU64,
+    latest_until_ms: AtomicU64,
+    previous_until_ms: AtomicU64,
+}
 
 impl Contention {
     /// Records that a publisher of the account waits for each acknowledgement.
     pub(crate) fn note_interactive(&self, account: &str, now: Instant) {
-        let mut latest = self.0.lock();
-        if latest[0].0 != account {
-            latest.swap(0, 1);
-            account.clone_into(&mut latest[0].0);
+        let (account, before_ms) = (hash(account), self.latest_until_ms.load(Relaxed));
+        if self.latest.load(Relaxed) != account {
+            self.latest.store(account, Relaxed);
+            self.previous_until_ms.store(before_ms, Relaxed);
         }
-        latest[0].1 = Some(now);
+        let until_ms = self.millis(now) + CONTENTION_TIME.as_millis() as u64;
+        if until_ms > before_ms {
+            self.latest_until_ms.store(until_ms, Relaxed);
+        }
     }
 
     /// Whether the account must work in turns, because another account is publishing interactively.
     pub fn affects(&self, account: &str, now: Instant) -> bool {
-        let is_recent = |at: Instant| now < at + CONTENTION_TIME;
-        (self.0.lock().iter()).any(|(other, at)| at.is_some_and(is_recent) && other != account)
+        let until_ms = match self.latest.load(Relaxed) == hash(account) {
+            true => &self.previous_until_ms,
+            false => &self.latest_until_ms,
+        };
+        self.millis(now) < until_ms.load(Relaxed)
     }
+
+    fn millis(&self, now: Instant) -> u64 {
+        let epoch = *self.epoch.get_or_init(|| now);
+        now.saturating_duration_since(epoch).as_millis() as u64
+    }
+}
+
+/// The FNV-1a hash of an account's name.
+fn hash(account: &str) -> u64 {
+    let add = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    account.bytes().fold(0xcbf2_9ce4_8422_2325, add)
 }
 
 /// Divides work into turns. The next one begins when the work of the last has finished, or its time is up.
