@@ -69,18 +69,18 @@ fn put_head(message: NewMessage<'_>, buffer: &mut BytesMut) {
     assert!(buffer.is_empty());
     let size = size_bytes(subject.len(), headers.len(), payload.len());
     buffer.reserve(size as usize - payload.len());
-    buffer.put_u32_le(0);
-    buffer.put_u32_le(size as u32);
-    buffer.put_u64_le(seq);
-    buffer.put_i64_le(time_ns);
-    buffer.put_u16_le(subject.len() as u16);
-    buffer.put_u8(if headers.is_empty() { 0 } else { HAS_HEADERS });
-    buffer.put_bytes(0, 3);
+    let mut fixed = [0; FIXED_SIZE_BYTES];
+    fixed[4..8].copy_from_slice(&(size as u32).to_le_bytes());
+    fixed[8..16].copy_from_slice(&seq.to_le_bytes());
+    fixed[16..24].copy_from_slice(&time_ns.to_le_bytes());
+    fixed[24..26].copy_from_slice(&(subject.len() as u16).to_le_bytes());
+    fixed[26] = if headers.is_empty() { 0 } else { HAS_HEADERS };
+    buffer.extend_from_slice(&fixed);
     if !headers.is_empty() {
         buffer.put_u32_le(headers.len() as u32);
     }
-    buffer.put_slice(subject);
-    buffer.put_slice(headers);
+    buffer.extend_from_slice(subject);
+    buffer.extend_from_slice(headers);
 }
 
 /// The header fields of a record.
