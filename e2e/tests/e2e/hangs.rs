@@ -64,13 +64,15 @@ async fn a_pull_that_is_lost_with_the_leader_gets_a_status_and_others_do_not() {
             let subject = "$JS.API.CONSUMER.MSG.NEXT.JOBS.worker";
             reader.publish(subject, inbox, "", batch).await;
         };
-        // For a moment after an election, a follower takes its clients' pulls itself.
+        // For a moment after an election, the followers take pulls too.
         let subscriptions = "/subsz?subs=1&test=$JS.API.CONSUMER.MSG.NEXT.JOBS.worker";
-        until("only the leader takes pulls", async || {
-            let page = other.page(subscriptions).await.unwrap_or_default();
-            (!page.contains("NEXT.JOBS.*")).then_some(()).ok_or(page)
-        })
-        .await;
+        for follower in [other, cluster.broker((old + 2) % 3)] {
+            until("only the leader takes pulls", async || {
+                let page = follower.page(subscriptions).await.unwrap_or_default();
+                (!page.contains("NEXT.JOBS.*")).then_some(()).ok_or(page)
+            })
+            .await;
+        }
         pull("served", "1").await;
         reader.message("a job", |it| it.sid == "1").await;
 
