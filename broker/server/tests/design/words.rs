@@ -75,7 +75,7 @@ const EXCEPTIONS: List<'_> = &[
     ("server", "allowance=2 answer=3 ask=5 damage=2 founding=2 say=1 unserved=1 wanted=2"),
     ("settings", "judge=2 nobody=2 unserved=2 wanted=1"),
     ("sim", "answer=4 ask=1 damage=6 founding=3 hear=1 nobody=14 patience=1 say=1 tell=1 wanted=2"),
-    ("storage", "answer=2 ask=1 damage=10 nobody=1 room=6 wanted=1"),
+    ("storage", "ask=1 damage=10 nobody=1 room=6 wanted=1"),
     ("stream-snapshot", "damage=2"),
     ("subject", "answer=1 nobody=3 wanted=1"),
     ("system", "ask=1 hear=1"),

@@ -166,6 +166,7 @@ fn who_rests_syncs_himself_while_that_is_quick_and_for_him_alone() {
     append(&log, log.next_index(), 2, 10);
     commit_all(&wal);
     assert!(!is_synced_at_once(), "others may have something to sync");
+    log.set_state_lazy(1, "committed".into()).unwrap();
     assert!(is_synced_at_once());
     look.store(10_000, Ordering::Relaxed);
     assert!(is_synced_at_once(), "it was quick before");

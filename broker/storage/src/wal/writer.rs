@@ -12,7 +12,7 @@ use super::callbacks::Callbacks;
 use super::claims::Claims;
 use super::group::MAX_SEGMENT;
 use super::queue::{Batch, Done, KEEP_RECORDS, Pending};
-use super::record::{self, Ending, HEADER_LEN, Seed};
+use super::record::{self, Ending, HEADER_LEN, Kind, Seed};
 use super::segment::{FIRST_RECORD, Segment, Store};
 use super::shared::Shared;
 use super::sync_mark::{Note, SyncMark};
@@ -60,7 +60,8 @@ pub(super) struct Writer {
     pub last_sync: Duration,
     /// How long a sync has taken lately.
     pub usual_sync: Duration,
-    /// Whether the last batch had several callbacks. If so, more are likely to follow and can share the next sync.
+    /// Whether the last batch had several records other than values. If so, more are likely to follow and can share
+    /// the next sync.
     pub is_crowded: bool,
     /// False in a simulation, which must stay deterministic.
     pub may_spawn: bool,
@@ -154,7 +155,7 @@ impl Core {
             writer.callbacks.drain(..).for_each(|done| done(Ok(())));
         }
         let callback_count = writer.callbacks.len() - earlier;
-        writer.is_crowded = callback_count > 1;
+        writer.is_crowded = records.iter().filter(|it| it.kind != Kind::Value).count() > 1;
         writer.unanswered.push_back(Written {
             needs_sync,
             callback_count,
