@@ -223,6 +223,33 @@ async fn cold_consumers_do_not_hold_up_publishes() {
     stream.expect_in_order(101, 150).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_pull_is_reported_when_it_waits_for_messages_but_not_for_the_disk() {
+    let mut stream = Stream::new(1, 6000, 0);
+    let (local, name) = (stream.local.clone(), "C".to_owned());
+    let config = Box::new(ConsumerConfig {
+        durable_name: name.clone(),
+        ack_policy: AckPolicy::None,
+        max_waiting: 1,
+        ..ConsumerConfig::default()
+    });
+    let create = Action::CreateConsumer { name, config };
+    local.replica.propose(create, None).unwrap();
+    let disk = stream.block_disk();
+    stream.lead();
+    let leadership = local.leadership().unwrap();
+    let pull = incoming(1, "$JS.API.CONSUMER.MSG.NEXT.S.C", "2");
+    leadership
+        .inbox
+        .request(inbox::RequestKind::Pull, &pull)
+        .unwrap();
+    disk.until_blocked(1).await;
+    assert_eq!(leadership.waiting_pulls(&local), []);
+    disk.open();
+    assert_eq!(stream.next().await.1, "1");
+    assert_eq!(leadership.waiting_pulls(&local).len(), 1);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn busy_consumers_send_in_parallel_and_in_order() {
     let mut stream = Stream::new(1000, 1, 8);

@@ -40,7 +40,16 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) fn pulls_changed(&mut self, name: &str) {
+    /// Schedules a report if the run has outdated the last one. Pulls that only wait for their messages to be read
+    /// start no reports: if this leader served them and then failed, the next would end them although they are complete.
+    pub(super) fn after_run(&mut self, name: &str, delivery: &mut Delivery, awaits_read: bool) {
+        let is_worth_reporting = !awaits_read && delivery.has_pulls_or_pin();
+        if (is_worth_reporting || self.reported.contains(name)) && delivery.take_pulls_changed() {
+            self.pulls_changed(name);
+        }
+    }
+
+    fn pulls_changed(&mut self, name: &str) {
         if self.changed.is_empty()
             && let Some(reporter) = &self.reporter
         {

@@ -203,6 +203,7 @@ impl Consumers {
             crate::replica::archive::read_ahead(replica, seq);
         }
         let had_turn = consumer.load.take_if(|_| !keeps_load).is_some();
+        let awaits_read = matches!(run.outcome, None | Some(Err(Error::Cold(_))));
         match run.outcome {
             Some(Ok(Step::More)) => self.ready.push(id),
             Some(Ok(Step::Idle)) | None => {}
@@ -225,9 +226,8 @@ impl Consumers {
             }
             self.deadlines.extend(due_ns.map(|due_ns| (due_ns, id)));
         }
-        if consumer.delivery.take_pulls_changed() {
-            self.reports.pulls_changed(&run.entry.0);
-        }
+        self.reports
+            .after_run(&run.entry.0, &mut consumer.delivery, awaits_read);
         self.all.restore(id, run.entry);
         self.announce_resume(replica, id, now_ns, out);
         if let Some(due_ns) = inactivity_check_ns {

@@ -60,6 +60,11 @@ impl Delivery {
         }
     }
 
+    /// Whether a snapshot would hold anything.
+    pub fn has_pulls_or_pin(&self) -> bool {
+        matches!(&self.mode, Mode::Pull(pulls) if !pulls.is_empty() || pulls.pinning.pin().is_some())
+    }
+
     /// A snapshot of the first `limit` waiting pulls.
     pub fn snapshot_pulls(&self, limit: usize) -> PullSnapshot {
         let Mode::Pull(pulls) = &self.mode else {
