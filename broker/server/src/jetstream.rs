@@ -37,7 +37,6 @@ mod default_store;
 mod federation;
 mod incomplete;
 mod recovery;
-mod stuck_worker;
 
 pub use default_store::DefaultStore;
 pub use federation::federate;
@@ -91,7 +90,6 @@ impl JetStream {
         let step = step(&identity);
         let watch = DiskWatch::new(wal::monotonic_clock());
         let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(fs, watch.clone()));
-        stuck_worker::guard(&watch)?;
         let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
         let sizing = Sizing {
             memory_bytes: memory::limit_bytes(),

@@ -128,7 +128,12 @@ fn serve(flags: Flags, options: Options) -> ExitCode {
     if cores < WORKERS_MIN && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(WORKERS_MIN);
     }
-    let runtime = builder.enable_all().build();
+    let runtime = builder.enable_all().build().and_then(|runtime| {
+        // If the stuck worker was the one that polled sockets and timers, the others sleep until they get a task.
+        let handle = runtime.handle().clone();
+        storage::fs::start_watchdog(move || drop(handle.spawn(async {})))?;
+        Ok(runtime)
+    });
     let outcome = match runtime {
         Ok(runtime) => {
             let outcome = runtime.block_on(start::serve(flags, options, log));

@@ -17,7 +17,7 @@ mod twice;
 mod watched;
 
 pub(crate) use blocking::inline;
-pub use blocking::{BlockingHook, blocking, set_blocking_hook};
+pub use blocking::{BlockingHook, blocking, set_blocking_hook, start_watchdog};
 pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
 pub use sim::{SimCounters, SimFs, SimOp, SimOptions};
