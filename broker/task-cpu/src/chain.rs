@@ -13,8 +13,8 @@ mod tests;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Wake, Waker};
 
 use futures::FutureExt;
@@ -29,6 +29,8 @@ use crate::when_woken::stable_waker;
 const SMALL_WORK_BYTES_MAX: usize = 16 << 10;
 /// A queue of this length is released to another worker.
 const QUEUE_MAX: usize = 24;
+/// The most tasks that a chain starts with.
+const WOKEN_TOGETHER_MAX: usize = 4;
 /// After this many polls, a chain lets the worker's other tasks run.
 const POLLS_MAX: usize = 48;
 
@@ -38,6 +40,8 @@ const RUNNING: u8 = 2;
 
 thread_local! {
     static CURRENT: RefCell<Option<Chain>> = const { RefCell::new(None) };
+    /// The queue of the chain that this thread spawned last. It is empty once that chain has started.
+    static SPAWNED: RefCell<Weak<Mutex<Queue>>> = const { RefCell::new(Weak::new()) };
 }
 
 /// Makes `future` a chained task, which runs from the first poll of the returned future until that is dropped.
@@ -117,11 +121,12 @@ impl Drop for Scope {
     }
 }
 
+type Queue = VecDeque<Arc<Task>>;
 type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
 struct Chain {
-    ready: VecDeque<Arc<Task>>,
+    ready: Queue,
     deferred: Vec<Work>,
 }
 
@@ -139,7 +144,7 @@ impl Chain {
     }
 }
 
-async fn run(first: Option<Work>, ready: VecDeque<Arc<Task>>) {
+async fn run(first: Option<Work>, ready: Queue) {
     let deferred = Vec::new();
     let _scope = Scope::enter(Some(Chain { ready, deferred }));
     first.into_iter().for_each(|work| work());
@@ -185,10 +190,25 @@ impl Task {
         }
     }
 
+    /// Tasks that are woken together, such as by the responses of two followers, share a chain.
     fn start_chain(self: &Arc<Self>) {
-        let mut ready = VecDeque::with_capacity(QUEUE_MAX);
+        if let Ok(Some(spawned)) = SPAWNED.try_with(|it| it.borrow().upgrade()) {
+            let mut ready = spawned.lock();
+            let runtime = ready.front().map(|it| it.runtime.id());
+            if runtime == Some(self.runtime.id()) && ready.len() < WOKEN_TOGETHER_MAX {
+                return ready.push_back(self.clone());
+            }
+        }
+        let mut ready = Queue::with_capacity(QUEUE_MAX);
         ready.push_back(self.clone());
-        self.runtime.spawn(run(None, ready));
+        let spawned = Arc::new(Mutex::new(ready));
+        SPAWNED
+            .try_with(|it| it.replace(Arc::downgrade(&spawned)))
+            .ok();
+        self.runtime.spawn(async move {
+            let ready = std::mem::take(&mut *spawned.lock());
+            run(None, ready).await;
+        });
     }
 
     fn poll(self: Arc<Self>) {
