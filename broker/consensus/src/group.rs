@@ -44,7 +44,8 @@ impl Group {
     }
 
     /// Like [`Group::propose`], for a caller that is idle until the command is applied. On a single server the caller
-    /// may write the log itself. That blocks it for a fast fsync, but saves two thread wake-ups.
+    /// may write and apply it, so it must hold none of the machine's locks. That blocks it for a fast fsync, but saves two
+    /// thread wake-ups.
     pub fn propose_and_rest(&self, command: Bytes) -> Result<(), ProposeError> {
         match &self.driver {
             Driver::Local(local) => local.propose(command, true),

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::OptionFuture;
@@ -19,8 +19,8 @@ use crate::in_flight::{InFlight, Permit};
 use crate::kind::{Kind, LOCAL_SEAL, REPLICATED_SEAL};
 use crate::stop::Stop;
 use crate::{
-    ChangeError, GroupId, Machine, MachineError, OpenError, Options, Progress, ProposeError, Role,
-    StorageError,
+    ChangeError, GroupId, Machine, MachineError, OpenError, Options, PendingApply, Progress,
+    ProposeError, Role, StorageError,
 };
 
 /// Most commands given to the machine in one call.
@@ -45,6 +45,9 @@ pub(crate) struct Local {
     in_flight: Arc<InFlight>,
     durable: Arc<Durable>,
     applied: AtomicU64,
+    machine: Weak<dyn Machine>,
+    /// Held during calls into the machine. It has the rest of a command that its proposer could not finish applying.
+    applying: tokio::sync::Mutex<Option<(u64, PendingApply)>>,
     checkpointer: Checkpointer,
     capture: Mutex<Option<CaptureRequest>>,
     stop: Stop,
@@ -62,6 +65,8 @@ struct Durable {
     /// One past the last durable index.
     next: AtomicU64,
     failed: AtomicBool,
+    /// A proposer is writing the log and checks `next` afterwards, so the apply task need not be woken.
+    is_attended: AtomicBool,
     wake: Notify,
 }
 
@@ -90,9 +95,12 @@ impl Local {
             durable: Arc::new(Durable {
                 next: AtomicU64::new(next),
                 failed: AtomicBool::new(false),
+                is_attended: AtomicBool::new(false),
                 wake: Notify::new(),
             }),
             applied: AtomicU64::new(next - 1),
+            machine: Arc::downgrade(&machine),
+            applying: tokio::sync::Mutex::default(),
             checkpointer: Checkpointer::new(&machine, options.blocking, stop.clone()),
             capture: Mutex::default(),
             stop,
@@ -107,7 +115,7 @@ impl Local {
         &self.stop
     }
 
-    /// Proposes a command. If the caller is idle until it is applied (`rests`), the caller's thread may write the log.
+    /// Proposes a command. If the caller is idle until it is applied (`rests`), its thread may write and apply it.
     pub(crate) fn propose(&self, command: Bytes, rests: bool) -> Result<(), ProposeError> {
         let size = command.len();
         let limit = self.options.limits.command_bytes_max;
@@ -116,8 +124,33 @@ impl Local {
         }
         let permit = self.in_flight.enter(size).ok_or(ProposeError::Busy)?;
         let is_only = self.append(command, permit)?;
-        self.log.write(rests && is_only);
+        if !(rests && is_only) {
+            self.log.write(false);
+            return Ok(());
+        }
+        self.durable.is_attended.store(true, Ordering::SeqCst);
+        self.log.write(true);
+        self.durable.is_attended.store(false, Ordering::SeqCst);
+        let durable = self.durable.next.load(Ordering::SeqCst);
+        if self.applied_index() + 1 < durable && self.apply_here(durable - 1).is_none() {
+            self.durable.wake.notify_one();
+        }
         Ok(())
+    }
+
+    /// Applies the last durable command if it is the next one. `None` if that leaves work for the apply task.
+    fn apply_here(&self, index: u64) -> Option<()> {
+        let (mut unfinished, machine) = (self.applying.try_lock().ok()?, self.machine.upgrade()?);
+        if self.applied_index() + 1 != index || self.stop.is_raised() {
+            return None;
+        }
+        let (_, command, _permit) =
+            (self.queue.lock().commands).pop_front_if(|it| it.0 == index)?;
+        let apply = || machine.apply_batch(&mut vec![(index, command)]);
+        *unfinished = self.stop.guard(apply).ok()?.map(|rest| (index, rest));
+        unfinished
+            .is_none()
+            .then(|| self.applied.store(index, Ordering::Release))
     }
 
     /// Queues a command for the log. Returns whether it is the only unapplied command.
@@ -141,6 +174,8 @@ impl Local {
     async fn run(self: Arc<Self>, machine: Arc<dyn Machine>) {
         let _end = End(&self);
         self.stop.contain_task(self.serve(&machine)).await.ok();
+        let mut unfinished = self.applying.lock().await;
+        *unfinished = None;
         let step_down = || machine.role(Role::Follower { leader: None });
         self.stop.contain(step_down).ok();
     }
@@ -154,6 +189,13 @@ impl Local {
                 biased;
                 () = self.durable.wake.notified() => {}
                 () = &mut stopped => break,
+            }
+            let mut unfinished = self.applying.lock().await;
+            if let Some((index, rest)) = unfinished.take() {
+                match self.stop.finish_apply(rest).await {
+                    Ok(()) => self.applied.store(index, Ordering::Release),
+                    Err(_) => return,
+                }
             }
             let request = self.capture.lock().take();
             if let Some(response) = request {
@@ -302,10 +344,12 @@ impl Drop for End<'_> {
 impl Durable {
     fn report(&self, index: u64, result: Result<(), wal::Error>) {
         match result {
-            Ok(()) => self.next.fetch_max(index + 1, Ordering::Release),
+            Ok(()) => self.next.fetch_max(index + 1, Ordering::SeqCst),
             Err(_) => u64::from(self.failed.swap(true, Ordering::Release)),
         };
-        self.wake.notify_one();
+        if result.is_err() || !self.is_attended.load(Ordering::SeqCst) {
+            self.wake.notify_one();
+        }
     }
 }
 

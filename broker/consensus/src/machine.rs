@@ -18,7 +18,7 @@ pub type WriteCheckpoint = Box<dyn FnOnce() -> Result<(), MachineError> + Send>;
 
 /// The state that a log of commands builds.
 ///
-/// Unless noted, calls come from one task per group, one at a time and in log order (with
+/// Unless noted, calls come from the group's task or a proposer, one at a time and in log order (with
 /// [`Blocking::Threads`](crate::Blocking::Threads) the long ones may come from another thread, but
 /// never two at once). Every replica gets the same commands at the same indexes, so applying must
 /// be deterministic: time and randomness travel inside the command.

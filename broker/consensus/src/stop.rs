@@ -9,7 +9,7 @@ use futures::FutureExt;
 use task_cpu::chain;
 use tokio::sync::watch;
 
-use crate::{GroupId, Machine, MachineError};
+use crate::{GroupId, Machine, MachineError, PendingApply};
 
 /// A group's stop flag, which is raised once. Clones share it.
 #[derive(Debug, Clone)]
@@ -88,9 +88,13 @@ impl Stop {
         commands: &mut Vec<(u64, Bytes)>,
     ) -> Result<(), MachineError> {
         chain::before_work(commands.iter().map(|(_, command)| command.len()).sum());
-        let Some(pending) = self.guard(|| machine.apply_batch(commands))? else {
-            return Ok(());
-        };
+        match self.guard(|| machine.apply_batch(commands))? {
+            Some(pending) => self.finish_apply(pending).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn finish_apply(&self, pending: PendingApply) -> Result<(), MachineError> {
         let unless_stopped = async {
             tokio::select! {
                 biased;

@@ -51,7 +51,6 @@ async fn who_rests_until_a_command_is_applied_writes_the_log() {
     }
     let group = server.group();
     group.propose_and_rest(command(20)).expect("taken");
-    tokio::task::yield_now().await;
     assert_eq!(group.applied_index(), 21);
 }
 

@@ -1,6 +1,6 @@
 //! The commands that this server has proposed, and the waiters for their outcomes.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use jetstream::stream::Answer;
@@ -41,7 +41,7 @@ pub enum Undecided {
 pub struct Proposals {
     origin: u64,
     last: u64,
-    waiting: HashMap<u64, Waiter>,
+    waiting: BTreeMap<u64, Waiter>,
 }
 
 impl Proposals {
@@ -51,7 +51,7 @@ impl Proposals {
         Proposals {
             origin,
             last: 0,
-            waiting: HashMap::new(),
+            waiting: BTreeMap::new(),
         }
     }
 
