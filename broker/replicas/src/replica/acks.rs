@@ -16,9 +16,20 @@ pub(crate) fn publish_reply(
     reply: impl Into<Bytes>,
     outcome: &Result<PubAck, ApiError>,
 ) -> Outgoing {
-    let mut payload = Vec::with_capacity(PUBLISH_ACK_BYTES);
-    acks.write(outcome, &mut payload);
-    let mut message = Outgoing::new(reply, payload);
+    buffered_reply(acks, reply.into(), outcome, &mut Vec::new())
+}
+
+/// Like [`publish_reply`], with a buffer that the replies of a batch share. Each of them then takes one allocation.
+pub(super) fn buffered_reply(
+    acks: &PubAckWriter,
+    reply: Bytes,
+    outcome: &Result<PubAck, ApiError>,
+    buffer: &mut Vec<u8>,
+) -> Outgoing {
+    buffer.clear();
+    buffer.reserve(PUBLISH_ACK_BYTES);
+    acks.write(outcome, buffer);
+    let mut message = Outgoing::new(reply, Bytes::copy_from_slice(buffer));
     if matches!(outcome, Err(error) if *error == ApiError::STREAM_TOO_MANY_REQUESTS) {
         message.headers = TOO_MANY_REQUESTS;
     }

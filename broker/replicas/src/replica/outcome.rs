@@ -8,7 +8,7 @@ use jetstream::{ApiError, Command, Effect, StreamMachine};
 use tokio::sync::oneshot;
 
 use super::Replica;
-use super::acks::{PUBLISH_ACK_BYTES, publish_reply};
+use super::acks::{PUBLISH_ACK_BYTES, buffered_reply};
 use super::batch::Unanswered;
 use super::events::{ChangeEvent, Mailbox};
 use super::owner::{Failure, Observer};
@@ -240,6 +240,8 @@ impl Outcome<'_> {
         }
         // The leader republishes even without a waiter, because scheduled and copied messages have none.
         let republishes = self.is_leader || !publishers.is_empty() || request.is_some();
+        let mut buffer = Vec::new();
+        self.messages.reserve(publishers.len());
         for effect in effects.drain(..) {
             match effect {
                 Effect::Published { position, outcome } => {
@@ -258,8 +260,12 @@ impl Outcome<'_> {
                         .is_err_and(jetstream::stream::is_full_error);
                     self.refused_as_full += usize::from(is_full && reply.is_some());
                     if let Some(Some(reply)) = reply {
-                        self.messages
-                            .push(publish_reply(acks, reply.clone(), &outcome));
+                        self.messages.push(buffered_reply(
+                            acks,
+                            reply.clone(),
+                            &outcome,
+                            &mut buffer,
+                        ));
                     }
                 }
                 Effect::BatchTold { position, reply } => {
