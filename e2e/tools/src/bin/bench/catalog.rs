@@ -1,18 +1,19 @@
 //! Every row of the benchmarks, by section.
 
 use crate::Outcome;
-use crate::figures::{CPU, Figures, IDLE, LONGEST, MEMORY, Metric, P50, P99, RATE, SECONDS};
-use crate::row::{Round, Row, fresh, shared};
+use crate::figures::{CPU, FLOOR, Figures, IDLE, LONGEST, MEMORY, Metric, P50, P99, RATE, SECONDS};
+use crate::row::{Round, Row, Schedule, fresh, shared};
 use crate::server::{Access, DEFAULTS, FSYNC, LAZY};
 use crate::table::grouped;
 use crate::target::Target;
 use crate::workloads::applications::{self, SINGLE};
 use crate::workloads::floods::{FLOOD_RATE, Flood, RATE_LIMITS, publish_during};
+use crate::workloads::floor::{self, Storing};
 use crate::workloads::flow::{self, Flow, LinkKind};
 use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
 use crate::workloads::reads::{self, Encoding, Reader};
 use crate::workloads::{
-    accounts, connections, disk, interest, leaves, mqtt, offered, ordering, relay, retention, size,
+    accounts, connections, disk, interest, leaves, mqtt, offered, ordering, retention, size,
     streams, tasks,
 };
 
@@ -44,9 +45,16 @@ pub fn sections() -> Vec<Section> {
         section(
             "single",
             "One request at a time",
-            &[CPU, RATE, P50, P99],
-            single(),
+            &[CPU, FLOOR, RATE, P50, P99],
+            single(Schedule::Short),
         ),
+        section(
+            "paced",
+            "One request at a time, 500 a second",
+            &[CPU, FLOOR, RATE, P50, P99],
+            single(Schedule::Paced),
+        ),
+        section("idle", "At rest", &[IDLE, MEMORY], idle()),
         section(
             "restart",
             "Restart after `kill -9`",
@@ -109,49 +117,51 @@ pub fn sections() -> Vec<Section> {
 fn core() -> Vec<Row> {
     let over = |name, access, flow| fresh(name, move |t| flow::local(t, access, flow));
     let plain = |name, flow| over(name, Access::Plain, flow);
-    let floor = |name, flow| fresh(name, move |t| relay::relay(t, flow)).without_reference();
+    let with_floor = |name, flow| plain(name, flow).with_floor(move |t| floor::relay(t, flow));
     let (small, large) = (Flow::of(1, 1, 128), Flow::of(1, 1, 4096));
     vec![
-        plain("core 1:0, 128 B", Flow::of(1, 0, 128)),
-        plain("core 4:0, 128 B", Flow::of(4, 0, 128)),
-        plain("core 1:1, 16 B", Flow::of(1, 1, 16)),
-        plain("core 1:1, 128 B", small),
-        plain("core 1:1, 4096 B", large),
-        plain("core 1:10, 128 B", Flow::of(1, 10, 128)),
-        plain("core 4:4, 128 B", Flow::of(4, 4, 128)),
+        plain("Core NATS, no subscriber", Flow::of(1, 0, 128)),
         plain(
-            "queue group 4:4, 128 B",
+            "Core NATS, 4 publishers, no subscriber",
+            Flow::of(4, 0, 128),
+        ),
+        plain("Core NATS, 16 B", Flow::of(1, 1, 16)),
+        with_floor("Core NATS, 128 B", small),
+        with_floor("Core NATS, 4 KiB", large),
+        plain("Core NATS, 10 subscribers", Flow::of(1, 10, 128)),
+        plain(
+            "Core NATS, 4 publishers, 4 subscribers",
+            Flow::of(4, 4, 128),
+        ),
+        plain(
+            "queue group, 4 publishers, 4 members",
             Flow {
                 queue_group: "q",
                 ..Flow::of(4, 4, 128)
             },
         ),
         plain(
-            "100,000 subjects 1:1, 128 B",
+            "100,000 subjects",
             Flow {
                 subjects: 100_000,
                 ..small
             },
         ),
-        over("tls 1:1, 128 B", Access::Tls, small),
-        over("tls 1:1, 4096 B", Access::Tls, large),
-        over("websocket 1:1, 128 B", Access::WebSocket, small),
-        over("deflate 1:1, 128 B", Access::Deflate, small),
+        over("TLS, 128 B", Access::Tls, small),
+        over("TLS, 4 KiB", Access::Tls, large),
+        over("WebSocket, 128 B", Access::WebSocket, small),
+        over("compressed WebSocket, 128 B", Access::Deflate, small),
         fresh("4,000 idle connections", connections::accept),
         fresh("1,000,000 subscriptions", interest::many),
         fresh("10,000 wildcards", interest::wide),
-        floor("floor 1:1, 128 B", small),
-        floor("floor 1:1, 4096 B", large),
     ]
 }
 
 fn links() -> Vec<Row> {
     vec![
-        shared("route 1:1, 128 B", |t| flow::linked(t, LinkKind::Route)),
-        shared("leafnode 1:1, 128 B", |t| {
-            flow::linked(t, LinkKind::Leafnode)
-        }),
-        shared("gateway 1:1, 128 B", |t| flow::linked(t, LinkKind::Gateway)),
+        shared("route, 128 B", |t| flow::linked(t, LinkKind::Route)),
+        shared("leafnode, 128 B", |t| flow::linked(t, LinkKind::Leafnode)),
+        shared("gateway, 128 B", |t| flow::linked(t, LinkKind::Gateway)),
         fresh("2,000 leafnodes, isolated", |t| leaves::accept(t, true)),
         fresh("2,000 leafnodes, shared", |t| leaves::accept(t, false)),
     ]
@@ -165,29 +175,53 @@ fn jetstream() -> Vec<Row> {
     };
     let read = |name, reader| shared(name, move |t| reads::sequential(t, reader));
     vec![
-        publish("stream, fsync", FSYNC, "file"),
-        publish("stream, as it comes", DEFAULTS, "file"),
-        publish("stream, lazy", LAZY, "file"),
-        publish("stream, memory", LAZY, "memory"),
-        read("stream, consume", Reader::Consume),
-        read("stream, fetch", Reader::Fetch),
-        read("stream, ordered", Reader::Ordered),
-        read("stream, batched get", Reader::BatchedGet),
+        publish("async publish, fsync", FSYNC, "file"),
+        publish("async publish, default settings", DEFAULTS, "file"),
+        publish("async publish, no fsync", LAZY, "file"),
+        publish("async publish, memory", LAZY, "memory"),
+        read("consume", Reader::Consume),
+        read("fetch", Reader::Fetch),
+        read("ordered consumer", Reader::Ordered),
+        read("batched get", Reader::BatchedGet),
+        shared("publish, fsync, 16 clients", |t| {
+            streams::synchronous(t, FSYNC, 1, 16)
+        }),
+        shared("MQTT, QoS 1", mqtt::qos_1),
     ]
 }
 
-fn single() -> Vec<Row> {
-    let publish = |name, options, clients| {
-        shared(name, move |t| streams::synchronous(t, options, 1, clients))
+fn single(schedule: Schedule) -> Vec<Row> {
+    let exchange = |replicas, storing| move |t: &Target| floor::exchange(t, replicas, storing);
+    let echo = exchange(1, Storing::Nothing);
+    let publish = |name, options, replicas, storing| {
+        shared(name, move |t| streams::synchronous(t, options, replicas, 1))
+            .with_floor(exchange(replicas, storing))
     };
-    vec![
-        fresh("request and reply", flow::request_reply),
-        publish("publish, fsync", FSYNC, 1),
-        publish("publish, fsync, 16 clients", FSYNC, 16),
-        publish("publish, lazy", LAZY, 1),
-        fresh("KV put", streams::kv_put),
-        shared("KV get", reads::kv_get),
-    ]
+    let rows = [
+        shared("request and reply", flow::request_reply).with_floor(floor::request_reply),
+        shared("KV get", reads::kv_get).with_floor(echo),
+        shared("KV put", streams::kv_put).with_floor(exchange(1, Storing::Write)),
+        publish("publish, no fsync", LAZY, 1, Storing::Write),
+        publish("publish, fsync", FSYNC, 1, Storing::Fsync),
+        publish("publish, default settings", DEFAULTS, 1, Storing::Fsync),
+        publish("R3 publish, no fsync", LAZY, 3, Storing::Write),
+        publish("R3 publish, fsync", FSYNC, 3, Storing::Fsync),
+        publish("R3 publish, default settings", DEFAULTS, 3, Storing::Fsync),
+        shared("fetch and ack", |t| reads::fetch_and_ack(t, 1)),
+        shared("R3 fetch and ack", |t| reads::fetch_and_ack(t, 3)),
+    ];
+    rows.map(|row| row.scheduled(schedule)).into()
+}
+
+fn idle() -> Vec<Row> {
+    let rows = [
+        shared_sizes("# idle clients", 800, connections::at_rest),
+        shared_sizes("# idle R3 streams", 200, lifecycle::at_rest),
+    ];
+    rows.into_iter()
+        .flatten()
+        .map(|row| row.scheduled(Schedule::Consecutive))
+        .collect()
 }
 
 fn restarts() -> Vec<Row> {
@@ -202,14 +236,14 @@ fn restarts() -> Vec<Row> {
 
 fn replication() -> Vec<Row> {
     vec![
-        shared("R3, fsync, asynchronous", |t| {
+        shared("R3 async publish, fsync", |t| {
             streams::asynchronous(t, FSYNC, 3, "file")
         }),
-        shared("R3, fsync, one at a time", |t| {
-            streams::synchronous(t, FSYNC, 3, 1)
+        shared("R3 async publish, default settings", |t| {
+            streams::asynchronous(t, DEFAULTS, 3, "file")
         }),
-        offered::row("R3, fsync, fixed load"),
-        fresh("R3, leader killed", lifecycle::failover),
+        offered::row("R3 publish, fsync, fixed load"),
+        fresh("R3 leader killed", lifecycle::failover),
     ]
 }
 
@@ -248,7 +282,6 @@ fn scale() -> Vec<Row> {
             interest::queue_group,
         ),
         shared_sizes("queue group on # leafnodes", 100, leaves::queue_group),
-        shared_sizes("# clients at rest", 800, connections::at_rest),
         shared_sizes("account info, # accounts", 100, accounts::info),
         fresh_sizes("first stream, # accounts", 100, accounts::first_stream),
         fresh_sizes("reload, # exporters", 100, accounts::reload),
@@ -303,7 +336,7 @@ fn large_streams() -> Vec<Row> {
 fn stalls() -> Vec<Row> {
     vec![
         shared_sizes("PING beside cold reads of # MiB", 60, disk::cold_reads),
-        fresh_sizes("checkpoints, lazy, # MiB", 144, |t, mib| {
+        fresh_sizes("checkpoints, no fsync, # MiB", 144, |t, mib| {
             disk::checkpoints(t, LAZY, mib)
         }),
         fresh_sizes("checkpoints, fsync, # MiB", 144, |t, mib| {
@@ -361,14 +394,14 @@ fn applications() -> Vec<Row> {
     for (name, prepare) in workloads {
         for replicas in [1, 3] {
             rows.extend(SIZES.map(|(label, size)| {
-                shared(format!("app {name} R{replicas} {label}"), move |t| {
+                shared(format!("R{replicas} {name}, {label}"), move |t| {
                     prepare(t, replicas, size)
                 })
             }));
         }
     }
     rows.extend(SIZES.map(|(label, size)| {
-        fresh(format!("app catch-up R3 {label}"), move |t| {
+        fresh(format!("R3 catch-up, {label}"), move |t| {
             applications::catch_up(t, size)
         })
     }));

@@ -30,6 +30,8 @@ impl Metric {
 
 /// User and system time of all servers for one operation.
 pub const CPU: Metric = Metric::Lower("CPU, µs");
+/// The CPU of a model that makes only the necessary system calls.
+pub const FLOOR: Metric = Metric::Neutral("Floor, µs");
 pub const RATE: Metric = Metric::Higher("Per second");
 /// The resident sets of all servers.
 pub const MEMORY: Metric = Metric::Lower("Memory, MiB");

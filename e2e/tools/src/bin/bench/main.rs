@@ -1,6 +1,7 @@
 //! Runs the same workloads on two servers in turn, and prints Markdown tables. `docs/reference/benchmarks.md` describes the method.
 //!
 //! [`catalog`] lists the rows, [`workloads`] implements them, [`row`] runs their rounds and [`table`] formats the results.
+//! [`published`] selects and formats those of the manual.
 //! Clients speak the protocols over blocking sockets, so that they take little CPU from the servers.
 
 mod catalog;
@@ -13,6 +14,7 @@ mod measure;
 mod mqtt;
 mod options;
 mod process;
+mod published;
 mod row;
 mod server;
 mod slow_disk;
@@ -28,6 +30,7 @@ use std::time::Instant;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use options::Options;
+use row::{Results, Row};
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -56,6 +59,9 @@ fn raise_file_limit() -> Outcome<()> {
 
 fn compare(options: &Options) -> Outcome<()> {
     raise_file_limit()?;
+    if options.is_published {
+        return published::print(options);
+    }
     let mut sections = catalog::sections();
     for section in &mut sections {
         section
@@ -76,20 +82,20 @@ fn compare(options: &Options) -> Outcome<()> {
         }
         println!("{}", table::header(section.title, section.columns));
         for row in section.rows {
-            let started = Instant::now();
-            let results = row.run(options);
-            server::release_ports();
+            let results = run(section.name, &row, options);
             failed += usize::from(results.iter().any(|it| it.error.is_some()));
             println!("{}", table::line(&row.name, section.columns, &results));
-            eprintln!(
-                "{}/{} took {:.1?}",
-                section.name,
-                row.name,
-                started.elapsed()
-            );
         }
     }
     ensure(failed == 0, || format!("failed rows: {failed}"))
+}
+
+fn run(section: &str, row: &Row, options: &Options) -> [Results; 2] {
+    let started = Instant::now();
+    let results = row.run(options);
+    server::release_ports();
+    eprintln!("{section}/{} took {:.1?}", row.name, started.elapsed());
+    results
 }
 
 fn ensure(condition: bool, error: impl FnOnce() -> String) -> Outcome<()> {

@@ -14,7 +14,9 @@ const SETTLED_CORES: f64 = 0.1;
 const SETTLE_INTERVAL: Duration = Duration::from_millis(50);
 const SETTLE_INTERVALS_MAX: usize = 60;
 /// Long enough to include timers that fire once a second.
-const IDLE_MIN: Duration = Duration::from_secs(1);
+const IDLE_MIN: Duration = Duration::from_secs(2);
+/// The work that follows a set-up, such as first pings, checkpoints and moves of leaders, ends within this time.
+const REST_DELAY: Duration = Duration::from_secs(12);
 
 /// The cost of one operation.
 pub struct Cost {
@@ -109,10 +111,16 @@ pub fn probe_during<T>(
     })
 }
 
-/// Counts from 0, at least once, until the time of a round is over.
+/// Counts from 0, at least once, until the time of a round is over. In a paced row, it waits until each number is due.
 pub fn for_a_round(target: &Target) -> impl Iterator<Item = usize> + use<> {
     let (started, duration) = (Instant::now(), target.conditions.duration);
-    (0..).take_while(move |number| *number == 0 || started.elapsed() < duration)
+    let interval = target.conditions.interval;
+    (0..).take_while(move |&number: &usize| {
+        if let Some(interval) = interval {
+            thread::sleep((interval * number as u32).saturating_sub(started.elapsed()));
+        }
+        number == 0 || started.elapsed() < duration
+    })
 }
 
 /// Runs `work` with each client and its index, on a thread of its own.
@@ -143,8 +151,12 @@ pub fn memory(servers: &[Server]) -> Outcome<(Metric, f64)> {
     Ok((MEMORY, each.sum::<Outcome<f64>>()?))
 }
 
+/// Call it between a set-up and [`idle`].
+pub fn come_to_rest(target: &Target) {
+    thread::sleep(REST_DELAY / target.conditions.shrink.get() as u32);
+}
+
 pub fn idle(target: &Target, servers: &[Server]) -> Outcome<(Metric, f64)> {
-    settle(servers)?;
     Ok((
         IDLE,
         cores(servers, IDLE_MIN.max(target.conditions.duration))? * 1e3,

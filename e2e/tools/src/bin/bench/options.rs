@@ -7,15 +7,20 @@ use crate::Outcome;
 
 const USAGE: &str =
     "usage: bench REFERENCE_SERVER WEIR_SERVER [ROUNDS] [PART_OF_NAME ...] [OPTION ...]
+       bench --train WEIR_SERVER [ROUNDS] [PART_OF_NAME ...] [OPTION ...]
        bench growth DIRECTORY SERVER ...
        bench mqtt [ROUNDS] NAME=PROGRAM ... [CASE ...]
 
   --list          print the names of the rows, as SECTION/ROW, without running them
+  --published     run the rows of docs/reference/benchmarks.md, and print its tables
+  --train         run only Weir, and stop it gracefully, so that an instrumented build writes its profile
   --skip PART     leave out the rows with this in their name
   --slow-disk     add 10 ms to fsyncs and reads; needs strace
   --seconds S     how long a round applies its load (default 0.5)
   --timeout S     the longest that a round may take with its set-up (default 300)
-  --shrink N      divide the sizes by N, to try the rows out";
+  --shrink N      divide the sizes by N, to try the rows out
+
+A $ in PART_OF_NAME matches the end of the name.";
 const ROUNDS: usize = 5;
 /// Rows with this in their name run only if a filter has it too.
 const ON_REQUEST: &str = "huge";
@@ -27,6 +32,9 @@ pub struct Conditions {
     pub timeout: Duration,
     pub shrink: NonZeroUsize,
     pub has_slow_disk: bool,
+    pub is_training: bool,
+    /// The time from one operation to the next in a paced row.
+    pub interval: Option<Duration>,
 }
 
 impl Default for Conditions {
@@ -36,6 +44,8 @@ impl Default for Conditions {
             timeout: Duration::from_secs(300),
             shrink: NonZeroUsize::MIN,
             has_slow_disk: false,
+            is_training: false,
+            interval: None,
         }
     }
 }
@@ -47,6 +57,7 @@ pub struct Options {
     pub rounds: usize,
     pub conditions: Conditions,
     pub only_lists: bool,
+    pub is_published: bool,
     filters: Vec<String>,
     skipped: Vec<String>,
 }
@@ -62,6 +73,8 @@ impl Options {
         while let Some(argument) = arguments.next() {
             match &*argument {
                 "--list" => options.only_lists = true,
+                "--published" => options.is_published = true,
+                "--train" => options.conditions.is_training = true,
                 "--skip" => options.skipped.push(arguments.next()?),
                 "--slow-disk" => options.conditions.has_slow_disk = true,
                 "--seconds" => options.conditions.duration = seconds(arguments.next()?)?,
@@ -70,6 +83,10 @@ impl Options {
                 unknown if unknown.starts_with("--") => return None,
                 _ => positional.push(argument),
             }
+        }
+        if options.conditions.is_training {
+            // There is no reference.
+            positional.insert(0, String::new());
         }
         let (programs, rest) = positional.split_first_chunk()?;
         options.programs = programs.clone();
@@ -82,13 +99,13 @@ impl Options {
     }
 
     pub fn selects(&self, section: &str, row: &str) -> bool {
-        let name = format!("{section}/{row}");
+        let name = format!("{section}/{row}$");
         let mut matching = self.filters.iter().filter(|part| name.contains(*part));
-        let is_wanted = match name.contains(ON_REQUEST) {
+        let is_selected = match name.contains(ON_REQUEST) {
             true => matching.any(|part| part.contains(ON_REQUEST)),
             false => self.filters.is_empty() || matching.next().is_some(),
         };
-        is_wanted && !self.skipped.iter().any(|part| name.contains(part))
+        is_selected && !self.skipped.iter().any(|part| name.contains(part))
     }
 }
 
@@ -110,6 +127,14 @@ mod tests {
         assert!(!options.selects("app", "queue R3"));
         assert!(!options.selects("app", "queue R1 huge"));
         assert!(parse("a b huge").unwrap().selects("app", "queue R1 huge"));
+    }
+
+    #[test]
+    fn training_takes_one_program_and_whole_names() {
+        let options = parse("--train weir 1 put$").unwrap();
+        assert_eq!((&*options.programs[1], options.rounds), ("weir", 1));
+        assert!(options.selects("single", "KV put"));
+        assert!(!options.selects("single", "KV put, 16 clients"));
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Setup {
     }
 }
 
-/// A server with its own directory. Dropping it kills the process and deletes the directory.
+/// A server with its own directory. Dropping it ends the process and deletes the directory.
 pub struct Server {
     pub name: String,
     pub process: Arc<Process>,

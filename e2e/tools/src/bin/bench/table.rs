@@ -84,7 +84,7 @@ fn range(sample: &Sample) -> String {
 }
 
 /// Three significant digits, or two below 1.
-fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     if !value.is_normal() {
         return value.to_string();
     }

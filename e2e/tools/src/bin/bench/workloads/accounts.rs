@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::several;
 use crate::deployment::{API_WINDOW, create_streams};
 use crate::figures::{CPU, Figures, Metric};
-use crate::measure::{cost, cpu_seconds, for_a_round, idle, memory, repeat, settle};
+use crate::measure::{come_to_rest, cost, cpu_seconds, for_a_round, idle, memory, repeat, settle};
 use crate::row::Round;
 use crate::server::{LAZY, Server, Setup};
 use crate::target::Target;
@@ -47,7 +47,9 @@ pub fn info(target: &Target, count: usize) -> Outcome<Round> {
     let servers = start(target, count)?;
     create_first_streams(&servers[0], count)?;
     let mut client = servers[0].requester_as("a0")?;
+    come_to_rest(target);
     Ok(Box::new(move |target| {
+        settle(&servers)?;
         let idle = idle(target, &servers)?;
         let info = cost(&servers, || {
             client.pipeline(for_a_round(target), API_WINDOW, |client, _| {

@@ -1,7 +1,5 @@
 //! Idle connections.
 
-use std::time::Duration;
-
 use super::several;
 use crate::Outcome;
 use crate::figures::{Figures, Metric};
@@ -12,8 +10,6 @@ use crate::target::Target;
 
 const CONNECTIONS: usize = 4000;
 const SUBSCRIPTIONS: usize = 4;
-/// Servers ping a new client within this time, to measure its round trip.
-const FIRST_PING: Duration = Duration::from_secs(3);
 
 /// An operation accepts one connection with its subscriptions.
 pub fn accept(target: &Target) -> Outcome<Figures> {
@@ -39,7 +35,7 @@ pub fn accept(target: &Target) -> Outcome<Figures> {
 pub fn at_rest(target: &Target, count: usize) -> Outcome<Round> {
     let servers = [Server::start(target, Setup::default())?];
     let mut clients = several(count, |_| servers[0].connect())?;
-    std::thread::sleep(FIRST_PING);
+    measure::come_to_rest(target);
     Ok(Box::new(move |target| {
         let figures = vec![measure::idle(target, &servers)?, memory(&servers)?];
         clients[0].sync()?;

@@ -186,21 +186,23 @@ pub fn linked(target: &Target, kind: LinkKind) -> Outcome<Round> {
 }
 
 /// One thread is both the requester and the responder, on two connections.
-pub fn request_reply(target: &Target) -> Outcome<Figures> {
+pub fn request_reply(target: &Target) -> Outcome<Round> {
     let servers = [Server::start(target, Setup::default())?];
     let mut responder = servers[0].connect()?;
     responder.queue("SUB service 1");
     responder.sync()?;
     let mut pairs = [(servers[0].requester()?, responder)];
-    one_at_a_time(target, &servers, &mut pairs, |(requester, responder), _| {
-        requester.queue_request("service", VALUE);
-        requester.flush()?;
-        let reply = responder
-            .message()?
-            .reply_subject()
-            .ok_or("no reply subject")?;
-        responder.queue_publish(reply, VALUE);
-        responder.flush()?;
-        requester.message()?.check()
-    })
+    Ok(Box::new(move |target| {
+        one_at_a_time(target, &servers, &mut pairs, |(requester, responder), _| {
+            requester.queue_request("service", VALUE);
+            requester.flush()?;
+            let reply = responder
+                .message()?
+                .reply_subject()
+                .ok_or("no reply subject")?;
+            responder.queue_publish(reply, VALUE);
+            responder.flush()?;
+            requester.message()?.check()
+        })
+    }))
 }

@@ -11,7 +11,8 @@ use crate::deployment::{
     queue_consumer, queue_stream,
 };
 use crate::figures::{Figures, Metric, SECONDS};
-use crate::measure::{cost, cpu_seconds, idle, memory, seconds, settle};
+use crate::measure::{come_to_rest, cost, cpu_seconds, idle, memory, seconds, settle};
+use crate::row::Round;
 use crate::server::{DEFAULTS, FSYNC, Server, Setup, start_again, stop};
 use crate::target::Target;
 use crate::{Outcome, ensure};
@@ -119,6 +120,7 @@ pub fn many(target: &Target, streams: usize, consumers: usize) -> Outcome<Figure
         })?;
         ledger.await_writable(&servers[0])
     })?;
+    come_to_rest(target);
     // A round can take minutes, so the phases before a timeout are worth seeing.
     let logged = |(metric, value): (Metric, f64)| {
         eprintln!("{}: {}: {value:.2}", target.program, metric.name());
@@ -132,6 +134,16 @@ pub fn many(target: &Target, streams: usize, consumers: usize) -> Outcome<Figure
         logged((RESTART, ledger.restart(target, &mut servers)?)),
         logged((FAILOVER, ledger.fail_over(target, servers)?)),
     ])
+}
+
+/// Streams with three replicas and one message each, with each server's default settings.
+pub fn at_rest(target: &Target, streams: usize) -> Outcome<Round> {
+    let (servers, mut client) = deploy(target, Setup::jetstream(DEFAULTS), 3, json!({}))?;
+    Ledger::new(create_streams(&mut client, streams, 3)?).await_writable(&servers[0])?;
+    come_to_rest(target);
+    Ok(Box::new(move |target| {
+        Ok(vec![idle(target, &servers)?, memory(&servers)?])
+    }))
 }
 
 /// An operation creates one stream on a standalone server. All requests are sent at once.

@@ -35,6 +35,15 @@ pub fn start(target: &Target, setup: Setup) -> Outcome<([Server; 1], u16)> {
     Ok(([server], port))
 }
 
+/// An operation is a QoS 1 message to one subscriber.
+pub fn qos_1(target: &Target) -> Outcome<Round> {
+    let (servers, port) = start(target, Setup::jetstream(LAZY))?;
+    let mut pair = Pair::connect(port, "readings", "")?;
+    Ok(Box::new(move |target| {
+        Ok(repeat(target, &servers, |_| pair.exchange())?.figures())
+    }))
+}
+
 /// An operation is a QoS 1 message to the only connected member of a shared subscription.
 pub fn shared_subscription(target: &Target, offline: usize) -> Outcome<Round> {
     let (servers, port) = start(target, Setup::jetstream(LAZY))?;

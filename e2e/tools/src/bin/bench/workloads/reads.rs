@@ -9,14 +9,17 @@ use crate::deployment::{
     fill,
 };
 use crate::measure::{cost, for_a_round, one_at_a_time, repeat, settle};
+use crate::options::Conditions;
 use crate::row::Round;
-use crate::server::{LAZY, Setup};
+use crate::server::{DEFAULTS, LAZY, Setup};
 use crate::target::Target;
 use crate::{Outcome, ensure};
 
 const MESSAGES: usize = 100_000;
 /// Messages that one pull or batched get asks for.
 const BATCH: usize = 500;
+/// More than one client can fetch one at a time.
+const FETCHES_PER_SECOND_MAX: f64 = 100_000.0;
 const GETS_IN_FLIGHT: usize = 100;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -106,6 +109,33 @@ fn get_batches(client: &mut Client, count: usize) -> Outcome<usize> {
         })?;
     }
     Ok(count)
+}
+
+/// Fetches one message at a time and acknowledges it without waiting for a confirmation, with each server's default settings.
+pub fn fetch_and_ack(target: &Target, replicas: usize) -> Outcome<Round> {
+    let (servers, mut client) = deploy(target, Setup::jetstream(DEFAULTS), replicas, json!({}))?;
+    create_consumers(&mut client, 1, |number| durable(number, ""))?;
+    let Conditions {
+        duration, interval, ..
+    } = target.conditions;
+    let per_second = interval.map_or(FETCHES_PER_SECOND_MAX, |it| it.as_secs_f64().recip());
+    // Each round starts by replacing the messages that the one before it took.
+    let mut clients = [(client, 2 + (per_second * duration.as_secs_f64()) as usize)];
+    Ok(Box::new(move |target| {
+        let [(client, missing)] = &mut clients;
+        fill(client, 0..std::mem::take(missing), 1)?;
+        settle(&servers)?;
+        one_at_a_time(target, &servers, &mut clients, |(client, missing), _| {
+            *missing += 1;
+            client.queue_request(
+                "$JS.API.CONSUMER.MSG.NEXT.S.C0",
+                br#"{"batch":1,"expires":30000000000}"#,
+            );
+            let reply = client.message()?.reply_subject().ok_or("no message")?;
+            client.queue_publish(reply, b"+ACK");
+            client.flush()
+        })
+    }))
 }
 
 /// Gets one key at a time.

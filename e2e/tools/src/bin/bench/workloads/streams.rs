@@ -8,8 +8,7 @@ use crate::deployment::{
     VALUE, bucket, create_consumers, create_streams, deploy, deploy_on, expect_messages, fill,
     ordered, publish_to_each,
 };
-use crate::figures::Figures;
-use crate::measure::{cost, for_a_round, idle, memory, one_at_a_time, repeat, settle};
+use crate::measure::{cost, for_a_round, memory, one_at_a_time, repeat, settle};
 use crate::row::Round;
 use crate::server::{LAZY, Server, Setup};
 use crate::target::Target;
@@ -55,11 +54,15 @@ pub fn synchronous(
 }
 
 /// Puts new keys, one at a time.
-pub fn kv_put(target: &Target) -> Outcome<Figures> {
+pub fn kv_put(target: &Target) -> Outcome<Round> {
     let (servers, client) = deploy(target, Setup::jetstream(LAZY), 1, bucket())?;
-    one_at_a_time(target, &servers, &mut [client], |client, key| {
-        client.request(format_args!("s.{key}"), VALUE)
-    })
+    let mut clients = [(client, 0_usize)];
+    Ok(Box::new(move |target| {
+        one_at_a_time(target, &servers, &mut clients, |(client, key), _| {
+            *key += 1;
+            client.request(format_args!("s.{key}"), VALUE)
+        })
+    }))
 }
 
 /// One message at a time passes through a source into an aggregate stream, and on to its consumer.
@@ -74,13 +77,13 @@ pub fn sources(target: &Target, count: usize) -> Outcome<Round> {
     let (servers, mut client) = deploy_on(target, servers, 1, json!({"sources": sources}))?;
     create_consumers(&mut client, 1, |_| ordered(reader.inbox(), "", "all"))?;
     reader.deliveries(publish_to_each(&mut client, count)?)?;
+    settle(&servers)?;
     Ok(Box::new(move |target| {
-        let idle = idle(target, &servers)?;
         let cost = repeat(target, &servers, |number| {
             client.request(format_args!("t.{}", number % count.min(ACTIVE_MAX)), VALUE)?;
             reader.deliveries(1)?;
             Ok(1)
         })?;
-        Ok([cost.with_memory(&servers)?, vec![idle]].concat())
+        cost.with_memory(&servers)
     }))
 }
