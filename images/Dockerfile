@@ -11,7 +11,7 @@ FROM rust:1.95-bookworm AS build-bridge
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-bridge
-RUN images/rootfs /rootfs target/release/weir-bridge
+RUN images/rootfs /rootfs target/dist/weir-bridge
 
 FROM scratch AS bridge
 COPY --from=build-bridge /rootfs/ /
@@ -24,11 +24,11 @@ FROM rust:1.95-bookworm AS build
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-server weir-operator
-RUN images/rootfs /rootfs target/release/weir-server target/release/weir-operator
+RUN images/rootfs /rootfs target/dist/weir-server target/dist/weir-operator
 
 FROM build AS build-nats
 RUN apt-get update && apt-get install --yes --no-install-recommends busybox-static
-RUN images/nats/rootfs /rootfs-nats target/release/weir-server
+RUN images/nats/rootfs /rootfs-nats target/dist/weir-server
 
 FROM scratch AS nats
 COPY --from=build-nats /rootfs-nats/ /
