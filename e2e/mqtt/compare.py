@@ -5,9 +5,10 @@ import sys
 import traceback
 from pprint import pformat
 
+from weirkit import clean_up_on_sigterm
+
 from mqtt_rig import serve
 from scenarios import COMMON, VERSION_5, WITH_NATS, Scenario
-from weirkit import clean_up_on_sigterm
 
 COMPARISONS = [("mosquitto", "5", COMMON + VERSION_5), ("nats-server", "311", COMMON + WITH_NATS)]
 

@@ -4,9 +4,10 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from mqtt_rig import END, Application, Device, Server, properties
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.subscribeoptions import SubscribeOptions
+
+from mqtt_rig import END, Application, Device, Server, properties
 
 Observations = Iterator[object]
 Scenario = Callable[[Server], Observations]
