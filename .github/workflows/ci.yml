@@ -22,7 +22,7 @@ jobs:
       matrix:
         # All that .ci/run checks, and the long runs that it leaves out. The suites of a job share one build.
         include:
-          - { name: lint, suites: format lint docs rustdoc }
+          - { name: lint, suites: format lint docs test-ci rustdoc }
           - { name: test, suites: test quickstart compare-core import-core }
           - { name: bridge, suites: test-bridge }
           - { name: slow, suites: test-slow }

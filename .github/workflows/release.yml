@@ -25,7 +25,7 @@ jobs:
       # release/check waits until the API server's process is gone, so orphans must be reaped.
       # It also creates namespaces and mounts, which Docker denies by default.
       options: --init --privileged
-    timeout-minutes: 120
+    timeout-minutes: 240
     permissions:
       contents: read
     outputs:
@@ -39,13 +39,25 @@ jobs:
           go-version-file: e2e/kubernetes/tools/go.mod
           cache: false
       - name: Install tools
-        run: apt-get update && apt-get install --yes --no-install-recommends busybox-static fish jq umoci zsh
+        run: apt-get update && apt-get install --yes --no-install-recommends busybox-static fish jq python3 umoci zsh
       - run: release/cross-tools
       - name: Name the image
         id: image
         run: echo "repository=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_OUTPUT"
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # In an archive, because an artifact does not keep file modes.
+      - name: Build the programs that the gate tests and the release ships
+        if: matrix.arch == 'amd64'
+        run: .ci/gate build && tar -cf target/gate.tar target/gate
+      - uses: actions/upload-artifact@v4
+        if: matrix.arch == 'amd64'
+        with:
+          name: programs
+          path: target/gate.tar
+          if-no-files-found: error
       - run: release/build dist
         env:
+          PROGRAMS: ${{ matrix.arch == 'amd64' && 'target/gate/programs' || '' }}
           WEIR_IMAGE_REPOSITORY: ${{ steps.image.outputs.repository }}
           WEIR_TAG: ${{ github.ref_name }}
       - run: release/check dist
@@ -55,8 +67,53 @@ jobs:
           path: dist
           if-no-files-found: error
 
-  publish:
+  gate:
     needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # Upgrade tests build the releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: e2e/kubernetes/tools/go.mod
+          cache-dependency-path: e2e/kubernetes/tools/go.sum
+      - name: Install the oldest supported Rust
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
+          rustup default "$version"
+      # Suites fetch Mosquitto, SeaweedFS, Valkey and RabbitMQ with it.
+      - name: Install micromamba
+        run: |
+          "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/conda" --override-channels --channel conda-forge micromamba
+          sudo ln --symbolic "$RUNNER_TEMP/conda/bin/micromamba" /usr/local/bin/
+      - uses: actions/download-artifact@v5
+        with:
+          name: programs
+          path: target
+      # As root: suites install packages and create network namespaces. Git must then trust the runner's checkout.
+      - name: Run every suite
+        run: |
+          tar -xf target/gate.tar
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/gate run
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: gate
+          overwrite: true
+          path: |
+            target/gate/report.json
+            target/gate/logs
+
+  publish:
+    needs: [build, gate]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
@@ -82,7 +139,7 @@ jobs:
           TOKEN: ${{ github.token }}
         run: |
           docker login --username "$GITHUB_ACTOR" --password-stdin "${WEIR_IMAGE_REPOSITORY%%/*}" <<<"$TOKEN"
-          release/publish dist built/amd64 built/arm64
+          release/publish built/gate/report.json dist built/amd64 built/arm64
       - name: Publish the files
         env:
           GH_REPO: ${{ github.repository }}
