@@ -73,3 +73,15 @@ def test_linters_find_new_files_and_leave_out_exceptions(checkout: Checkout) -> 
     assert [name for name in checkout.run(".ci/sources shell").split() if name.startswith(("new", "target"))] == ["new/run"]
     assert checkout.run(".ci/sources python").split() == ["new/module.py", "new/tool"]
     assert "does not exist" in checkout.run("rm new/old; .ci/sources shell", 1)
+
+
+def test_the_build_strips_the_shipped_programs_and_the_counts_get_symbols(checkout: Checkout) -> None:
+    checkout.write(".ci/suites", "counts gate -")
+    for tool in ("make", "pkg-config", "rustup"):
+        checkout.script(f"bin/{tool}", "")
+    checkout.script("bin/strip", 'echo stripped >"$2"')
+    checkout.script("bin/cargo", 'mkdir -p target/{debug,release}; for word; do : >target/debug/"$word" >target/release/"$word"; done')
+    checkout.script("release/compile", "echo symbols >target/weir-server; echo target")
+    checkout.script("e2e/tools/benchmarks", 'cat "$PROGRAMS/weir-server"')
+    assert "stripped" in checkout.run(".ci/full --build target/all; cat target/all/{weir-server,histories,links}")
+    assert "symbols" in checkout.run("PROGRAMS=target/all .ci/full counts")
