@@ -10,7 +10,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -39,6 +39,8 @@ const WOKEN: u8 = 1;
 const RUNNING: u8 = 2;
 
 thread_local! {
+    /// The task that yielded in [`defer_blocking`], until this thread polls a measured task.
+    pub(crate) static LAST_YIELD: Cell<Option<tokio::task::Id>> = const { Cell::new(None) };
     static CURRENT: RefCell<Option<Chain>> = const { RefCell::new(None) };
     /// The queue of the chain that this thread spawned last. It is empty once that chain has started.
     static SPAWNED: RefCell<Weak<Mutex<Queue>>> = const { RefCell::new(Weak::new()) };
@@ -64,12 +66,32 @@ pub fn detach(future: impl Future<Output = ()> + Send + 'static) {
     Task::start(Box::pin(future));
 }
 
-/// Runs `work` after the tasks of this chain, or at once outside a chain. It gets a chain of its own, so that it holds up
-/// no task if it blocks.
+/// Runs `work` after the tasks of this chain. It gets a chain of its own, so that it holds up none of them if it blocks.
 pub fn defer(work: impl FnOnce() + Send + 'static) {
-    let mut work: Option<Work> = Some(Box::new(work));
-    with_current(|chain| chain.deferred.extend(work.take()));
-    work.into_iter().for_each(|work| work());
+    spawn_afterwards(Box::pin(async { run(work, Queue::new()) }));
+}
+
+/// Like [`defer`], for work that blocks on purpose if it is passed `true`: the worker then has nothing else to do, and
+/// is not the only one.
+///
+/// Other workers cannot take over a task that has yielded. So this yields too, which resumes those tasks, and checks that
+/// no task has run since.
+pub fn defer_blocking(work: impl FnOnce(bool) + Send + 'static) {
+    if Handle::current().metrics().num_workers() == 1 {
+        return defer(|| work(false));
+    }
+    spawn_afterwards(Box::pin(async {
+        let id = Some(tokio::task::id());
+        LAST_YIELD.set(id);
+        tokio::task::yield_now().await;
+        run(|| work(LAST_YIELD.take() == id), Queue::new());
+    }));
+}
+
+fn spawn_afterwards(task: BoxFuture<'static, ()>) {
+    let mut task = Some(task);
+    with_current(|chain| chain.deferred.extend(task.take()));
+    drop(task.map(tokio::spawn));
 }
 
 /// Hands everything that waits for the running task to another worker.
@@ -122,12 +144,11 @@ impl Drop for Scope {
 }
 
 type Queue = VecDeque<Arc<Task>>;
-type Work = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
 struct Chain {
     ready: Queue,
-    deferred: Vec<Work>,
+    deferred: Vec<BoxFuture<'static, ()>>,
 }
 
 impl Chain {
@@ -135,19 +156,23 @@ impl Chain {
     fn resume(self) -> bool {
         let has_work = !self.ready.is_empty() || !self.deferred.is_empty();
         if !self.ready.is_empty() {
-            tokio::spawn(run(None, self.ready));
+            tokio::spawn(async move { run(|| (), self.ready) });
         }
         for work in self.deferred {
-            tokio::spawn(run(Some(work), VecDeque::new()));
+            tokio::spawn(work);
         }
         has_work
     }
 }
 
-async fn run(first: Option<Work>, ready: Queue) {
+fn run(first: impl FnOnce(), ready: Queue) {
     let deferred = Vec::new();
     let _scope = Scope::enter(Some(Chain { ready, deferred }));
-    first.into_iter().for_each(|work| work());
+    first();
+    poll_queue();
+}
+
+fn poll_queue() {
     for _ in 0..POLLS_MAX {
         let Some(task) = with_current(|chain| chain.ready.pop_front()).flatten() else {
             break;
@@ -207,7 +232,7 @@ impl Task {
             .ok();
         self.runtime.spawn(async move {
             let ready = std::mem::take(&mut *spawned.lock());
-            run(None, ready).await;
+            run(|| (), ready);
         });
     }
 

@@ -340,7 +340,10 @@ impl RaftLogStorage<Types> for LogStore {
         let is_single = records.len() == 1 && bytes <= SINGLE_ENTRY_BYTES_MAX;
         let rests = std::mem::replace(&mut self.was_single, is_single) && is_single;
         let log = self.log.clone();
-        chain::defer(move || log.write(rests));
+        match rests && log.syncs_quickly() {
+            true => chain::defer_blocking(move |is_idle| log.write(is_idle)),
+            false => chain::defer(move || log.write(false)),
+        }
         chain::before_work(bytes);
         Ok(())
     }

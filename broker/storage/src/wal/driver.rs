@@ -193,9 +193,7 @@ impl Core {
         };
         self.step(writer, |writer| match &turn {
             Some(turn) => {
-                let is_alone = !writer.is_crowded && writer.unanswered.is_empty();
-                let is_quick = is_alone && writer.usual_sync <= QUICK_SYNC;
-                if !is_quick || !self.write_to_active(writer)? {
+                if !writer.syncs_quickly() || !self.write_to_active(writer)? {
                     return Ok(false);
                 }
                 self.sync(turn, writer).map(|()| true)
@@ -356,6 +354,13 @@ impl Core {
             true => Wake::Work,
             false => Wake::Timeout,
         })
+    }
+}
+
+impl Writer {
+    /// Whether syncs are fast, and no other appender seems likely to share the next one.
+    pub(super) fn syncs_quickly(&self) -> bool {
+        !self.is_crowded && self.unanswered.is_empty() && self.usual_sync <= QUICK_SYNC
     }
 }
 
