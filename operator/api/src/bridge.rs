@@ -18,7 +18,7 @@ use crate::{AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, STORED_API_VERSION, U
 pub const KIND: &str = "Bridge";
 /// Names the Bridge on everything that it owns.
 pub const LABEL: &str = "weir.dev/bridge";
-/// On a Bridge's User, the streams that the Bridge uses, separated by spaces. Their deletion waits for that User.
+/// On the result of [`Bridge::user`], the streams that the Bridge uses, separated by spaces. Their deletion waits for it.
 pub const STREAMS_ANNOTATION: &str = "weir.dev/bridge-streams";
 /// Where a bridge's pod serves its status and metrics. A rule of [`BridgeSpec`] repeats it.
 pub const MONITOR_PORT: u16 = 9090;

@@ -90,6 +90,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
     let kv_buckets = watches::controllers::<KVBucket>(context, &feed, &coverage);
     let object_stores = watches::controllers::<ObjectStore>(context, &feed, &coverage);
     let consumers = watches::controllers::<Consumer>(context, &feed, &coverage);
+    let bridges = watches::bridges(context, &feed, &coverage);
     let (clusters, mut all) = watches::clusters(context, stop, &feed, &coverage);
     let world = World {
         accounts: stores(&accounts),
@@ -98,6 +99,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
         kv_buckets: stores(&kv_buckets),
         object_stores: stores(&object_stores),
         consumers: stores(&consumers),
+        bridges: bridges.iter().map(Controller::store).collect(),
         clusters,
         namespaces: context.namespaces().to_vec(),
         coverage,
@@ -107,7 +109,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
         ..Topology::new(Arc::clone(context), world)
     });
     all.push(enforcement::run(Arc::clone(topology), stop.clone()).boxed());
-    all.extend(bridges::controllers(topology, stop));
+    all.extend(bridges::start(topology, stop, bridges));
     all.extend(start(topology, stop, accounts));
     all.extend(start(topology, stop, users));
     all.extend(start(topology, stop, streams));

@@ -9,7 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use crate::bootstrap::RootsError;
 use crate::dereference::{Place, dereference, inherit, stream_id};
 use crate::identities::Registry;
-use crate::objection::Objection;
+use crate::objection::{Objection, referrer_name};
 use crate::set::{Lookup, Selection, account_id};
 use crate::status::Verdict;
 use crate::validate::{Address, ValidatedAsset, address_of, validate};
@@ -68,7 +68,12 @@ impl Deletion<'_> {
                 true if would_manage && self.is_usable(&candidate) => {
                     return Ok(Some(Claim::Heir(candidate.id())));
                 }
-                true => referrer = referrer.into_iter().chain([candidate.id()]).min(),
+                true => {
+                    referrer = referrer
+                        .into_iter()
+                        .chain([referrer_name(&candidate)])
+                        .min()
+                }
                 false if would_manage && has_messages => {
                     renamed = renamed.or_else(|| self.renamed_account(&candidate))
                 }
@@ -77,7 +82,7 @@ impl Deletion<'_> {
         }
         let account = account_of(self.resource).and_then(|id| lookup.find(&id));
         let objection = referrer
-            .as_ref()
+            .as_deref()
             .map(Objection::referrer)
             .or_else(|| Objection::unreadable(lookup, &asset.id, account.as_ref()));
         Ok(objection.map(Claim::Objection).or(renamed))

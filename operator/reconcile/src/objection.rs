@@ -21,7 +21,7 @@ impl Objection {
         }
     }
 
-    pub(crate) fn referrer(referrer: &ResourceId) -> Objection {
+    pub(crate) fn referrer(referrer: &str) -> Objection {
         let description =
             format!("{referrer} still refers to it, and the deletion goes ahead once nothing does");
         Objection {
@@ -45,6 +45,15 @@ impl Objection {
             reason: Reason::StillUsed,
             description,
         })
+    }
+}
+
+/// The name under which a referrer is reported. A Bridge's User stands for the Bridge.
+pub(crate) fn referrer_name(resource: &Resource) -> String {
+    let (id, labels) = (resource.id(), resource.metadata().labels.as_ref());
+    match (resource, labels.and_then(|it| it.get(api::bridge::LABEL))) {
+        (Resource::User(_), Some(bridge)) => format!("Bridge/{}/{bridge}", id.namespace),
+        _ => id.to_string(),
     }
 }
 

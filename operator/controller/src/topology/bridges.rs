@@ -33,6 +33,7 @@ use serde_json::json;
 
 use super::clusters::ClusterView;
 use super::sites::ClusterSite;
+use super::watches::Controllers;
 use super::{Topology, triggers};
 use crate::context::{MANAGER, Scope};
 use crate::drive::drive;
@@ -75,19 +76,25 @@ impl From<kube::Error> for Halt {
     }
 }
 
-/// The controllers of Bridges, one for each scope. Nothing else waits for them, since their CRD may be missing.
-pub(super) fn controllers(topology: &Arc<Topology>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
-    let scopes = topology.context.scopes();
-    scopes
-        .iter()
-        .map(|scope| controller(topology, stop, scope))
+/// Runs the controllers of Bridges, one for each scope.
+pub(super) fn start(
+    topology: &Arc<Topology>,
+    stop: &Stop,
+    controllers: Controllers<Bridge>,
+) -> Vec<BoxFuture<'static, ()>> {
+    let scoped = controllers.into_iter().zip(topology.context.scopes());
+    scoped
+        .map(|(controller, scope)| start_one(topology, stop, controller, &scope))
         .collect()
 }
 
-fn controller(topology: &Arc<Topology>, stop: &Stop, scope: &Scope) -> BoxFuture<'static, ()> {
+fn start_one(
+    topology: &Arc<Topology>,
+    stop: &Stop,
+    controller: Controller<DeserializeGuard<Bridge>>,
+    scope: &Scope,
+) -> BoxFuture<'static, ()> {
     let ours = || watcher::Config::default().labels(LABEL);
-    let bridges = scope.api::<DeserializeGuard<Bridge>>();
-    let controller = Controller::new(bridges, watcher::Config::default());
     let (known, counted) = (controller.store(), controller.store());
     let account =
         |bridge: &Bridge| account_id(bridge.namespace_or_default(), &bridge.spec.account_ref);

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::context::Context;
+use crate::secrets::is_missing;
 
 /// The scope of a watch of all namespaces.
 pub const ALL: &str = "*";
@@ -27,6 +28,8 @@ pub enum State {
     Current,
     /// The namespace is gone or being deleted, so it has no live objects.
     Deleted,
+    /// The kind is optional and its CRD is missing, so it has no objects.
+    NotInstalled,
     Unreadable,
 }
 
@@ -141,6 +144,12 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + Sync + 'static> Tra
         let event = events.next().await?;
         match &event {
             Ok(Event::InitDone) => self.reached = Some(State::Current),
+            Err(watcher::Error::InitialListFailed(error))
+                if self.kind == api::bridge::KIND && is_missing(error) =>
+            {
+                self.reached = Some(State::NotInstalled);
+                return Some(vec![Ok(Event::Init), Ok(Event::InitDone)]);
+            }
             Err(error) if has_lost_access(error) => {
                 if self.scope != ALL && self.context.is_deleted(&self.scope).await {
                     self.reached = Some(State::Deleted);
@@ -171,6 +180,19 @@ mod tests {
 
     use super::*;
     use crate::kubernetes::Kubernetes;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_missing_bridge_crd_hides_nothing() {
+        let (kubernetes, coverage) = (Kubernetes::default(), Coverage::default());
+        let bridges = Api::<api::Bridge>::all(kubernetes.client());
+        tokio::spawn(
+            coverage
+                .watch(&Arc::new(kubernetes.context()), bridges, api::bridge::KIND)
+                .count(),
+        );
+        coverage.settled().await;
+        assert!(coverage.covers("shop", api::bridge::KIND));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_failed_list_hides_objects_unless_the_namespace_is_deleted() {

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use api::Bridge;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use kube::api::DynamicObject;
@@ -40,6 +41,26 @@ pub fn controllers<K: Dependent>(
                     |object: &DeserializeGuard<K>| object.0.as_ref().ok().map(K::interest).into();
                 if let Some(DeserializeGuard(Ok(object))) = seen.changed(event, &feed, interest) {
                     feed.publish(Change::of(object, matches!(event, Event::Delete(_))));
+                }
+            })
+            .applied_objects();
+        Controller::for_stream(objects, store)
+    };
+    context.watched().into_iter().map(controller).collect()
+}
+
+/// A change of a Bridge is published as one of its User, so that deletions which wait for it are checked again.
+pub fn bridges(context: &Arc<Context>, feed: &Feed, coverage: &Coverage) -> Controllers<Bridge> {
+    let controller = |api: Api<DeserializeGuard<Bridge>>| {
+        let (store, writer) = reflector::store();
+        let (feed, mut seen) = (feed.clone(), Seen::default());
+        let objects = coverage
+            .watch(context, api, api::bridge::KIND)
+            .reflect(writer)
+            .inspect_ok(move |event| {
+                let changed = seen.changed(event, &feed, |it| it.meta().generation.into());
+                if let Some(DeserializeGuard(Ok(bridge))) = changed {
+                    feed.publish(Change::of(&bridge.user(), false));
                 }
             })
             .applied_objects();

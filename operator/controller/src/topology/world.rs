@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::{
-    Account, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId, Stream, User,
+    Account, Bridge, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId,
+    Stream, User,
 };
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -26,6 +27,7 @@ pub struct World {
     pub kv_buckets: Vec<Guarded<KVBucket>>,
     pub object_stores: Vec<Guarded<ObjectStore>>,
     pub consumers: Vec<Guarded<Consumer>>,
+    pub bridges: Vec<Guarded<Bridge>>,
     pub clusters: Vec<Store<super::clusters::ClusterObject>>,
     /// The watched namespaces. Empty means all.
     pub namespaces: Vec<String>,
@@ -196,6 +198,15 @@ impl World {
         all
     }
 
+    /// Each live Bridge in the form of its User, which need not exist: a paused or invalid Bridge gets none.
+    fn bridge_users(&self) -> impl Iterator<Item = Resource> {
+        self.bridges.iter().flat_map(Store::state).filter_map(|it| {
+            let bridge = it.0.as_ref().ok()?;
+            let is_live = bridge.metadata.deletion_timestamp.is_none();
+            is_live.then(|| bridge.user().into_resource())
+        })
+    }
+
     /// The deleted resources of an account that the operator has yet to clean up.
     pub fn leaving(&self, account: &Account) -> Vec<ResourceId> {
         let mut all = self.select(Selection::MembersOf(&account.resource_id()));
@@ -268,6 +279,7 @@ impl Lookup for World {
             Selection::MembersOf(account) => {
                 let mut all = self.assets_of(account);
                 all.extend(select(&self.users, |it| it.parent().is(account)));
+                all.extend(self.bridge_users());
                 all
             }
             Selection::ReferrersOf(stream, name) => {
@@ -291,12 +303,7 @@ impl Lookup for World {
                 all.extend(select(&self.kv_buckets, |it| {
                     it.spec.mirror.is_some() || !it.spec.sources.is_empty()
                 }));
-                all.extend(select(&self.users, |it| {
-                    it.metadata
-                        .annotations
-                        .as_ref()
-                        .is_some_and(|keys| keys.contains_key(api::bridge::STREAMS_ANNOTATION))
-                }));
+                all.extend(self.bridge_users());
                 all
             }
             Selection::StreamsNamed(name) => {
@@ -312,7 +319,7 @@ impl Lookup for World {
     }
 
     fn unreadable(&self, filter: &dyn Fn(&str) -> bool) -> Option<String> {
-        fn unparsable<K: Topological>(
+        fn unparsable<K: kube::Resource<DynamicType = ()> + Clone + 'static>(
             stores: &[Guarded<K>],
             filter: &dyn Fn(&str) -> bool,
         ) -> Option<String> {
@@ -320,7 +327,7 @@ impl Lookup for World {
                 let metadata = &object.0.as_ref().err()?.metadata;
                 let (namespace, name) = (metadata.namespace.as_ref()?, metadata.name.as_ref()?);
                 (metadata.deletion_timestamp.is_none() && filter(namespace))
-                    .then(|| format!("{}/{namespace}/{name}", K::KIND))
+                    .then(|| format!("{}/{namespace}/{name}", K::kind(&())))
             })
         }
         let mut namespaces = self.coverage.with_state(State::Unreadable).into_iter();
@@ -332,6 +339,7 @@ impl Lookup for World {
             .or_else(|| unparsable(&self.kv_buckets, filter))
             .or_else(|| unparsable(&self.object_stores, filter))
             .or_else(|| unparsable(&self.consumers, filter))
+            .or_else(|| unparsable(&self.bridges, filter))
     }
 
     fn is_gone(&self, id: &ResourceId) -> bool {

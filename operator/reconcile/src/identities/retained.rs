@@ -7,7 +7,7 @@ use super::deletion_login::{deletion_login, has_jetstream};
 use super::{Error, Registry};
 use crate::broker::{Caller, RequestError, call};
 use crate::dereference::AccountPlace;
-use crate::objection::{Objection, check_deletion};
+use crate::objection::{Objection, check_deletion, referrer_name};
 use crate::owner::OWNER_KEY;
 use crate::permit::Permit;
 use crate::set::{Lookup, Selection, account_id};
@@ -36,10 +36,12 @@ pub(super) async fn delete_streams(
         ),
         None => (0, None),
     };
-    let referrer = holder.or_else(|| live_member(registry.resources, &place.id));
+    let referrer = holder
+        .map(|it| it.to_string())
+        .or_else(|| live_member(registry.resources, &place.id));
     let objection = retained
         .map(Objection::data)
-        .or(referrer.as_ref().map(Objection::referrer))
+        .or(referrer.as_deref().map(Objection::referrer))
         .or_else(|| Objection::unreadable(registry.resources, &place.id, Some(resource)));
     match (check_deletion(resource, messages, objection), login) {
         (Err(verdict), _) => return Ok(Some(verdict)),
@@ -59,7 +61,7 @@ async fn purge(registry: Registry<'_>, account: &str, _: Permit) -> Result<(), R
         .map(drop)
 }
 
-fn live_member(lookup: &dyn Lookup, account: &ResourceId) -> Option<ResourceId> {
+fn live_member(lookup: &dyn Lookup, account: &ResourceId) -> Option<String> {
     let members = lookup.select(Selection::MembersOf(account));
     let refers = |it: &&Resource| {
         it.target()
@@ -70,7 +72,7 @@ fn live_member(lookup: &dyn Lookup, account: &ResourceId) -> Option<ResourceId> 
         .iter()
         .filter(|it| !it.is_deleted())
         .filter(refers)
-        .map(Resource::id)
+        .map(referrer_name)
         .min()
 }
 

@@ -72,12 +72,10 @@ fn metadata(bridge: &Bridge) -> ObjectMeta {
 }
 
 pub fn user(bridge: &Bridge) -> User {
-    let mut user = bridge.user();
-    user.metadata = ObjectMeta {
-        annotations: user.metadata.annotations.take(),
-        ..metadata(bridge)
-    };
-    user
+    User {
+        metadata: metadata(bridge),
+        ..bridge.user()
+    }
 }
 
 pub fn service(bridge: &Bridge) -> Option<Service> {

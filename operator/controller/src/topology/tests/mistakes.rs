@@ -565,22 +565,36 @@ async fn renaming_an_account_with_its_seed_revokes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delete_waits_for_a_bridge() {
-    let mut model = Model::new(seeds().start).await;
-    model.set_policy(BUCKET, "Delete").await;
-    let mut bridge = api::Bridge::new("out", api::BridgeSpec::default());
-    bridge.spec.pipeline.source.stream =
-        serde_json::from_value(json!({"name": "KV_settings"})).unwrap();
-    // The bystander's bridge uses a stream of another account.
-    for user in [USER, BYSTANDER] {
-        model.run.edit(user, |it| {
-            it["metadata"]["annotations"] = json!(bridge.user().metadata.annotations)
-        });
+async fn delete_waits_for_a_bridge_that_never_ran() {
+    let bridge = |namespace: &str, paused: &Value| {
+        let source = json!({"stream": {"name": "KV_settings"}});
+        let spec =
+            json!({"accountRef": {"name": "app"}, "paused": paused, "source": source, "sink": {}});
+        let object = json!({"metadata": {"name": "out", "namespace": namespace}, "spec": spec});
+        serde_json::from_value(object).unwrap()
+    };
+    for (paused, cause) in [
+        (json!(true), "still refers"),
+        (json!("unparsable"), "cannot be read"),
+    ] {
+        let mut model = Model::new(seeds().start).await;
+        model.set_policy(BUCKET, "Delete").await;
+        // The bystander's bridge uses a stream of another account.
+        for namespace in ["team", "shop"] {
+            let created = Event::Apply(bridge(namespace, &paused));
+            model.run.bridges.apply_watcher_event(&created);
+        }
+        model.prune(&[BUCKET]).await;
+        let (_, message) = ready(&model.run.kubernetes, &path(BUCKET));
+        assert!(
+            message.contains(&format!("Bridge/team/out {cause}")),
+            "{message}"
+        );
+        let deleted = Event::Delete(bridge("team", &paused));
+        model.run.bridges.apply_watcher_event(&deleted);
+        model.run.settle().await;
+        assert_eq!(model.lost(), ["KV_settings"]);
     }
-    model.prune(&[BUCKET]).await;
-    assert_eq!(model.reason(BUCKET), "StillUsed");
-    model.prune(&[USER]).await;
-    assert_eq!(model.lost(), ["KV_settings"]);
 }
 
 #[tokio::test(start_paused = true)]

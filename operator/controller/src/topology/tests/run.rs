@@ -56,6 +56,8 @@ pub struct Run {
     pub kubernetes: Kubernetes,
     pub brokers: Arc<Brokers>,
     writers: Writers,
+    /// Bridges are only watched, not reconciled.
+    pub bridges: Writer<DeserializeGuard<api::Bridge>>,
     topology: Option<Arc<Topology>>,
     pub kills: u32,
     /// The time of creations and deletions.
@@ -77,6 +79,7 @@ impl Run {
             kubernetes,
             brokers: Arc::default(),
             writers: Writers::default(),
+            bridges: Writer::default(),
             topology: None,
             kills: 0,
             has_cluster: true,
@@ -168,6 +171,7 @@ impl Run {
             kv_buckets: vec![self.writers.buckets.as_reader()],
             object_stores: vec![self.writers.stores.as_reader()],
             consumers: vec![self.writers.consumers.as_reader()],
+            bridges: vec![self.bridges.as_reader()],
             clusters: clusters(
                 self.has_cluster
                     .then(|| ("main", json!({"allowedNamespaces": ["*"]})))
