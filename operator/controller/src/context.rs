@@ -212,6 +212,18 @@ fn shortened(note: &str) -> String {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn only_events_with_the_same_note_are_aggregated() {
+        let kubernetes = crate::kubernetes::Kubernetes::default();
+        let (context, about) = (kubernetes.context(), ObjectReference::default());
+        for note in ["first", "first", "second"] {
+            context
+                .event(&about, EventType::Warning, Reason::ApprovalNeeded, note)
+                .await;
+        }
+        assert_eq!(kubernetes.event_notes(), ["first", "second"]);
+    }
+
     #[test]
     fn notes_are_truncated_at_a_character_boundary() {
         assert_eq!(shortened("short"), "short");

@@ -26,6 +26,7 @@ struct State {
     /// The last applied version of each object, by path.
     applied: BTreeMap<String, Value>,
     writes: Vec<String>,
+    event_notes: Vec<Value>,
     version: u64,
 }
 
@@ -79,6 +80,11 @@ impl Kubernetes {
         std::mem::take(&mut self.0.lock().writes)
     }
 
+    /// The note of each Event that was created.
+    pub fn event_notes(&self) -> Vec<Value> {
+        self.0.lock().event_notes.clone()
+    }
+
     async fn response(&self, request: Request<Body>) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await.expect("a body");
@@ -86,6 +92,9 @@ impl Kubernetes {
         let path = parts.uri.path().to_owned();
         let mut state = self.0.lock();
         if path.contains("/events") {
+            if parts.method == Method::POST {
+                state.event_notes.push(body["note"].clone());
+            }
             return respond(StatusCode::CREATED, &body);
         }
         let namespace = path

@@ -613,6 +613,28 @@ async fn streams_that_source_each_other_are_deleted_together() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_missing_user_keeps_access_only_if_a_restore_may_still_create_it() {
+    let (older, newer) = ("2000-01-01T00:00:00Z", "3000-01-01T00:00:00Z");
+    for (cluster, has_secret, is_spared) in [
+        (newer, true, true),
+        (newer, false, false),
+        (older, true, false),
+    ] {
+        let mut model = Model::new(seeds().start).await;
+        let (user, run) = (model.credentials("team", "app"), &mut model.run);
+        run.kubernetes.remove(&path(USER));
+        if !has_secret {
+            run.kubernetes.remove("/api/v1/namespaces/team/secrets/app");
+        }
+        run.cluster_metadata["creationTimestamp"] = cluster.into();
+        run.restart_operator();
+        run.settle().await;
+        model.revert("a restore").await;
+        assert_eq!(model.admits(&user), is_spared, "{cluster} {has_secret}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restored_key_is_reported() {
     let mut model = Model::new(seeds().start).await;
     model

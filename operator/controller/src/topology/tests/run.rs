@@ -62,8 +62,9 @@ pub struct Run {
     pub kills: u32,
     /// The time of creations and deletions.
     pub now: &'static str,
-    /// This field and the next take effect when the operator starts.
+    /// This field and the following ones take effect when the operator starts.
     pub has_cluster: bool,
+    pub cluster_metadata: Value,
     pub unreadable: Option<&'static str>,
 }
 
@@ -83,6 +84,7 @@ impl Run {
             topology: None,
             kills: 0,
             has_cluster: true,
+            cluster_metadata: json!({"name": "main", "namespace": "shop"}),
             unreadable: None,
             now: "2020-01-01T00:00:00Z",
         }
@@ -164,6 +166,12 @@ impl Run {
         });
         let mut context = self.kubernetes.context();
         context.client = kube::Client::new(service, "shop");
+        let mut clusters = Writer::new(ClusterView::resource());
+        if self.has_cluster {
+            let cluster =
+                json!({"metadata": self.cluster_metadata, "spec": {"allowedNamespaces": ["*"]}});
+            clusters.apply_watcher_event(&Event::Apply(serde_json::from_value(cluster).unwrap()));
+        }
         let world = World {
             accounts: vec![self.writers.accounts.as_reader()],
             users: vec![self.writers.users.as_reader()],
@@ -172,11 +180,7 @@ impl Run {
             object_stores: vec![self.writers.stores.as_reader()],
             consumers: vec![self.writers.consumers.as_reader()],
             bridges: vec![self.bridges.as_reader()],
-            clusters: clusters(
-                self.has_cluster
-                    .then(|| ("main", json!({"allowedNamespaces": ["*"]})))
-                    .as_slice(),
-            ),
+            clusters: vec![clusters.as_reader()],
             ..World::default()
         };
         if let Some(namespace) = self.unreadable {
