@@ -21,6 +21,8 @@ const HOLDER_BYTES: usize = 48;
 const GRANT_BYTES: usize = 144;
 /// How many replaced credentials of one User can be valid at the same time. A further rotation revokes the oldest.
 const MAX_OVERLAPS: usize = 4;
+/// How many moves of an account can be reverted.
+const MAX_FORMER_ACCOUNTS: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,6 +32,9 @@ pub(super) struct Ledger {
     namespace: Option<String>,
     /// The Account, as `namespace/name`.
     account: Option<String>,
+    /// The Accounts that had the key before, latest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    former_accounts: Vec<String>,
     /// The Users, by `namespace/name`.
     holders: BTreeMap<String, Holder>,
     pub(super) revocations: RevocationList,
@@ -133,6 +138,7 @@ impl Ledger {
             _ => id,
         };
         self.account = self.account.take().map(moved);
+        self.former_accounts = self.former_accounts.drain(..).map(moved).collect();
         for (id, mut holder) in std::mem::take(&mut self.holders) {
             // A tenant of the new namespace may have had a User of the same name.
             let merged = self.holders.entry(moved(id)).or_default();
@@ -147,7 +153,12 @@ impl Ledger {
     }
 
     pub(super) fn set_account(&mut self, account: &ResourceId) {
-        self.account = Some(name_of(account));
+        let name = name_of(account);
+        if let Some(former) = self.account.replace(name.clone()) {
+            self.former_accounts.insert(0, former);
+            self.former_accounts.retain(|it| *it != name);
+            self.former_accounts.truncate(MAX_FORMER_ACCOUNTS);
+        }
     }
 
     pub(super) fn users(&self) -> Vec<ResourceId> {
