@@ -309,6 +309,8 @@ reasons! {
             => "Restore the Secret." in "on-call/disaster-recovery.md#keys-lost";
         KeyMissing: "The Secret in `keySecretRef` is missing."
             => "Create the Secret.";
+        KeyMoved: "The key moved to another Account."
+            => "To get it back, annotate the Cluster as the message says.";
         KeyRestored: "The account's key was restored from the Cluster's copy."
             => "Check that the namespace still belongs to the same tenant." in "on-call/disaster-recovery.md#keys-lost";
         KeysBlocked: "Keys of an ordered consumer have reached `maxDeliver`."

@@ -53,6 +53,11 @@ pub trait Lookup: Send + Sync {
         false
     }
 
+    /// Whether the Cluster's approval annotation names this change.
+    fn cluster_approves(&self, _change: &str) -> bool {
+        false
+    }
+
     /// When the Cluster resource was created, in Unix seconds.
     fn created_s(&self) -> Option<i64> {
         None

@@ -143,10 +143,13 @@ impl Approval {
 
     /// The name that approves the loss that `description` identifies.
     pub(crate) fn of_loss(description: &str) -> String {
-        format!(
-            "loss-{}",
-            HEXLOWER.encode(&Sha256::digest(description)[..4])
-        )
+        Approval::name("loss", description)
+    }
+
+    /// The name that approves the action on what `description` identifies.
+    pub(crate) fn name(action: &str, description: &str) -> String {
+        let hash = HEXLOWER.encode(&Sha256::digest(description)[..4]);
+        format!("{action}-{hash}")
     }
 
     pub(crate) fn covers(&self, change: &str) -> bool {

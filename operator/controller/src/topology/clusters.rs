@@ -39,6 +39,8 @@ pub struct ClusterView {
     /// Whether the Cluster is being deleted without deletion protection, so that its brokers will go too.
     pub is_deleted: bool,
     pub created: Option<Timestamp>,
+    /// The value of the approval annotation.
+    pub approvals: String,
     /// The other namespaces whose Accounts the Cluster allows.
     allowed_namespaces: Vec<String>,
     quotas: Value,
@@ -89,6 +91,7 @@ impl ClusterView {
             unmanaged: object.data["status"]["unmanaged"].clone(),
             reference: object.object_ref(&ClusterView::resource()),
             created: created.map(|time| time.0),
+            approvals: approvals(object),
             allowed_namespaces: allowed
                 .filter_map(Value::as_str)
                 .map(str::to_owned)
@@ -155,6 +158,11 @@ impl ClusterView {
     }
 }
 
+fn approvals(object: &ClusterObject) -> String {
+    let given = kube::ResourceExt::annotations(object).get(api::APPROVE_ANNOTATION);
+    given.cloned().unwrap_or_default()
+}
+
 fn awaited_restore(object: &ClusterObject) -> Option<String> {
     let name = object.data["spec"]["bootstrap"]["restoreRef"]["name"].as_str()?;
     let annotations = kube::ResourceExt::annotations(object);
@@ -179,6 +187,7 @@ pub fn interest(object: &ClusterObject) -> Value {
         "generation": object.metadata.generation,
         "deleted": object.metadata.deletion_timestamp.is_some(),
         "ready": status,
+        "approvals": approvals(object),
         "restore": awaited_restore(object),
         "certificates": certificate_revisions(object),
     })

@@ -55,6 +55,13 @@ impl Lookup for Tenancy<'_> {
         cluster.is_ok_and(|cluster| cluster.id() != self.cluster.id())
     }
 
+    fn cluster_approves(&self, change: &str) -> bool {
+        self.latest()
+            .approvals
+            .split([',', ' '])
+            .any(|it| it == change)
+    }
+
     fn created_s(&self) -> Option<i64> {
         self.cluster.created.map(|it| it.as_second())
     }

@@ -54,15 +54,9 @@ struct Earlier {
 /// Publishes the desired claims of an account to the servers.
 pub(crate) async fn reconcile(registry: Registry<'_>, desired: &ValidatedAccount) -> Reconciled {
     let outcome = match escrow::restore(registry, &desired.place).await {
-        Ok(false) => try_reconcile(registry, desired).await,
+        Ok(None) => try_reconcile(registry, desired).await,
         // This is an outcome of its own, so that no later failure hides it.
-        Ok(true) => {
-            let message = "received the keys, and so the data, of the existing account of this namespace and name";
-            Ok(Reconciled::not_begun(Verdict::retrying(
-                Reason::KeyRestored,
-                &message,
-            )))
-        }
+        Ok(Some(verdict)) => Ok(Reconciled::not_begun(verdict)),
         Err(error) => Err(error),
     };
     outcome.unwrap_or_else(|error| Reconciled::not_begun(error.verdict()))

@@ -152,6 +152,10 @@ impl Ledger {
         parse_id(Kind::Account, self.account.as_ref()?)
     }
 
+    pub(super) fn has_moved_from(&self, account: &ResourceId) -> bool {
+        self.former_accounts.contains(&name_of(account))
+    }
+
     pub(super) fn set_account(&mut self, account: &ResourceId) {
         let name = name_of(account);
         if let Some(former) = self.account.replace(name.clone()) {

@@ -647,23 +647,43 @@ async fn a_restored_key_is_reported() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_account_that_moved_with_its_seed_returns_only_with_the_seed() {
+async fn a_moved_account_returns_only_with_the_approval_of_the_cluster() {
     let mut model = Model::new(seeds().start).await;
     let moved = ("Account", "other/app");
     model.create_with_seed(moved);
     model.prune(&TENANT).await;
     model.prune(&[moved]).await;
+    let kubernetes = model.run.kubernetes.clone();
     for namespace in ["team", "other"] {
-        model
-            .run
-            .kubernetes
-            .remove_below(&format!("/api/v1/namespaces/{namespace}/"));
+        kubernetes.remove_below(&format!("/api/v1/namespaces/{namespace}/"));
     }
+    let approval = |action: &str| {
+        let (reason, message) = ready(&kubernetes, &path(ACCOUNT));
+        assert_eq!(reason, "KeyMoved");
+        let name = message.split(['=', ';']).find(|it| it.starts_with(action));
+        json!({api::APPROVE_ANNOTATION: name.unwrap()})
+    };
+
+    // The namespace itself can only choose an empty account.
     model.run.create(ACCOUNT, spec(ACCOUNT));
     model.set_policy(ACCOUNT, "Delete").await;
-    let empty = model.run.kubernetes.get(&path(ACCOUNT)).unwrap();
+    let outdated = approval("return-");
+    for action in ["return-", "empty-"] {
+        let given = approval(action);
+        model
+            .run
+            .edit(ACCOUNT, |it| it["metadata"]["annotations"] = given);
+        model.run.settle().await;
+    }
+    let empty = kubernetes.get(&path(ACCOUNT)).unwrap();
     assert_ne!(empty["status"]["publicKey"].as_str().unwrap(), model.key);
     model.prune(&[ACCOUNT]).await;
-    model.create_with_seed(ACCOUNT);
+
+    model.run.cluster_metadata["annotations"] = outdated;
+    model.run.restart_operator();
+    model.run.create(ACCOUNT, spec(ACCOUNT));
+    model.run.settle().await;
+    model.run.cluster_metadata["annotations"] = approval("return-");
+    model.run.restart_operator();
     model.revert("a move with the seed").await;
 }
