@@ -416,6 +416,9 @@ spec:
         - spec
         title: Restore
         type: object
+        x-kubernetes-validations:
+        - message: the spec is immutable while the Restore runs; create a new Restore
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase != ''Running'' || self.spec == oldSelf.spec'
     served: true
     storage: true
     subresources:
@@ -958,8 +961,10 @@ spec:
         title: Restore
         type: object
         x-kubernetes-validations:
-        - message: the spec is immutable once the Restore runs; create a new Restore
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase in [''Pending'', ''AwaitingApproval''] || self.spec == oldSelf.spec'
+        - message: the spec is immutable while the Restore runs; create a new Restore
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase != ''Running'' || self.spec == oldSelf.spec'
+        - message: the spec is immutable once the Restore has ended; create a new Restore
+          rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Completed'', ''Failed'']) || self.spec == oldSelf.spec'
     served: true
     storage: false
     subresources:

@@ -163,6 +163,8 @@ pub struct Retention {
     status = "RunStatus",
     derive = "PartialEq",
     shortname = "wres",
+    validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase != 'Running' || self.spec == oldSelf.spec")
+        .message("the spec is immutable while the Restore runs; create a new Restore"),
     category = "weir",
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Backup", type_ = "string", json_path = ".status.backupId"),

@@ -72,8 +72,8 @@ fn rules(kind: &str) -> Vec<(&'static str, String, &'static str)> {
         ],
         "Restore" => vec![(
             "",
-            "!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase in ['Pending', 'AwaitingApproval'] || self.spec == oldSelf.spec".to_owned(),
-            "the spec is immutable once the Restore runs; create a new Restore",
+            "!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in ['Completed', 'Failed']) || self.spec == oldSelf.spec".to_owned(),
+            "the spec is immutable once the Restore has ended; create a new Restore",
         )],
         _ => Vec::new(),
     }
