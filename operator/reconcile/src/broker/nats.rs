@@ -23,6 +23,8 @@ use crate::environment::Environment;
 use pool::{Failure, Pool};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A network error that takes this long counts as a timeout.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
 /// A server on a lost node does not close its connections. The client disconnects after three unanswered pings.
 const PING_EVERY: Duration = Duration::from_secs(5);
 /// The longest delay between reconnect attempts. A pooled connection keeps reconnecting, although it is mostly idle.
@@ -140,6 +142,7 @@ impl Servers {
     }
 
     async fn connect(&self, caller: &Caller) -> Result<Client, Failure> {
+        let started = tokio::time::Instant::now();
         self.options(caller)
             .name(self.login.name.as_deref().unwrap_or("weir reconcile"))
             // Limit reconnects, or an unused connection would retry forever. The next request replaces a lost
@@ -148,7 +151,7 @@ impl Servers {
             .connect(self.urls())
             .await
             .map_err(|error| Failure {
-                is_timeout: error.kind() == ConnectErrorKind::TimedOut,
+                is_timeout: is_timeout(error.kind(), started.elapsed()),
                 error: RequestError::NotReachable(error.to_string()),
             })
     }
@@ -240,6 +243,15 @@ impl Broker for Servers {
     }
 }
 
+/// Whether a connection failed because the servers did not respond. A proxy, router or resolver may give up before the client does.
+fn is_timeout(kind: ConnectErrorKind, elapsed: Duration) -> bool {
+    match kind {
+        ConnectErrorKind::TimedOut => true,
+        ConnectErrorKind::Io | ConnectErrorKind::Dns => elapsed >= SLOW_FAILURE,
+        _ => false,
+    }
+}
+
 /// The number of active servers according to the connected one, itself included. 1 if it does not report a number.
 async fn active_servers(client: &Client) -> usize {
     let subject = format!("$SYS.REQ.SERVER.{}.STATSZ", client.server_info().server_id);
@@ -320,5 +332,18 @@ impl Signer {
         auth.jwt = Some(claims.encode(&self.account, now_s)?);
         auth.signature = Some(self.user.sign(nonce));
         Ok(auth)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_slow_network_errors_count_as_timeouts() {
+        let slow = CONNECT_TIMEOUT / 2;
+        assert!(is_timeout(ConnectErrorKind::Io, slow));
+        assert!(!is_timeout(ConnectErrorKind::Io, Duration::ZERO));
+        assert!(!is_timeout(ConnectErrorKind::AuthorizationViolation, slow));
     }
 }
