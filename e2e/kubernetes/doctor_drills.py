@@ -190,7 +190,9 @@ def out_of_memory() -> None:
     def memory(size: str) -> object:
         return {"requests": {"memory": size}, "limits": {"memory": size}}
 
-    with second_cluster("small", resources=memory("6Mi")), diagnosed("OOMKilled.*6Mi", "resources.limits.memory", "small"):
+    # An idle release build fits into almost any limit with which a container can start, unless it has many threads.
+    threads = {"env": [{"name": "TOKIO_WORKER_THREADS", "value": "256"}]}
+    with second_cluster("small", resources=memory("6Mi"), podTemplate=threads), diagnosed("OOMKilled.*6Mi", "resources.limits.memory", "small"):
         patch("wcl/small", resources=memory("256Mi"))
 
 
