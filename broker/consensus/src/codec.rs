@@ -3,24 +3,14 @@
 //! Integers are LEB128 varints: most indexes, terms and lengths are small, and a heartbeat of an
 //! idle group should be about 40 bytes.
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use primitives::varint;
+pub(crate) use primitives::varint::{put as put_varint, put_bytes};
 
 /// Bytes that do not follow the format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {0}")]
 pub(crate) struct Malformed(pub &'static str);
-
-/// Appends an integer.
-pub(crate) fn put_varint(to: &mut BytesMut, value: u64) {
-    varint::put(to, value);
-}
-
-/// Appends a length and the bytes.
-pub(crate) fn put_bytes(to: &mut BytesMut, bytes: &[u8]) {
-    put_varint(to, bytes.len() as u64);
-    to.extend_from_slice(bytes);
-}
 
 /// Takes one byte off the front.
 pub(crate) fn take_u8(from: &mut Bytes) -> Result<u8, Malformed> {
@@ -32,31 +22,18 @@ pub(crate) fn take_u8(from: &mut Bytes) -> Result<u8, Malformed> {
 
 /// Takes an integer off the front.
 pub(crate) fn take_varint(from: &mut Bytes) -> Result<u64, Malformed> {
-    let (value, length) = varint::read(from).map_err(|error| match error {
-        varint::Error::Truncated => Malformed("byte"),
-        varint::Error::Overflow => Malformed("integer"),
-    })?;
-    from.advance(length);
-    Ok(value)
+    varint::take(from).ok_or(Malformed("integer"))
 }
 
 /// Takes a length and as many bytes off the front, without copying them.
 pub(crate) fn take_bytes(from: &mut Bytes) -> Result<Bytes, Malformed> {
-    let len = take_varint(from)?;
-    if len > from.len() as u64 {
-        return Err(Malformed("length"));
-    }
-    Ok(from.split_to(len as usize))
+    let len = varint::take_count(from).ok_or(Malformed("length"))?;
+    Ok(from.split_to(len))
 }
 
-/// Reads a count of items that take at least one byte each. The count may not exceed the remaining input, which bounds
-/// allocations.
+/// Takes a count that the remaining input bounds.
 pub(crate) fn take_count(from: &mut Bytes) -> Result<usize, Malformed> {
-    let count = take_varint(from)?;
-    if count > from.len() as u64 {
-        return Err(Malformed("count"));
-    }
-    Ok(count as usize)
+    varint::take_count(from).ok_or(Malformed("count"))
 }
 
 /// Fails if any input is left.
@@ -70,6 +47,7 @@ pub(crate) fn expect_end(from: &Bytes) -> Result<(), Malformed> {
 
 #[cfg(test)]
 mod tests {
+    use bytes::BytesMut;
     use proptest::prelude::*;
 
     use super::*;

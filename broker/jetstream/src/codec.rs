@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use primitives::varint;
 
 /// Input that cannot have been written by this version of the crate.
@@ -63,8 +63,7 @@ impl Writer {
 
     /// Writes length-prefixed bytes.
     pub fn bytes(&mut self, value: &[u8]) {
-        self.u64(value.len() as u64);
-        self.out.put_slice(value);
+        varint::put_bytes(&mut self.out, value);
     }
 
     pub fn str(&mut self, value: &str) {
@@ -86,24 +85,27 @@ impl Writer {
 /// Takes fields from a buffer in the order they were written.
 #[derive(Clone, Debug)]
 pub struct Reader {
-    input: Bytes,
-    offset: usize,
+    rest: Bytes,
+    input_length: usize,
 }
 
 impl Reader {
     pub fn new(input: Bytes) -> Reader {
-        Reader { input, offset: 0 }
+        Reader {
+            input_length: input.len(),
+            rest: input,
+        }
     }
 
     /// Bytes not read yet.
     pub fn remaining(&self) -> usize {
-        self.input.len() - self.offset
+        self.rest.len()
     }
 
     pub fn damaged(&self, what: &'static str) -> Damaged {
         Damaged {
             what: what.into(),
-            offset: self.offset,
+            offset: self.input_length - self.remaining(),
             cause: Cause::Damage,
         }
     }
@@ -112,18 +114,13 @@ impl Reader {
     pub fn newer(&self, what: impl Into<Cow<'static, str>>) -> Damaged {
         Damaged {
             what: what.into(),
-            offset: self.offset,
+            offset: self.input_length - self.remaining(),
             cause: Cause::Newer,
         }
     }
 
     pub fn u8(&mut self, what: &'static str) -> Result<u8, Damaged> {
-        let value = *self
-            .input
-            .get(self.offset)
-            .ok_or_else(|| self.damaged(what))?;
-        self.offset += 1;
-        Ok(value)
+        self.rest.try_get_u8().map_err(|_| self.damaged(what))
     }
 
     pub fn bool(&mut self, what: &'static str) -> Result<bool, Damaged> {
@@ -135,32 +132,24 @@ impl Reader {
     }
 
     pub fn u64(&mut self, what: &'static str) -> Result<u64, Damaged> {
-        let rest = self.input.get(self.offset..).unwrap_or_default();
-        let (value, length) = varint::read(rest).map_err(|_| self.damaged(what))?;
-        self.offset += length;
-        Ok(value)
+        varint::take(&mut self.rest).ok_or_else(|| self.damaged(what))
     }
 
     pub fn i64(&mut self, what: &'static str) -> Result<i64, Damaged> {
-        let bytes = self.take(8, what)?;
-        let array: [u8; 8] = bytes[..].try_into().map_err(|_| self.damaged(what))?;
-        Ok(i64::from_le_bytes(array))
+        self.rest.try_get_i64_le().map_err(|_| self.damaged(what))
     }
 
     /// Reads an item count of at most `limit`. Each item takes at least one byte, so a count above the remaining input
     /// is corrupt.
     pub fn count(&mut self, limit: usize, what: &'static str) -> Result<usize, Damaged> {
-        let count = self.u64(what)?;
-        match usize::try_from(count) {
-            Ok(count) if count <= limit && count <= self.remaining() => Ok(count),
-            _ => Err(self.damaged(what)),
-        }
+        let count = varint::take_count(&mut self.rest).filter(|count| *count <= limit);
+        count.ok_or_else(|| self.damaged(what))
     }
 
     /// A slice of the input of at most `limit` bytes.
     pub fn bytes(&mut self, limit: usize, what: &'static str) -> Result<Bytes, Damaged> {
         let length = self.count(limit, what)?;
-        self.take(length, what)
+        Ok(self.rest.split_to(length))
     }
 
     pub fn string(&mut self, limit: usize, what: &'static str) -> Result<String, Damaged> {
@@ -190,14 +179,5 @@ impl Reader {
         } else {
             Err(self.damaged(what))
         }
-    }
-
-    fn take(&mut self, length: usize, what: &'static str) -> Result<Bytes, Damaged> {
-        if length > self.remaining() {
-            return Err(self.damaged(what));
-        }
-        let bytes = self.input.slice(self.offset..self.offset + length);
-        self.offset += length;
-        Ok(bytes)
     }
 }

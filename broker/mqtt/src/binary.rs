@@ -70,13 +70,7 @@ macro_rules! integers {
 
             #[inline]
             fn take(input: &mut &[u8]) -> Option<Self> {
-                if let [byte @ ..0x80, rest @ ..] = *input {
-                    *input = rest;
-                    return Some((*byte).into());
-                }
-                let (value, length) = varint::read(input).ok()?;
-                *input = &input[length..];
-                value.try_into().ok()
+                varint::take(input)?.try_into().ok()
             }
         }
     )*};
@@ -147,14 +141,12 @@ impl Binary<'_> for bool {
 impl<'a> Binary<'a> for &'a [u8] {
     #[inline]
     fn put(&self, out: &mut Vec<u8>) {
-        self.len().put(out);
-        out.extend_from_slice(self);
+        varint::put_bytes(out, self);
     }
 
     #[inline]
     fn take(input: &mut &'a [u8]) -> Option<Self> {
-        let length = usize::take(input)?;
-        input.split_off(..length)
+        varint::take_bytes(input)
     }
 }
 

@@ -69,13 +69,6 @@ fn skip_field(input: &mut Reader<'_>) -> Option<u64> {
 }
 
 fn varint(input: &mut Reader<'_>) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = input.byte().ok()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+    let (value, length) = primitives::varint::read_wrapping(input.0).ok()?;
+    input.take(length).ok().map(|_| value)
 }

@@ -1,6 +1,6 @@
-//! Unsigned LEB128: seven bits a byte, the lowest first.
+//! Unsigned LEB128 (seven bits a byte, the lowest first), and the counts and lengths that binary formats write with it.
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 
 /// Longest encoding of a 64-bit integer.
 pub const BYTES_MAX: usize = 10;
@@ -22,6 +22,39 @@ pub fn put(out: &mut impl BufMut, mut value: u64) {
         value >>= 7;
     }
     out.put_u8(value as u8);
+}
+
+/// Appends a length and the bytes.
+#[inline]
+pub fn put_bytes(out: &mut impl BufMut, bytes: &[u8]) {
+    put(out, bytes.len() as u64);
+    out.put_slice(bytes);
+}
+
+/// Takes an integer off the front. Invalid input is left unchanged.
+#[inline]
+pub fn take(input: &mut (impl Buf + AsRef<[u8]>)) -> Option<u64> {
+    let (value, length) = match input.as_ref() {
+        [byte @ ..0x80, ..] => (u64::from(*byte), 1),
+        bytes => read(bytes).ok()?,
+    };
+    input.advance(length);
+    Some(value)
+}
+
+/// Takes a length, or a count of items of at least one byte each. It may not exceed the remaining input, which bounds
+/// allocations.
+#[inline]
+pub fn take_count(input: &mut (impl Buf + AsRef<[u8]>)) -> Option<usize> {
+    let count = usize::try_from(take(input)?).ok()?;
+    (count <= input.remaining()).then_some(count)
+}
+
+/// Takes what [`put_bytes`] wrote.
+#[inline]
+pub fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take_count(input)?;
+    input.split_off(..length)
 }
 
 /// The integer that `bytes` begin with, and the length of its encoding.
@@ -70,6 +103,18 @@ mod tests {
             out.push(0xff);
             assert_eq!(read(&out), Ok((value, encoded.len())));
             assert_eq!(read(&encoded[..encoded.len() - 1]), Err(Error::Truncated));
+        }
+    }
+
+    #[test]
+    fn a_length_may_reach_the_end_of_the_input_but_not_exceed_it() {
+        for length in [0, 1, 127, 128, 20_000] {
+            let (content, mut out) = (vec![7; length], Vec::new());
+            put_bytes(&mut out, &content);
+            let mut input = &out[..];
+            assert_eq!(take_bytes(&mut input), Some(&content[..]));
+            assert!(input.is_empty());
+            assert_eq!(take_count(&mut &out[..out.len() - 1]), None);
         }
     }
 

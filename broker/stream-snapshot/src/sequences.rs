@@ -106,13 +106,8 @@ impl SequenceSet {
 }
 
 fn next_run(bytes: &mut &[u8], end: &mut u64) -> Option<RangeInclusive<u64>> {
-    let mut number = || {
-        let (value, length) = varint::read(bytes).ok()?;
-        *bytes = &bytes[length..];
-        Some(value)
-    };
-    let start = end.checked_add(number()?)?;
-    *end = start.checked_add(number()?)?;
+    let start = end.checked_add(varint::take(bytes)?)?;
+    *end = start.checked_add(varint::take(bytes)?)?;
     Some(start..=*end)
 }
 

@@ -2,18 +2,8 @@
 
 use bytes::BufMut;
 use primitives::varint;
+pub(super) use primitives::varint::{put as put_varint, put_bytes};
 use storage::format::{NewerFormat, check_magic};
-
-/// Appends an integer as a varint.
-pub(super) fn put_varint(out: &mut Vec<u8>, value: u64) {
-    varint::put(out, value);
-}
-
-/// Appends bytes with their length in front.
-pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
-    out.put_slice(bytes);
-}
 
 /// Appends the checksum of the buffer's content.
 pub(super) fn put_checksum(out: &mut Vec<u8>) {
@@ -46,15 +36,11 @@ pub(super) struct Decoder<'a> {
 
 impl<'a> Decoder<'a> {
     pub(super) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.rest.split_at_checked(len)?;
-        self.rest = rest;
-        Some(taken)
+        self.rest.split_off(..len)
     }
 
     pub(super) fn varint(&mut self) -> Option<u64> {
-        let (value, length) = varint::read_wrapping(self.rest).ok()?;
-        self.take(length)?;
-        Some(value)
+        varint::take(&mut self.rest)
     }
 
     pub(super) fn varint_u32(&mut self) -> Option<u32> {
@@ -66,7 +52,6 @@ impl<'a> Decoder<'a> {
     }
 
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
-        let len = self.varint()?.try_into().ok()?;
-        self.take(len)
+        varint::take_bytes(&mut self.rest)
     }
 }

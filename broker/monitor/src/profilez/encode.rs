@@ -3,6 +3,8 @@
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use primitives::varint;
+
 pub struct Profile<'a> {
     /// What the values of each sample are, and their unit.
     pub types: Vec<(&'a str, &'a str)>,
@@ -112,22 +114,17 @@ struct Message(Vec<u8>);
 
 impl Message {
     fn number(&mut self, field: u64, value: u64) {
-        self.varint(field << 3);
-        self.varint(value);
+        varint::put(&mut self.0, field << 3);
+        varint::put(&mut self.0, value);
     }
 
     fn bytes(&mut self, field: u64, bytes: &[u8]) {
-        self.varint(field << 3 | 2);
-        self.varint(bytes.len() as u64);
-        self.0.extend_from_slice(bytes);
+        varint::put(&mut self.0, field << 3 | 2);
+        varint::put_bytes(&mut self.0, bytes);
     }
 
     fn message(&mut self, field: u64, message: &Message) {
         self.bytes(field, &message.0);
-    }
-
-    fn varint(&mut self, value: u64) {
-        primitives::varint::put(&mut self.0, value);
     }
 }
 
