@@ -4,10 +4,11 @@
 //! - [`Queue`] and [`Ticket`]: backpressure. A sender waits until the queue that it filled has room again.
 //! - [`Reason`]: why work was refused. [`Share::refuse`] counts and logs every refusal, drop and forced close.
 //! - [`Slots`]: limits on the number of concurrent operations.
-//! - [`Limiter`]: rate limits.
+//! - [`Limiter`]: rate limits, each a [`Bucket`].
 //!
 //! Nothing here reads a clock or waits. Callers refuse, or pause, as their protocol allows.
 
+mod bucket;
 mod descriptors;
 mod pool;
 mod queue;
@@ -15,6 +16,7 @@ mod rate;
 mod refusal;
 mod slots;
 
+pub use bucket::Bucket;
 pub use descriptors::reserved_descriptors;
 pub use pool::{
     Evictable, Holding, Pool, Pressure, Priority, Purpose, QUEUE_FLOOR_BYTES, Registration, Share,

@@ -6,7 +6,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-const BURST: Duration = Duration::from_secs(1);
+use crate::bucket::Bucket;
+
+const BURST_NS: i64 = 1_000_000_000;
 
 /// Limits per second. 0 means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,26 +68,29 @@ pub struct Limiter {
 #[derive(Debug, Default)]
 struct Buckets {
     rates: Rates,
-    /// When each bucket will be full again.
-    full_at: [Duration; 3],
+    buckets: [Bucket; 3],
 }
 
 impl Buckets {
     /// The buckets that a message takes tokens from, each with the time to refill the tokens taken.
-    fn charged(&mut self, cost: Cost) -> impl Iterator<Item = (&mut Duration, Duration)> {
+    fn charged(&mut self, cost: Cost) -> impl Iterator<Item = (&mut Bucket, i64)> {
         let amounts = [
             (1, self.rates.messages),
             (cost.bytes, self.rates.bytes),
             (u64::from(cost.is_api_request), self.rates.api_requests),
         ];
-        let buckets = self.full_at.iter_mut().zip(amounts);
+        let buckets = self.buckets.iter_mut().zip(amounts);
         buckets
             .filter(|(_, (amount, rate))| *amount > 0 && *rate > 0)
-            .map(|(full_at, (amount, rate))| {
+            .map(|(bucket, (amount, rate))| {
                 let nanos = amount.saturating_mul(1_000_000_000).div_ceil(rate);
-                (full_at, Duration::from_nanos(nanos))
+                (bucket, i64::try_from(nanos).unwrap_or(i64::MAX))
             })
     }
+}
+
+fn nanos(time: Duration) -> i64 {
+    i64::try_from(time.as_nanos()).unwrap_or(i64::MAX)
 }
 
 impl Limiter {
@@ -108,29 +113,30 @@ impl Limiter {
 
     /// Whether all buckets are full, so that the limiter is equivalent to a new one.
     pub fn is_idle(&self, now: Duration) -> bool {
-        self.buckets.lock().full_at.iter().all(|at| *at <= now)
+        let is_full = |bucket: &Bucket| bucket.ready_at_ns(BURST_NS) <= nanos(now);
+        self.buckets.lock().buckets.iter().all(is_full)
     }
 
     /// Takes the tokens, and returns how long the message has to wait for them. So senders take turns, and a message that
     /// is larger than a bucket only waits longer.
     pub fn reserve(&self, cost: Cost, now: Duration) -> Duration {
-        let mut buckets = self.buckets.lock();
-        let waits = buckets.charged(cost).map(|(full_at, refill)| {
-            *full_at = now.max(*full_at) + refill;
-            full_at.saturating_sub(now + BURST)
-        });
-        waits.max().unwrap_or_default()
+        let (now_ns, mut wait_ns) = (nanos(now), 0);
+        for (bucket, cost_ns) in self.buckets.lock().charged(cost) {
+            bucket.take(cost_ns, BURST_NS, now_ns);
+            wait_ns = wait_ns.max(bucket.empty_at_ns - now_ns);
+        }
+        Duration::from_nanos(wait_ns.unsigned_abs())
     }
 
     /// Takes the tokens for work that cannot be refused, unless the buckets are already `debt_max` in debt. Returns
     /// whether the debt is below that limit.
     pub fn borrow(&self, cost: Cost, now: Duration, debt_max: Duration) -> bool {
-        let mut is_below = true;
-        for (full_at, refill) in self.buckets.lock().charged(cost) {
-            *full_at = (now.max(*full_at) + refill)
-                .min(now + debt_max)
-                .max(*full_at);
-            is_below &= *full_at < now + debt_max || refill >= debt_max;
+        let (limit_ns, mut is_below) = (nanos(now + debt_max) - BURST_NS, true);
+        for (bucket, cost_ns) in self.buckets.lock().charged(cost) {
+            let before_ns = bucket.empty_at_ns;
+            bucket.take(cost_ns, BURST_NS, nanos(now));
+            bucket.empty_at_ns = bucket.empty_at_ns.min(limit_ns).max(before_ns);
+            is_below &= bucket.empty_at_ns < limit_ns || cost_ns >= nanos(debt_max);
         }
         is_below
     }
@@ -139,9 +145,9 @@ impl Limiter {
     pub fn try_take(&self, cost: Cost, now: Duration) -> bool {
         let mut buckets = self.buckets.lock();
         let fits = (buckets.charged(cost))
-            .all(|(full_at, refill)| *full_at <= now || *full_at + refill <= now + BURST);
-        for (full_at, refill) in buckets.charged(cost).filter(|_| fits) {
-            *full_at = now.max(*full_at) + refill;
+            .all(|(bucket, cost_ns)| bucket.ready_at_ns(cost_ns.min(BURST_NS)) <= nanos(now));
+        for (bucket, cost_ns) in buckets.charged(cost).filter(|_| fits) {
+            bucket.take(cost_ns, BURST_NS, nanos(now));
         }
         fits
     }
@@ -151,6 +157,7 @@ impl Limiter {
 mod tests {
     use super::*;
 
+    const BURST: Duration = Duration::from_secs(1);
     const NOW: Duration = Duration::from_secs(100);
 
     fn limiter(messages: u64, bytes: u64, api_requests: u64) -> Limiter {

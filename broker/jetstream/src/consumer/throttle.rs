@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ahash::RandomState;
+use budget::Bucket;
 use hashbrown::HashMap;
 
 use super::info::DeliveryRateInfo;
@@ -20,12 +21,6 @@ pub use snapshot::RateSnapshot;
 const LATENESS_NS: i64 = 2_000_000;
 /// Estimated memory of a tenant's bucket and timer, without its name.
 const TENANT_BYTES: u64 = 128;
-
-/// A token bucket, represented by the time at which it was empty.
-#[derive(Clone, Copy)]
-struct Bucket {
-    empty_at_ns: i64,
-}
 
 impl Rate {
     fn lateness_ns(&self) -> i64 {
@@ -46,35 +41,15 @@ impl Rate {
     }
 }
 
-impl Bucket {
-    const FULL: Bucket = Bucket {
-        empty_at_ns: i64::MIN,
+/// Converts a bucket to another rate, with the same number of tokens. Without a former rate it is full.
+fn converted(bucket: Bucket, from: Option<Rate>, to: Option<Rate>, now_ns: i64) -> Bucket {
+    let (Some(from), Some(to)) = (from, to) else {
+        return Bucket::FULL;
     };
-
-    fn next_token_ns(self, rate: &Rate) -> i64 {
-        self.empty_at_ns.saturating_add(rate.interval_ns())
-    }
-
-    /// The bucket's level, expressed as the time that it takes to refill that much.
-    fn level_ns(self, rate: &Rate, now_ns: i64) -> i64 {
-        now_ns.saturating_sub(self.empty_at_ns).min(rate.fill_ns())
-    }
-
-    fn after_delivery(self, rate: &Rate, now_ns: i64) -> Bucket {
-        let empty_at_ns = now_ns - self.level_ns(rate, now_ns) + rate.interval_ns();
-        Bucket { empty_at_ns }
-    }
-
-    /// Converts the bucket to another rate, with the same number of tokens. Without a former rate it is full.
-    fn converted(self, from: Option<Rate>, to: Option<Rate>, now_ns: i64) -> Bucket {
-        let (Some(from), Some(to)) = (from, to) else {
-            return Bucket::FULL;
-        };
-        let scaled = i128::from(self.level_ns(&from, now_ns)) * i128::from(to.interval_ns());
-        let level_ns = i64::try_from(scaled / i128::from(from.interval_ns()));
-        Bucket {
-            empty_at_ns: now_ns.saturating_sub(level_ns.unwrap_or(i64::MAX)),
-        }
+    let scaled = i128::from(bucket.level_ns(from.fill_ns(), now_ns)) * i128::from(to.interval_ns());
+    let level_ns = i64::try_from(scaled / i128::from(from.interval_ns()));
+    Bucket {
+        empty_at_ns: now_ns.saturating_sub(level_ns.unwrap_or(i64::MAX)),
     }
 }
 
@@ -86,6 +61,8 @@ struct Tenant {
     timer_ns: i64,
 }
 
+/// By default it has no rate limit.
+#[derive(Default)]
 pub(super) struct Throttle {
     rates: DeliveryRates,
     total: Bucket,
@@ -103,21 +80,6 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Creates a throttle without any rate limit.
-    pub(super) fn new() -> Throttle {
-        Throttle {
-            rates: DeliveryRates::default(),
-            total: Bucket::FULL,
-            tenants: HashMap::default(),
-            other_tenants: Bucket::FULL,
-            timers: BTreeSet::new(),
-            name_bytes: 0,
-            throttled_ns: 0,
-            holding: None,
-            was_redelivery: false,
-        }
-    }
-
     pub(super) fn rates(&self) -> DeliveryRates {
         self.rates
     }
@@ -126,8 +88,8 @@ impl Throttle {
     pub(super) fn set_rates(&mut self, now_ns: i64, rates: DeliveryRates) {
         let former = std::mem::replace(&mut self.rates, rates);
         let convert =
-            |bucket: Bucket| bucket.converted(former.per_tenant, rates.per_tenant, now_ns);
-        self.total = self.total.converted(former.total, rates.total, now_ns);
+            |bucket: Bucket| converted(bucket, former.per_tenant, rates.per_tenant, now_ns);
+        self.total = converted(self.total, former.total, rates.total, now_ns);
         self.other_tenants = convert(self.other_tenants);
         (self.timers, self.name_bytes) = (BTreeSet::new(), 0);
         for (name, tenant) in std::mem::take(&mut self.tenants) {
@@ -145,27 +107,26 @@ impl Throttle {
 
     /// Nothing may be delivered before this time, to any tenant.
     pub(super) fn opens_at_ns(&self) -> i64 {
-        let total = self.rates.total.map(|rate| self.total.next_token_ns(&rate));
-        let tenants = self
-            .rates
-            .per_tenant
-            .map(|rate| self.other_tenants.next_token_ns(&rate));
+        let DeliveryRates { total, per_tenant } = self.rates;
+        let total = total.map(|rate| self.total.ready_at_ns(rate.interval_ns()));
+        let tenants = per_tenant.map(|rate| self.other_tenants.ready_at_ns(rate.interval_ns()));
         total.max(tenants).unwrap_or(i64::MIN)
     }
 
     /// Takes the tokens for a delivery. True if the tenant has none left.
     pub(super) fn take(&mut self, now_ns: i64, tenant: &[u8]) -> bool {
         if let Some(rate) = &self.rates.total {
-            self.total = self.total.after_delivery(rate, now_ns);
+            self.total.take(rate.interval_ns(), rate.fill_ns(), now_ns);
         }
         let Some(rate) = self.rates.per_tenant else {
             return false;
         };
-        let (name, bucket) = match self.remove(tenant) {
+        let (name, mut bucket) = match self.remove(tenant) {
             Some((name, tenant)) => (name, tenant.bucket),
             None => (tenant.into(), self.other_tenants),
         };
-        self.put(now_ns, name, bucket.after_delivery(&rate, now_ns))
+        bucket.take(rate.interval_ns(), rate.fill_ns(), now_ns);
+        self.put(now_ns, name, bucket)
     }
 
     /// Returns the next throttled tenant that has a token again. Also drops the tenants whose buckets are full.
@@ -232,10 +193,10 @@ impl Throttle {
         let Some(rate) = &self.rates.per_tenant else {
             return false;
         };
-        let is_throttled = bucket.next_token_ns(rate) > now_ns;
+        let is_throttled = bucket.ready_at_ns(rate.interval_ns()) > now_ns;
         let timer_ns = match is_throttled {
-            true => bucket.next_token_ns(rate),
-            false => bucket.empty_at_ns.saturating_add(rate.fill_ns()),
+            true => bucket.ready_at_ns(rate.interval_ns()),
+            false => bucket.ready_at_ns(rate.fill_ns()),
         };
         self.name_bytes += name.len() as u64;
         self.timers.insert((timer_ns, name.clone()));

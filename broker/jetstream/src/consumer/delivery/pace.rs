@@ -1,5 +1,6 @@
 //! Delays deliveries for rate limits, for congested receivers, and for replay at the original pace.
 
+use budget::Bucket;
 use messages::StoredMessage;
 
 use crate::consumer::config::{ConsumerConfig, ReplayPolicy};
@@ -25,12 +26,12 @@ pub(super) struct Pace {
     seen_ns: i64,
 }
 
-/// A token bucket, kept as the time at which it is full again.
+/// The limit of `rate_limit_bps`.
 #[derive(Debug)]
 struct Rate {
     bytes_per_s: u64,
     burst_ns: i64,
-    full_at_ns: i64,
+    bucket: Bucket,
 }
 
 #[derive(Debug)]
@@ -50,7 +51,7 @@ impl Rate {
         let mut rate = Rate {
             bytes_per_s,
             burst_ns: 0,
-            full_at_ns: i64::MIN,
+            bucket: Bucket::FULL,
         };
         rate.burst_ns = rate.cost_ns(burst_bytes).max(LATENESS_NS);
         Some(Box::new(rate))
@@ -59,12 +60,6 @@ impl Rate {
     fn cost_ns(&self, bytes: u64) -> i64 {
         let cost_ns = u128::from(bytes) * SECOND_NS / u128::from(self.bytes_per_s);
         i64::try_from(cost_ns).unwrap_or(i64::MAX)
-    }
-
-    fn full_after(&self, now_ns: i64, bytes: u64) -> i64 {
-        self.full_at_ns
-            .max(now_ns)
-            .saturating_add(self.cost_ns(bytes))
     }
 }
 
@@ -128,10 +123,7 @@ impl Pace {
         let rate_ns = self.rate.as_ref().map(|rate| {
             // A message larger than the bucket is sent once the bucket is full.
             let cost_ns = rate.cost_ns(size).min(rate.burst_ns);
-            rate.full_at_ns
-                .max(now_ns)
-                .saturating_add(cost_ns)
-                .saturating_sub(rate.burst_ns)
+            rate.bucket.ready_at_ns(cost_ns)
         });
         let due_ns = [replay_ns, rate_ns].into_iter().flatten().max();
         self.blocked_until_ns = due_ns.filter(|&due_ns| due_ns > now_ns);
@@ -142,7 +134,8 @@ impl Pace {
     pub(super) fn sent(&mut self, now_ns: i64, message: &StoredMessage, is_new: bool, size: u64) {
         self.congested_since_ns = None;
         if let Some(rate) = &mut self.rate {
-            rate.full_at_ns = rate.full_after(now_ns, size);
+            let cost_ns = rate.cost_ns(size);
+            rate.bucket.take(cost_ns, rate.burst_ns, now_ns);
         }
         if let Some(replay) = self.replay.as_mut().filter(|_| is_new) {
             replay.previous_ns = Some((message.time_ns, now_ns));

@@ -44,7 +44,7 @@ impl Delivery {
         self.mark_throttled_tenants(false);
         let former = self.throttle.take();
         self.throttle = rates.map(|rates| {
-            let mut throttle = former.unwrap_or_else(|| Box::new(Throttle::new()));
+            let mut throttle = former.unwrap_or_default();
             throttle.set_rates(now_ns, rates);
             throttle
         });

@@ -71,7 +71,7 @@ impl Throttle {
             rates: snapshot.rates,
             total: bucket(snapshot.total_ns),
             other_tenants: bucket(snapshot.other_tenants_ns),
-            ..Throttle::new()
+            ..Throttle::default()
         };
         for (name, empty_at_ns) in snapshot.tenants {
             throttle.put(
@@ -97,7 +97,7 @@ mod tests {
                 period_ns: 1 << 40,
                 burst: 2,
             });
-            let mut throttle = Throttle::new();
+            let mut throttle = Throttle::default();
             throttle.set_rates(
                 0,
                 DeliveryRates {
