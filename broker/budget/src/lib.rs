@@ -5,9 +5,11 @@
 //! - [`Reason`]: why work was refused. [`Share::refuse`] counts and logs every refusal, drop and forced close.
 //! - [`Slots`]: limits on the number of concurrent operations.
 //! - [`Limiter`]: rate limits, each a [`Bucket`].
+//! - [`Backoff`]: the delays between retries.
 //!
 //! Nothing here reads a clock or waits. Callers refuse, or pause, as their protocol allows.
 
+mod backoff;
 mod bucket;
 mod descriptors;
 mod pool;
@@ -16,6 +18,7 @@ mod rate;
 mod refusal;
 mod slots;
 
+pub use backoff::Backoff;
 pub use bucket::Bucket;
 pub use descriptors::reserved_descriptors;
 pub use pool::{

@@ -1,6 +1,6 @@
 //! Code common to all listeners: the accept loop, the TLS handshake, and client connection setup.
 
-use budget::{Holding, Purpose, Reason, reserved_descriptors};
+use budget::{Backoff, Holding, Purpose, Reason, reserved_descriptors};
 use routing::{
     connection::{Connection, NewConnection, traits},
     delivery::OriginKind,
@@ -31,9 +31,7 @@ use crate::{
 };
 
 /// Backoff after a failed accept, which gives file descriptors time to be freed.
-const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
-
-const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
+const ACCEPT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 /// The task that waits for a TLS handshake and performs it, with its socket.
 const HANDSHAKE_TASK_BYTES: u64 = 6 * 1024;
 
@@ -125,7 +123,7 @@ impl Shared {
         listener: TcpListener,
         on_accept: impl Fn(TcpStream, SocketAddr),
     ) {
-        let mut pause = ACCEPT_PAUSE_MIN;
+        let mut retries = 0;
         // Only routes and gateways are accepted in lame duck mode.
         let is_server = end == Phase::Stopped;
         loop {
@@ -139,15 +137,15 @@ impl Shared {
                     self.server_share.refuse(Reason::FileDescriptors, 1);
                 }
                 Ok((stream, peer)) => {
-                    pause = ACCEPT_PAUSE_MIN;
+                    retries = 0;
                     // A dual-stack listener reports IPv4 addresses in their IPv4-mapped form.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     self.panics.contain(|| on_accept(stream, peer));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "accept failed; retrying");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(ACCEPT_PAUSE_MAX);
+                    tokio::time::sleep(ACCEPT_BACKOFF.delay(retries)).await;
+                    retries += 1;
                 }
             }
         }

@@ -35,6 +35,9 @@ mod stall;
 mod tests;
 mod timeouts;
 
+use std::time::Duration;
+
+use budget::Backoff;
 use bytes::Bytes;
 
 use crate::api::source::SourceInfo;
@@ -63,6 +66,10 @@ const HEARTBEAT_NS: i64 = 1_000_000_000;
 const CAUGHT_UP_LAG: u64 = 10;
 /// The shortest and the longest backoff before the next request to the origin, in nanoseconds.
 const RETRY_NS: (i64, i64) = (250_000_000, 10_000_000_000);
+const BACKOFF: Backoff = Backoff::new(
+    Duration::from_nanos(RETRY_NS.0 as u64),
+    Duration::from_nanos(RETRY_NS.1 as u64),
+);
 /// The origin deletes a consumer that has had no subscriber for this many nanoseconds.
 const INACTIVE_NS: i64 = 10_000_000_000;
 /// The most bytes to buffer for the log. Beyond this limit, flow control replies are withheld from the origin.
@@ -138,11 +145,12 @@ struct Flow {
     stall: Stall,
 }
 
-/// The pauses between attempts.
-struct Backoff {
-    next_ns: i64,
-    /// The position at which the stream last refused a message, and the pause after that.
-    refused: Option<(u64, i64)>,
+/// The state of the backoff.
+#[derive(Default)]
+struct Retries {
+    count: u64,
+    /// The position at which the stream last refused a message, and `count` after that.
+    refused: Option<(u64, u64)>,
 }
 
 /// The state of gap detection, which finds sequences that the origin removed before they were copied.
@@ -165,7 +173,7 @@ pub struct Copier {
     gaps: Gaps,
     blocked: Option<oversized::Blocked>,
     ping: Option<silence::Ping>,
-    backoff: Backoff,
+    retries: Retries,
     timeouts: Timeouts,
     origin: Knowledge,
     last_heard_ns: Option<i64>,
@@ -187,10 +195,7 @@ impl Copier {
             gaps: Gaps::default(),
             blocked: None,
             ping: None,
-            backoff: Backoff {
-                next_ns: RETRY_NS.0,
-                refused: None,
-            },
+            retries: Retries::default(),
             origin: Knowledge::default(),
             last_heard_ns: None,
             error: None,
@@ -305,7 +310,7 @@ impl Copier {
             }
             Phase::Following { silent_at_ns, .. } if *silent_at_ns <= now_ns => {
                 if self.is_pausing() {
-                    self.backoff.next_ns = RETRY_NS.0;
+                    self.retries.count = 0;
                     self.retry(now_ns);
                 } else if self.setup.is_external() {
                     self.handle_silence(now_ns, &mut token, out);
@@ -456,7 +461,7 @@ impl Copier {
         if let Some(comparison) = self.history.compare(message, reached) {
             return self.follow_comparison(now_ns, comparison);
         }
-        self.backoff.next_ns = RETRY_NS.0;
+        self.retries.count = 0;
         if let Some((seq, time_ns, delivered)) = copy
             && seq > self.history.cursor.seen_seq
         {
@@ -470,7 +475,7 @@ impl Copier {
     fn follow_comparison(&mut self, now_ns: i64, comparison: Comparison) {
         match comparison {
             Comparison::Unfinished => return,
-            Comparison::Confirmed => (self.error, self.backoff.next_ns) = (None, RETRY_NS.0),
+            Comparison::Confirmed => (self.error, self.retries.count) = (None, 0),
             Comparison::Rejected => self.error = Some(self.diverged()),
         }
         // The comparison's consumer started by time. Request a new one, because only a start by sequence is sure to
@@ -481,7 +486,7 @@ impl Copier {
     /// Requests the consumer again at once, because the origin's new leader delivers nothing until then.
     fn ask_new_leader(&mut self, now_ns: i64) {
         self.retry(now_ns);
-        (self.phase, self.backoff.next_ns) = (Phase::Waiting { until_ns: now_ns }, RETRY_NS.0);
+        (self.phase, self.retries.count) = (Phase::Waiting { until_ns: now_ns }, 0);
     }
 
     fn diverged(&self) -> ApiError {
@@ -593,9 +598,9 @@ impl Copier {
         if self.setup.is_external() {
             // Back off further with each refusal at the same position, because each attempt resends a whole window over
             // the link.
-            let again = self.backoff.refused.filter(|(seq, _)| *seq == position.seq);
-            self.backoff.next_ns = again.map_or(RETRY_NS.0, |(_, ns)| (2 * ns).min(RETRY_NS.1));
-            self.backoff.refused = Some((position.seq, self.backoff.next_ns));
+            let again = self.retries.refused.filter(|(seq, _)| *seq == position.seq);
+            self.retries.count = again.map_or(0, |(_, count)| count + 1);
+            self.retries.refused = Some((position.seq, self.retries.count));
         }
         self.history.rewind(position);
         self.error = error.or_else(|| self.error.take());
@@ -640,9 +645,9 @@ impl Copier {
         self.origin.has_info = false;
         self.history.cursor.seen_seq = self.history.cursor.handed.seq;
         self.phase = Phase::Waiting {
-            until_ns: now_ns.saturating_add(self.backoff.next_ns),
+            until_ns: now_ns.saturating_add(BACKOFF.delay(self.retries.count).as_nanos() as i64),
         };
-        self.backoff.next_ns = (self.backoff.next_ns * 2).min(RETRY_NS.1);
+        self.retries.count += 1;
     }
 
     fn take(&mut self, seq: u64, time_ns: i64, delivered: Delivered) {

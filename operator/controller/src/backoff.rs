@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::time::Duration;
 
+use budget::Backoff;
 use parking_lot::Mutex;
 
 const FIRST: Duration = Duration::from_secs(1);
@@ -11,23 +12,23 @@ const FIRST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(60);
 
 /// Counts consecutive failures. It has one entry for each failing resource.
-pub struct Backoff<Key> {
-    failures: Mutex<HashMap<Key, u32>>,
+pub struct Failures<Key> {
+    failures: Mutex<HashMap<Key, u64>>,
 }
 
-impl<Key> Default for Backoff<Key> {
+impl<Key> Default for Failures<Key> {
     fn default() -> Self {
         let failures = Mutex::default();
-        Backoff { failures }
+        Failures { failures }
     }
 }
 
-impl<Key: Hash + Eq> Backoff<Key> {
+impl<Key: Hash + Eq> Failures<Key> {
     /// Records a failure and returns the delay, which doubles each time.
     pub fn failed(&self, key: Key) -> Duration {
         let mut failures = self.failures.lock();
         let count = failures.entry(key).or_default();
-        let wait = FIRST.saturating_mul(1 << (*count).min(16)).min(LONGEST);
+        let wait = Backoff::new(FIRST, LONGEST).delay(*count);
         *count = count.saturating_add(1);
         wait
     }
@@ -44,7 +45,7 @@ mod tests {
 
     #[test]
     fn waits_double_up_to_a_limit_and_start_again_after_success() {
-        let backoff = Backoff::default();
+        let backoff = Failures::default();
         let waits: Vec<u64> = (0..10).map(|_| backoff.failed("a").as_secs()).collect();
         assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60, 60, 60]);
         assert_eq!(backoff.failed("b").as_secs(), 1);

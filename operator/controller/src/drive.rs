@@ -16,7 +16,7 @@ use kube::runtime::{Controller, controller};
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 
-use crate::backoff::Backoff;
+use crate::backoff::Failures;
 use crate::context::Context;
 use crate::explain::chain;
 use crate::stop::Stop;
@@ -64,7 +64,7 @@ pub async fn drive<K: Driven, E, F>(
     F: Future<Output = Result<Action, E>> + Send + 'static,
 {
     let (kind, store) = (K::kind(&()), controller.store());
-    let backoff = Arc::new(Backoff::default());
+    let backoff = Arc::new(Failures::default());
     let requests = controller
         .with_config(controller::Config::default().debounce(DEBOUNCE))
         .graceful_shutdown_on(stop.wait())

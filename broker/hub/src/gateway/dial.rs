@@ -2,6 +2,7 @@
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
+use budget::Backoff;
 use rand::seq::SliceRandom;
 use tokio::{sync::watch, time::sleep};
 use wire::{CloseReason, ConnectOptions, ServerInfo, route::encode};
@@ -20,7 +21,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// An address that accepts connections but sends nothing must not keep the others from being tried.
 const INFO_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(RETRY_DELAY, Duration::from_secs(30));
 /// A link that closes sooner counts as a failed attempt, because a rejection arrives only after the handshake.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(2);
 
@@ -70,7 +71,7 @@ pub(super) async fn keep_connected(
         let delay = match (failures, options.connect_backoff) {
             (0, _) => RETRY_DELAY / 10,
             (_, false) => RETRY_DELAY,
-            (_, true) => RETRY_DELAY_MAX.min(RETRY_DELAY * (1 << (failures - 1).min(5))),
+            (_, true) => BACKOFF.delay(failures - 1),
         };
         tokio::select! {
             () = sleep(delay.mul_f64(0.5 + 0.5 * rand::random::<f64>())) => {}

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use wire::CloseReason;
 
 use super::{
-    dialling::{Backoff, Target, is_stopped, run, sleep_unless_stopped},
+    dialling::{Attempts, Target, is_stopped, run, sleep_unless_stopped},
     handshake::{self, Opened},
     pool::{Assignment, Pool},
 };
@@ -73,14 +73,14 @@ async fn maintain_one(
     let Some(mut cluster) = routes.options() else {
         return;
     };
-    let mut backoff = Backoff::new(&cluster);
+    let mut attempts = Attempts::new(&cluster);
     loop {
         if let Some(current) = routes.options() {
             cluster = current;
         }
         // Alternate between the first connection's remote address and the advertised one. Several servers may share an
         // address, so it does not always lead to the same peer.
-        let address = match backoff.failures % 2 {
+        let address = match attempts.failures % 2 {
             0 => location.remote_address.to_string(),
             _ => location.advertised.clone(),
         };
@@ -104,10 +104,10 @@ async fn maintain_one(
             return;
         }
         match outcome {
-            Ok(()) => backoff = Backoff::for_reconnect(&cluster),
-            Err(error) => backoff.record_failure(&address, &error),
+            Ok(()) => attempts = Attempts::for_reconnect(&cluster),
+            Err(error) => attempts.record_failure(&address, &error),
         }
-        let wait = backoff.next(cluster.retry_max);
+        let wait = attempts.next_delay(cluster.retry_max);
         if !sleep_unless_stopped(&routes, wait, &mut stopped).await {
             return;
         }

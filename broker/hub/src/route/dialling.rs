@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use budget::Backoff;
 use futures::{StreamExt, stream::FuturesUnordered};
 use routing::connection::{Connection, traits};
 use tokio::{
@@ -202,28 +203,28 @@ impl RouteTasks {
     }
 }
 
-/// Exponential backoff between connection attempts.
-pub(super) struct Backoff {
+/// Counts, logs and spaces the attempts to reach one server.
+pub(super) struct Attempts {
     next: Duration,
     pub failures: u32,
     /// Every nth failure is logged.
     log_every: u64,
 }
 
-impl Backoff {
-    pub fn new(cluster: &ClusterOptions) -> Backoff {
-        Backoff {
+impl Attempts {
+    pub fn new(cluster: &ClusterOptions) -> Attempts {
+        Attempts {
             next: cluster.retry_min,
             failures: 0,
             log_every: cluster.connect_error_reports,
         }
     }
 
-    /// The backoff after an established connection was lost.
-    pub fn for_reconnect(cluster: &ClusterOptions) -> Backoff {
-        Backoff {
+    /// The attempts after an established connection was lost.
+    pub fn for_reconnect(cluster: &ClusterOptions) -> Attempts {
+        Attempts {
             log_every: cluster.reconnect_error_reports,
-            ..Backoff::new(cluster)
+            ..Attempts::new(cluster)
         }
     }
 
@@ -235,10 +236,10 @@ impl Backoff {
     }
 
     /// The next delay, with jitter and at most `max`.
-    pub fn next(&mut self, max: Duration) -> Duration {
-        let pause = self.next.min(max);
-        self.next = (pause * 2).min(max);
-        pause.mul_f64(0.5 + 0.5 * rand::random::<f64>())
+    pub fn next_delay(&mut self, max: Duration) -> Duration {
+        let backoff = Backoff::new(self.next, max);
+        self.next = backoff.delay(1);
+        backoff.delay(0).mul_f64(0.5 + 0.5 * rand::random::<f64>())
     }
 }
 
@@ -263,14 +264,14 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
     let Some(mut cluster) = routes.options() else {
         return;
     };
-    let mut backoff = Backoff::new(&cluster);
+    let mut attempts = Attempts::new(&cluster);
     let mut tasks = RouteTasks::default();
     let may_end = |tasks: &RouteTasks| !target.is_configured && tasks.is_empty();
     while !is_stopped(&routes, &stopped) {
         if let Some(current) = routes.options() {
             cluster = current;
         }
-        if may_end(&tasks) && backoff.failures >= cluster.attempts_max {
+        if may_end(&tasks) && attempts.failures >= cluster.attempts_max {
             break;
         }
         let probed = probe_all(&routes, &cluster, &target, &mut tasks, &stopped).await;
@@ -281,13 +282,13 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
         let wait = match probed {
             Ok(()) => RESOLVE_INTERVAL,
             Err(error) if tasks.is_empty() => {
-                backoff.record_failure(&target.address, &error);
-                backoff.next(cluster.retry_max)
+                attempts.record_failure(&target.address, &error);
+                attempts.next_delay(cluster.retry_max)
             }
             // The name may have addresses that never respond.
             Err(error) => {
                 tracing::debug!(address = %target.address, %error, "cannot connect to an additional address of the route");
-                backoff.next(RESOLVE_INTERVAL)
+                attempts.next_delay(RESOLVE_INTERVAL)
             }
         };
         let ended = tokio::select! {
@@ -298,10 +299,10 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
             }
         };
         match ended {
-            Ok(()) => backoff = Backoff::for_reconnect(&cluster),
-            Err(error) => backoff.record_failure(&target.address, &error),
+            Ok(()) => attempts = Attempts::for_reconnect(&cluster),
+            Err(error) => attempts.record_failure(&target.address, &error),
         }
-        let wait = backoff.next(cluster.retry_max);
+        let wait = attempts.next_delay(cluster.retry_max);
         if !sleep_unless_stopped(&routes, wait, &mut stopped).await {
             break;
         }

@@ -103,11 +103,11 @@ impl Copier {
                 ref mut until_ns, ..
             } => {
                 *until_ns = now_ns.saturating_add(RETRY_NS.0).min(*until_ns);
-                self.backoff.next_ns = RETRY_NS.0;
+                self.retries.count = 0;
                 return;
             }
         };
-        self.backoff.next_ns = RETRY_NS.0;
+        self.retries.count = 0;
         self.origin.has_info = false;
         self.phase = Phase::Waiting { until_ns };
     }
