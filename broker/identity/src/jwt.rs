@@ -16,6 +16,7 @@ mod version_1;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use primitives::json::is_empty;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -135,17 +136,17 @@ struct Header {
 struct Common {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     aud: String,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_empty")]
     exp: i64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     jti: String,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_empty")]
     iat: i64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     iss: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     name: String,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_empty")]
     nbf: i64,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     sub: String,
@@ -303,14 +304,6 @@ fn check_kind<B: Body>(claims: &Value) -> Result<(), Error> {
 fn id_of(common: &Common) -> Result<String, Error> {
     let hash = Sha512_256::digest(serde_json::to_vec(common)?);
     Ok(data_encoding::BASE32_NOPAD.encode(&hash))
-}
-
-fn is_zero(value: &i64) -> bool {
-    *value == 0
-}
-
-fn is_false(value: &bool) -> bool {
-    !*value
 }
 
 #[cfg(test)]

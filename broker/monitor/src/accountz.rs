@@ -215,15 +215,13 @@ pub struct AccountStat {
 }
 
 /// Message and byte counts, with the share that crossed links between servers.
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Default, Serialize)]
 pub struct DataStats {
     pub msgs: u64,
     pub bytes: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub gateways: Option<MsgBytes>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub routes: Option<MsgBytes>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub leafs: Option<MsgBytes>,
 }
 

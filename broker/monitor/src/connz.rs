@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use hub::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 
 use crate::certificate::PeerCertificate;
 use crate::interest::LeafInterest;
-use crate::json::is_zero;
 use crate::options::{ConnectionState, ConnzOptions, Sort, window};
 use crate::query::BadRequest;
 use crate::subsz::SubDetail;
@@ -32,6 +32,7 @@ pub struct Connz {
     pub connections: Vec<ConnInfo>,
 }
 
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub struct ConnInfo {
     pub cid: u64,
@@ -43,9 +44,7 @@ pub struct ConnInfo {
     pub port: u16,
     pub start: Timestamp,
     pub last_activity: Timestamp,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stop: Option<Timestamp>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<&'static str>,
     /// `0s` when it was never measured.
     pub rtt: String,
@@ -56,7 +55,7 @@ pub struct ConnInfo {
     pub out_msgs: u64,
     pub in_bytes: u64,
     pub out_bytes: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub stalls: u64,
     pub subscriptions: usize,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -65,9 +64,7 @@ pub struct ConnInfo {
     pub lang: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_version: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cipher_suite: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tls_peer_certs: Vec<PeerCertificate>,
@@ -81,7 +78,6 @@ pub struct ConnInfo {
     pub subscriptions_list: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions_list_detail: Vec<SubDetail>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub jwt: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub issuer_key: String,
@@ -91,7 +87,6 @@ pub struct ConnInfo {
     pub tags: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub mqtt_client: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<Proxy>,
 }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use hub::{GatewayLink, GatewayOptions, GatewaySnapshot, Hub, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 
 use crate::connz::{self, ConnInfo};
-use crate::json::is_zero;
 use crate::options::GatewayzOptions;
 use crate::subsz::SubDetail;
 use crate::{Sources, text};
@@ -54,9 +54,9 @@ pub struct AccountInterest {
     pub name: String,
     pub interest_mode: &'static str,
     pub interest_only_threshold: u32,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub num_subs: usize,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub num_queue_subs: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions_list: Vec<String>,

@@ -9,9 +9,9 @@ use jetstream::api::PeerInfo;
 use jetstream::config::Storage;
 use jetstream::level::API_LEVEL;
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 
-use crate::json::is_zero;
 use crate::options::{JszOptions, window};
 use crate::query::BadRequest;
 use crate::sources::{JetStreamFacts, JetStreamLimits};
@@ -31,10 +31,10 @@ pub struct JsInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<JetStreamLimits>,
     pub streams: usize,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub streams_leader: usize,
     pub consumers: usize,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub consumers_leader: usize,
     pub messages: u64,
     pub bytes: u64,
@@ -70,22 +70,19 @@ pub struct ApiStats {
     pub errors: u64,
 }
 
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct JetStreamConfig {
+    #[serde_with(skip_apply)]
     pub max_memory: u64,
+    #[serde_with(skip_apply)]
     pub max_storage: u64,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub store_dir: String,
     /// Nanoseconds.
-    #[serde(skip_serializing_if = "is_zero")]
     pub sync_interval: i64,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sync_always: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub unique_tag: String,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
 }
 
@@ -118,15 +115,12 @@ pub struct MetaSnapshot {
 }
 
 /// What `varz` and `statsz` say about JetStream; empty without it.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct JetStreamVarz {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<JetStreamConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stats: Option<JetStreamStats>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub meta: Option<MetaClusterInfo>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<JetStreamLimits>,
 }
 

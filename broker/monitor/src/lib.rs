@@ -31,7 +31,6 @@ mod http;
 mod index;
 mod interest;
 pub mod ipqueuesz;
-mod json;
 pub mod jsz;
 pub mod leafz;
 mod limits;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use consensus::{Members, NodeId, Progress, Role};
 use engine::{Engine, RaftGroup};
 use jetstream::api::stream::StreamState;
+use primitives::json::is_empty;
 use serde::Serialize;
 
-use crate::json::is_zero;
 use crate::options::RaftzOptions;
 use crate::{Sources, text};
 
@@ -57,7 +57,7 @@ pub struct Peer {
     /// Whether the peer is a full member, and not one that is still joining.
     pub known: bool,
     /// Known only on the leader.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub last_replicated_index: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<String>,

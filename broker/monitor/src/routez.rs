@@ -24,6 +24,7 @@ pub struct Routez {
     pub routes: Vec<RouteInfo>,
 }
 
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub struct RouteInfo {
     pub rid: u64,
@@ -35,13 +36,10 @@ pub struct RouteInfo {
     pub port: u16,
     pub start: Timestamp,
     pub last_activity: Timestamp,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub rtt: Option<String>,
     pub uptime: String,
     pub idle: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub import: Option<SubjectPermission>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub export: Option<SubjectPermission>,
     pub pending_size: usize,
     pub in_msgs: u64,
@@ -53,7 +51,6 @@ pub struct RouteInfo {
     pub subscriptions_list: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions_list_detail: Vec<SubDetail>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
     pub compression: &'static str,
 }

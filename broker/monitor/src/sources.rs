@@ -12,9 +12,9 @@ use std::{
 use engine::{Engine, Queue, Running};
 use hub::Hub;
 use parking_lot::{Mutex, RwLock};
+use primitives::json::is_empty;
 use serde::Serialize;
 
-use crate::json::is_zero;
 use crate::{KnownServers, process::CpuMeter, trust::TrustStats};
 
 /// The parts of a running server, and the facts about it that only its configuration knows.
@@ -181,26 +181,18 @@ pub struct JetStreamFacts {
 }
 
 /// The configured ceilings; what is not set is not shown. Durations are nanoseconds.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct JetStreamLimits {
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_request_batch: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_ack_pending: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_ha_assets: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_duplicate_window: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_batch_inflight_per_stream: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_batch_inflight_total: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_batch_size: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_batch_timeout: i64,
     /// -1 = no limit.
-    #[serde(skip_serializing_if = "is_zero")]
     pub default_max_consumers: i64,
 }
 

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 
 use hub::GatewaySnapshot;
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 
 use crate::accountz::DataStats;
-use crate::json::is_zero;
 use crate::jsz::{self, JetStreamVarz};
 use crate::varz::{ByKind, ClientTraffic};
 use crate::{FeatureFlags, Sources, process, text};
@@ -73,6 +73,7 @@ pub fn server_info(sources: &Sources) -> ServerInfo {
     }
 }
 
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub struct ServerStats {
     pub start: Timestamp,
@@ -88,20 +89,17 @@ pub struct ServerStats {
     pub received: DataStats,
     pub received_from_clients: DataStats,
     pub slow_consumers: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_consumer_stats: Option<ByKind>,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub stale_connections: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stale_connection_stats: Option<ByKind>,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub stalled_clients: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<RouteStat>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateways: Vec<GatewayStat>,
     pub active_servers: usize,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub jetstream: Option<JetStreamVarz>,
     pub gomaxprocs: usize,
     /// Only Weir has this; [`ServerInfo::ver`] is that of the nats-server it replaces.

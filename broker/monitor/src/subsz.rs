@@ -2,10 +2,10 @@
 
 use hub::{Account, Hub, Lookups, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 use std::sync::Arc;
 
-use crate::json::is_zero;
 use crate::options::{SubszOptions, window};
 use crate::query::BadRequest;
 use crate::{Sources, text};
@@ -74,7 +74,7 @@ pub struct SubDetail {
     pub qgroup: Option<String>,
     pub sid: String,
     pub msgs: u64,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub max: u64,
     pub cid: u64,
 }

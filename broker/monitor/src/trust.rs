@@ -1,18 +1,15 @@
 //! Counters of logins and certificate checks, which the server reports for `varz`.
 
+use primitives::json::is_empty;
 use serde::Serialize;
 
-use crate::json::is_zero;
-
 /// The counters of logins and certificate checks.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct TrustStats {
     /// Clients refused because their account is not among the pinned ones.
-    #[serde(skip_serializing_if = "is_zero")]
     pub pinned_account_fails: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub ocsp_peer_cache: Option<OcspCacheStats>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub token_issuers: Vec<TokenIssuerStats>,
 }
 
@@ -27,19 +24,15 @@ pub struct TokenIssuerStats {
 }
 
 /// Statistics of the OCSP cache for client certificates.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct OcspCacheStats {
+    #[serde_with(skip_apply)]
     pub cache_type: &'static str,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cache_hits: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cache_misses: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cached_responses: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cached_revoked_responses: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cached_good_responses: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cached_unknown_responses: i64,
 }

@@ -7,22 +7,22 @@ use std::time::SystemTime;
 
 use hub::{RouteSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::json::is_zero;
 use crate::jsz::{self, JetStreamVarz};
 use crate::trust::TrustStats;
 use crate::{FeatureFlags, Sources, process, text};
 pub use links::{GatewayVarz, LeafVarz};
 
+#[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub struct Varz {
     pub server_id: String,
     pub server_name: String,
     pub version: String,
     pub proto: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub git_commit: Option<String>,
     pub go: String,
     pub host: String,
@@ -40,7 +40,7 @@ pub struct Varz {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ws_connect_urls: Vec<String>,
     pub max_connections: usize,
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub max_subscriptions: usize,
     pub ping_interval: i64,
     pub ping_max: u32,
@@ -90,7 +90,7 @@ pub struct Varz {
     pub slow_consumers: u64,
     pub stale_connections: u64,
     /// Panics that were survived.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub panics: u64,
     pub stalled_clients: u64,
     pub subscriptions: usize,
@@ -113,9 +113,7 @@ pub struct Varz {
     pub slow_consumer_stats: ByKind,
     pub stale_connection_stats: ByKind,
     pub disk_io_wait_stats: DiskIoWaitStats,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub proxies: Option<Proxies>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cert_not_after: Option<Timestamp>,
 }
 
@@ -131,33 +129,22 @@ pub struct Proxy {
     pub key: String,
 }
 
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Debug, Default, Serialize)]
 pub struct ClusterVarz {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub addr: String,
-    #[serde(skip_serializing_if = "is_zero")]
     pub cluster_port: usize,
-    #[serde(skip_serializing_if = "is_none_f64")]
     pub auth_timeout: f64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,
-    #[serde(skip_serializing_if = "is_none_f64")]
     pub tls_timeout: f64,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_required: bool,
     /// Always true with TLS, because servers always verify each other's certificates.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_verify: bool,
     /// Connections to each server; -1 = one for everything.
-    #[serde(skip_serializing_if = "is_zero")]
     pub pool_size: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub write_deadline: i64,
-    #[serde(skip_serializing_if = "str::is_empty")]
     pub write_timeout: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_cert_not_after: Option<Timestamp>,
 }
 
@@ -195,10 +182,6 @@ pub struct DiskIoWaitStats {
     pub waits: u64,
     pub wait_time: u64,
     pub max_wait_time: u64,
-}
-
-fn is_none_f64(value: &f64) -> bool {
-    *value == 0.0
 }
 
 /// Messages and bytes of clients alone.

@@ -1,8 +1,9 @@
-//! Encodings of single values that several formats share: [`varint`], Go's [`duration`] syntax and
-//! the RFC 3339 [`timestamp`].
+//! Encodings of single values that several formats share: [`varint`], Go's [`duration`] syntax,
+//! the RFC 3339 [`timestamp`] and the values that [`json`] omits.
 //!
 //! Stored data and replicated state depend on them, so their results must never change.
 
 pub mod duration;
+pub mod json;
 pub mod timestamp;
 pub mod varint;

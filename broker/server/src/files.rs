@@ -5,27 +5,21 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use parking_lot::Mutex;
+use primitives::json::is_empty;
 use serde::Serialize;
 use settings::Options;
 
 /// The URLs of this server, as listed in the ports file.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Ports {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub nats: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub monitoring: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cluster: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub profile: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub websocket: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub leafnodes: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateway: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mqtt: Vec<String>,
 }
 

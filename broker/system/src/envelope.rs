@@ -116,6 +116,7 @@ pub fn trace(server: &ServerInfo, report: &hub::Report) -> Vec<u8> {
     json(&TraceEvent { server, report })
 }
 
+#[serde_with::skip_serializing_none]
 #[derive(Serialize)]
 struct ClientAdvisory<'a> {
     #[serde(rename = "type")]
@@ -124,11 +125,8 @@ struct ClientAdvisory<'a> {
     timestamp: Timestamp,
     server: &'a ServerInfo,
     client: &'a ClientInfo,
-    #[serde(skip_serializing_if = "Option::is_none")]
     sent: Option<DataStats>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     received: Option<DataStats>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
 }
 

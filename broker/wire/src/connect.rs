@@ -1,91 +1,72 @@
 //! The body of `CONNECT`.
 
+use primitives::json::is_empty;
 use serde::{Deserialize, Serialize};
 
-use crate::json::{is_false, is_zero, parse_lenient};
+use crate::json::parse_lenient;
 
 /// The body of `CONNECT`, of clients, routes and leaf nodes. Keys that are absent keep the values of
 /// [`ConnectOptions::default`].
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ConnectOptions {
     /// Whether every accepted operation is answered with `+OK`. True when absent.
+    #[serde_with(skip_apply)]
     pub verbose: bool,
     /// Whether published subjects are validated. True when absent.
+    #[serde_with(skip_apply)]
     pub pedantic: bool,
     /// Whether the client receives what it publishes. True when absent.
+    #[serde_with(skip_apply)]
     pub echo: bool,
+    #[serde_with(skip_apply)]
     pub tls_required: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub nkey: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub jwt: String,
     /// Signature of the nonce, base64.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub sig: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_token: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub user: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub pass: String,
+    #[serde_with(skip_apply)]
     pub name: String,
+    #[serde_with(skip_apply)]
     pub lang: String,
+    #[serde_with(skip_apply)]
     pub version: String,
     /// 0, or 1 when the client understands asynchronous `INFO`.
+    #[serde_with(skip_apply)]
     pub protocol: i64,
     /// Any use is an authorization violation.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub account: String,
     /// Any use is an authorization violation.
-    #[serde(skip_serializing_if = "is_false")]
     pub new_account: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub headers: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub no_responders: bool,
     /// Signature of the nonce by a trusted proxy, base64.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub proxy_sig: String,
 
     // Routes and leaf nodes.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub import: Option<SubjectPermission>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub export: Option<SubjectPermission>,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub server_id: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub cluster: String,
-    #[serde(skip_serializing_if = "is_false")]
     pub cluster_dynamic: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub lnoc: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub lnocu: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub ln: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub gateway: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub remote_account: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
-    #[serde(skip_serializing_if = "is_false")]
     pub is_hub: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub jetstream: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deny_pub: Vec<String>,
-    #[serde(skip_serializing_if = "is_false")]
     pub isolate: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub compress_mode: String,
     /// See [`crate::ServerInfo::weir_link`].
-    #[serde(skip_serializing_if = "is_zero")]
     pub weir_link: u64,
     /// A leafnode sends its account's JetStream requests to the hub without a domain prefix.
-    #[serde(skip_serializing_if = "is_false")]
     pub weir_sends_api: bool,
 }
 

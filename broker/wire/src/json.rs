@@ -1,4 +1,4 @@
-//! How the JSON bodies of `INFO` and `CONNECT` are read, and which values they omit.
+//! How the JSON bodies of `INFO` and `CONNECT` are read.
 
 use std::collections::BTreeMap;
 
@@ -17,16 +17,4 @@ pub(crate) fn parse_lenient<T: DeserializeOwned>(json: &[u8]) -> Result<T, serde
         .map(|(key, value)| (key.to_ascii_lowercase(), value))
         .collect();
     T::deserialize(MapDeserializer::new(known.into_iter()))
-}
-
-pub(crate) fn is_false(value: &bool) -> bool {
-    !*value
-}
-
-pub(crate) fn is_zero(value: &u64) -> bool {
-    *value == 0
-}
-
-pub(crate) fn is_zero_i64(value: &i64) -> bool {
-    *value == 0
 }

@@ -2,45 +2,41 @@
 
 use std::collections::BTreeMap;
 
+use primitives::json::is_empty;
 use serde::{Deserialize, Serialize};
 
 use super::user::{Permission, ResponsePermission, UserLimits};
-use super::{AccountClaims, Body, Export, Import, NO_LIMIT, canonical, is_false, is_zero};
+use super::{AccountClaims, Body, Export, Import, NO_LIMIT, canonical};
 use crate::nkey::Kind;
 
 /// What an account's claims say.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Account {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub imports: Vec<Import>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<Export>,
+    #[serde_with(skip_apply)]
     pub limits: OperatorLimits,
     /// Further keys that sign users for this account.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub signing_keys: Vec<SigningKey>,
     /// The account's own key signs nothing for it.
-    #[serde(skip_serializing_if = "is_false")]
     pub strict_signing_key_usage: bool,
     #[serde(skip_serializing_if = "Revocations::is_empty")]
+    #[serde_with(skip_apply)]
     pub revocations: Revocations,
     /// For users whose claims say nothing about permissions.
+    #[serde_with(skip_apply)]
     pub default_permissions: DefaultPermissions,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub mappings: BTreeMap<String, Vec<WeightedMapping>>,
+    #[serde_with(skip_apply)]
     pub authorization: ExternalAuthorization,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub trace: Option<MessageTrace>,
     /// `system` or `owner`.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub cluster_traffic: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub info_url: String,
     /// Users that log in with their seed as a password, or with an issuer's token, by public key. nats-server ignores them.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub password_users: BTreeMap<String, PasswordUser>,
 }
 
@@ -75,74 +71,58 @@ pub struct DefaultPermissions {
 
 /// What the operator grants the account. [`NO_LIMIT`] is unlimited. The default is what absent
 /// fields mean, zero; use [`OperatorLimits::unlimited`] for a new account.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OperatorLimits {
     /// Subscriptions per connection.
-    #[serde(skip_serializing_if = "is_zero")]
     pub subs: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub data: i64,
     /// Bytes of one message.
-    #[serde(skip_serializing_if = "is_zero")]
     pub payload: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub imports: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub exports: i64,
     /// Whether exports may have wildcards.
-    #[serde(skip_serializing_if = "is_false")]
     pub wildcards: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub disallow_bearer: bool,
     /// Client connections.
-    #[serde(skip_serializing_if = "is_zero")]
     pub conn: i64,
     /// Leaf node connections.
-    #[serde(skip_serializing_if = "is_zero")]
     pub leaf: i64,
     /// For every number of replicas alike; ignored when there are tiers.
     #[serde(flatten)]
+    #[serde_with(skip_apply)]
     pub jetstream: JetStreamLimits,
     /// By tier, `R1` and `R3`.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tiered_limits: BTreeMap<String, JetStreamLimits>,
     /// An extension, which nats-server ignores.
     #[serde(skip_serializing_if = "crate::Rates::is_unlimited")]
+    #[serde_with(skip_apply)]
     pub rate_limits: crate::Rates,
     /// Bytes of memory for JetStream state on each server; zero is no limit. An extension, which nats-server ignores.
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_state: i64,
     /// The public key of the user that manages and backs up the account, see [`crate::Login::is_management`]. An
     /// extension, which nats-server ignores.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub management_user: String,
 }
 
 /// JetStream resources. Zero storage of both kinds means that JetStream is not granted.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JetStreamLimits {
     /// Bytes.
-    #[serde(skip_serializing_if = "is_zero")]
     pub mem_storage: i64,
     /// Bytes.
-    #[serde(skip_serializing_if = "is_zero")]
     pub disk_storage: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub streams: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub consumer: i64,
-    #[serde(skip_serializing_if = "is_zero")]
     pub max_ack_pending: i64,
     /// Bytes of one stream; zero is unlimited.
-    #[serde(skip_serializing_if = "is_zero")]
     pub mem_max_stream_bytes: i64,
     /// Bytes of one stream; zero is unlimited.
-    #[serde(skip_serializing_if = "is_zero")]
     pub disk_max_stream_bytes: i64,
     /// Streams must say how large they may grow.
-    #[serde(skip_serializing_if = "is_false")]
     pub max_bytes_required: bool,
 }
 
@@ -190,21 +170,19 @@ pub struct Revocations(pub BTreeMap<String, i64>);
 pub struct WeightedMapping {
     pub subject: String,
     /// Percent; zero stands for all.
-    #[serde(skip_serializing_if = "is_zero_u8")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub weight: u8,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cluster: String,
 }
 
 /// Delegation of the account's authentication to a service.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExternalAuthorization {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub auth_users: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_accounts: Vec<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub xkey: String,
 }
 
@@ -215,7 +193,7 @@ pub struct MessageTrace {
     #[serde(rename = "dest", skip_serializing_if = "String::is_empty")]
     pub destination: String,
     /// Percent.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub sampling: i64,
 }
 
@@ -389,8 +367,4 @@ fn whole_template<S: serde::Serializer>(limits: &UserLimits, to: S) -> Result<S:
         fields[name] = number.into();
     }
     fields.serialize(to)
-}
-
-fn is_zero_u8(value: &u8) -> bool {
-    *value == 0
 }

@@ -1,5 +1,6 @@
 //! Claims between a server and the service that decides who may connect.
 
+use primitives::json::is_empty;
 use serde::{Deserialize, Serialize};
 
 use super::{Body, Claims};
@@ -38,80 +39,63 @@ pub struct AskingServer {
 }
 
 /// The client, as the server sees it.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AskingClient {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub host: String,
+    #[serde_with(skip_apply)]
     pub id: u64,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub user: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name_tag: String,
+    #[serde_with(skip_apply)]
     pub kind: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub r#type: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub mqtt_id: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub nonce: String,
 }
 
 /// What the client's `CONNECT` says.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PresentedOptions {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub jwt: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub nkey: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub sig: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub auth_token: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub user: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub pass: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub lang: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
+    #[serde_with(skip_apply)]
     pub protocol: i64,
 }
 
 /// The client's TLS session; certificates are PEM.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PresentedTls {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub cipher: String,
     /// Certificates that nobody verified.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certs: Vec<String>,
     /// Certificates that were verified.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub verified_chains: Vec<Vec<String>>,
 }
 
 /// What the service answers: a user's token, or why there is none.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AuthorizationResponse {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub jwt: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
     /// The account, when a signing key of it signed and not its own key.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub issuer_account: String,
 }
 

@@ -1,9 +1,10 @@
 //! Exports and imports in an account's claims.
 
+use primitives::json::is_empty;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::account::Revocations;
-use super::{Body, canonical, is_false, is_zero};
+use super::{Body, canonical};
 use crate::nkey::Kind;
 
 /// Whether messages flow from the exporter or requests to it.
@@ -16,36 +17,30 @@ pub enum ExportKind {
 }
 
 /// Subjects that other accounts may use.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Export {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    #[serde_with(skip_apply)]
     pub subject: String,
+    #[serde_with(skip_apply)]
     pub r#type: ExportKind,
     /// Importers need an activation token.
-    #[serde(skip_serializing_if = "is_false")]
     pub token_req: bool,
     #[serde(skip_serializing_if = "Revocations::is_empty")]
+    #[serde_with(skip_apply)]
     pub revocations: Revocations,
     /// `Singleton`, `Stream` or `Chunked`; empty is `Singleton`.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub response_type: String,
     /// Nanoseconds.
-    #[serde(skip_serializing_if = "is_zero")]
     pub response_threshold: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub service_latency: Option<ServiceLatency>,
     /// Which token of the subject must be the importing account, counted from one.
-    #[serde(skip_serializing_if = "is_zero")]
     pub account_token_position: i64,
-    #[serde(skip_serializing_if = "is_false")]
     pub advertise: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub allow_trace: bool,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub info_url: String,
 }
 
@@ -95,29 +90,25 @@ impl<'de> Deserialize<'de> for Sampling {
 }
 
 /// Subjects of another account that this account uses.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Import {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
+    #[serde_with(skip_apply)]
     pub subject: String,
     /// Public key of the exporting account.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub account: String,
     /// Activation token.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub token: String,
     /// The local subject, in the older notation.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub to: String,
     /// The local subject, which may refer to wildcards as `$1`.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub local_subject: String,
+    #[serde_with(skip_apply)]
     pub r#type: ExportKind,
     /// The exporter may see who asks.
-    #[serde(skip_serializing_if = "is_false")]
     pub share: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub allow_trace: bool,
 }
 

@@ -1,28 +1,24 @@
 //! Claims about an operator.
 
+use primitives::json::is_empty;
 use serde::{Deserialize, Serialize};
 
-use super::{Body, OperatorClaims, is_false};
+use super::{Body, OperatorClaims};
 use crate::nkey::Kind;
 
 /// What an operator's claims say.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Operator {
     /// Further keys that sign accounts for this operator.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub signing_keys: Vec<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub account_server_url: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operator_service_urls: Vec<String>,
     /// Public key of the system account.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub system_account: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub assert_server_version: String,
     /// Only signing keys may sign, never the operator's or an account's own key.
-    #[serde(skip_serializing_if = "is_false")]
     pub strict_signing_key_usage: bool,
 }
 

@@ -1,8 +1,9 @@
 //! Claims about a user.
 
+use primitives::json::is_empty;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Body, NO_LIMIT, is_false, is_zero};
+use super::{Body, NO_LIMIT};
 use crate::nkey::Kind;
 use crate::{PermissionRules, ResponseRules, SubjectRules};
 
@@ -21,46 +22,39 @@ pub struct User {
 ///
 /// The default is what absent fields mean: no permission is restricted, and limits are zero. Use
 /// [`UserLimits::unlimited`] for a new user.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UserLimits {
     #[serde(rename = "pub")]
+    #[serde_with(skip_apply)]
     pub publish: Permission,
     #[serde(rename = "sub")]
+    #[serde_with(skip_apply)]
     pub subscribe: Permission,
-    #[serde(rename = "resp", skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "resp")]
     pub responses: Option<ResponsePermission>,
     /// Networks the user may connect from, such as `10.0.0.0/8`; empty is everywhere.
-    #[serde(
-        skip_serializing_if = "Vec::is_empty",
-        deserialize_with = "list_or_commas"
-    )]
+    #[serde(deserialize_with = "list_or_commas")]
     pub src: Vec<String>,
     /// Times of day at which the user may be connected; empty is always.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub times: Vec<TimeRange>,
     /// Time zone of `times`, such as `Europe/Berlin`.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub times_location: String,
     /// Subscriptions; [`NO_LIMIT`] is unlimited.
-    #[serde(skip_serializing_if = "is_zero")]
     pub subs: i64,
     /// Bytes; kept for other tools, servers do not enforce it.
-    #[serde(skip_serializing_if = "is_zero")]
     pub data: i64,
     /// Bytes of one message; [`NO_LIMIT`] is unlimited.
-    #[serde(skip_serializing_if = "is_zero")]
     pub payload: i64,
     /// The token alone authenticates; no nonce is signed.
-    #[serde(skip_serializing_if = "is_false")]
     pub bearer_token: bool,
-    #[serde(skip_serializing_if = "is_false")]
     pub proxy_required: bool,
     /// Names such as `STANDARD`; empty allows all.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_connection_types: Vec<String>,
     /// An extension, which nats-server ignores.
     #[serde(skip_serializing_if = "crate::Rates::is_unlimited")]
+    #[serde_with(skip_apply)]
     pub rate_limits: crate::Rates,
 }
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use hub::{Access, Account, Export, Hub, Import, Latency, ResponseKind, Sampling, ShareKind};
+use primitives::json::is_empty;
 use serde::Serialize;
 use serde_json::Value;
-
-use crate::json::is_zero;
 
 #[derive(Debug, Serialize)]
 pub struct MappedTo {
@@ -17,21 +16,19 @@ pub struct MappedTo {
     pub cluster: Option<String>,
 }
 
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Debug, Serialize)]
 pub struct ExportInfo {
+    #[serde_with(skip_apply)]
     pub subject: String,
     #[serde(rename = "type")]
+    #[serde_with(skip_apply)]
     pub kind: &'static str,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub token_req: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub response_type: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub service_latency: Option<LatencyInfo>,
-    #[serde(skip_serializing_if = "is_zero")]
     pub account_token_position: u32,
     /// Accounts the export is for, if it is not for all.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub approved_accounts: Vec<String>,
 }
 

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use hub::{ClientTls, GatewayRemote, GatewaySnapshot, LeafRemote, host_and_port};
 use jetstream::timestamp::Timestamp;
+use primitives::json::is_empty;
 use serde::Serialize;
 
-use super::is_none_f64;
-use crate::json::is_zero;
 use crate::{Sources, text};
 
 /// Reported for a listener without TLS.
@@ -28,24 +27,22 @@ pub struct ListenerVarz {
     pub tls_cert_not_after: Option<Timestamp>,
 }
 
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Debug, Serialize)]
 pub struct LeafVarz {
     #[serde(flatten)]
+    #[serde_with(skip_apply)]
     pub listener: Option<ListenerVarz>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remotes: Vec<LeafRemoteVarz>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_ocsp_peer_verify: bool,
-    #[serde(skip_serializing_if = "is_zero")]
     pub write_deadline: i64,
-    #[serde(skip_serializing_if = "str::is_empty")]
     pub write_timeout: &'static str,
 }
 
 #[derive(Debug, Serialize)]
 pub struct LeafRemoteVarz {
     pub local_account: String,
-    #[serde(skip_serializing_if = "is_none_f64")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub tls_timeout: f64,
     pub urls: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,30 +57,25 @@ pub struct DenyRules {
     pub imports: Vec<String>,
 }
 
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
 #[derive(Debug, Default, Serialize)]
 pub struct GatewayVarz {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     #[serde(flatten)]
+    #[serde_with(skip_apply)]
     pub listener: Option<ListenerVarz>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
-    #[serde(skip_serializing_if = "is_zero")]
     pub connect_retries: u64,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gateways: Vec<GatewayRemoteVarz>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub reject_unknown: bool,
-    #[serde(skip_serializing_if = "is_zero")]
     pub write_deadline: i64,
-    #[serde(skip_serializing_if = "str::is_empty")]
     pub write_timeout: &'static str,
 }
 
 #[derive(Debug, Serialize)]
 pub struct GatewayRemoteVarz {
     pub name: String,
-    #[serde(skip_serializing_if = "is_none_f64")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub tls_timeout: f64,
     /// Configured and discovered.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
+use primitives::json::is_empty;
 use serde::Serialize;
 
 use super::Missed;
@@ -15,7 +16,7 @@ use crate::{
 pub struct Report {
     request: Traced,
     /// How many servers it was sent on to.
-    #[serde(skip_serializing_if = "is_zero")]
+    #[serde(skip_serializing_if = "is_empty")]
     pub(super) hops: u32,
     pub(super) events: Vec<Event>,
 }
@@ -84,7 +85,7 @@ enum Details {
         stream: String,
         #[serde(skip_serializing_if = "String::is_empty")]
         subject: String,
-        #[serde(rename = "nointerest", skip_serializing_if = "is_false")]
+        #[serde(rename = "nointerest", skip_serializing_if = "is_empty")]
         no_interest: bool,
         #[serde(skip_serializing_if = "String::is_empty")]
         error: String,
@@ -291,12 +292,4 @@ fn text(bytes: &[u8]) -> String {
 
 fn now() -> String {
     rfc3339(SystemTime::now())
-}
-
-fn is_zero(number: &u32) -> bool {
-    *number == 0
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
