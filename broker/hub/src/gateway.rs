@@ -95,7 +95,7 @@ impl GatewayOptions {
     }
 
     fn allows(&self, name: &str) -> bool {
-        name != self.name && (!self.reject_unknown || self.remote(name).is_some())
+        name != self.name && (!self.configured.reject_unknown || self.remote(name).is_some())
     }
 }
 
@@ -320,7 +320,11 @@ impl Gateways {
         let Some(options) = self.options().filter(|_| self.table.lock().is_serving) else {
             return Vec::new();
         };
-        let mut urls = addresses_of(options.advertise.as_deref(), &options.host, self.port());
+        let mut urls = addresses_of(
+            options.configured.advertise.as_deref(),
+            &options.host,
+            self.port(),
+        );
         urls.truncate(1);
         if urls.is_empty() {
             // The host has only loopback addresses.

@@ -116,10 +116,7 @@ impl Negotiated {
 impl Leaves {
     pub(crate) fn new(shared: &Arc<Shared>, routes: &Arc<Routes>) -> Arc<Leaves> {
         let options = shared.options().leafnodes.clone();
-        let port = options
-            .listener
-            .as_ref()
-            .map_or(0, |listener| listener.port);
+        let port = options.configured.port.map_or(0, |port| port.to_bind());
         let leaves = Arc::new(Leaves {
             router: shared.router.clone(),
             shared: shared.clone(),
@@ -202,11 +199,13 @@ impl Leaves {
 
     /// This server's leafnode URL; empty if it is not advertised.
     pub(crate) fn own_urls(&self) -> Vec<String> {
-        match &self.options().listener {
-            Some(listener) if !listener.no_advertise && self.shared.phase() == Phase::Running => {
+        let options = self.options();
+        let configured = &options.configured;
+        match options.listener {
+            Some(_) if !configured.no_advertise && self.shared.phase() == Phase::Running => {
                 let mut urls = crate::address::addresses_of(
-                    listener.advertise.as_deref(),
-                    &listener.host,
+                    configured.advertise.as_deref(),
+                    configured.host(),
                     self.port(),
                 );
                 urls.truncate(1);
@@ -236,17 +235,18 @@ impl Leaves {
             ..self.shared.base_info()
         };
         let options = self.options();
+        let configured = &options.configured;
         let Some(listener) = &options.listener else {
             return info;
         };
         (info.host, info.port) = split(
-            listener.advertise.as_deref().unwrap_or(&listener.host),
+            configured.advertise.as_deref().unwrap_or(configured.host()),
             self.port(),
         );
         info.tls_required = listener.tls.is_some();
         info.tls_verify = listener.tls.as_ref().is_some_and(|tls| tls.verify);
         info.leafnode_urls = Some(Vec::new());
-        if !listener.no_advertise {
+        if !configured.no_advertise {
             info.leafnode_urls = Some(self.urls());
             info.ws_connect_urls = self.routes.connect_urls(ListenerKind::WebSockets);
         }

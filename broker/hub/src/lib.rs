@@ -32,7 +32,6 @@ mod websocket;
 mod websocket_listener;
 
 pub use self::mqtt::Mqtt;
-pub use ::websocket::Origins;
 pub use ::wire::{SubjectPermission, route::compression::Level as CompressionLevel};
 pub use address::host_and_port;
 pub use auth::{AllowAll, AuthFailure, Authenticator, ConnectRequest};
@@ -45,11 +44,10 @@ pub use hub::{
 pub use leaf::Leaves;
 pub use link::{GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer};
 pub use options::{
-    Admission, Advertised, ClientTls, ClusterOptions, Compression, Cookies, GatewayOptions,
-    GatewayRemote, HandshakeFirst, HttpProxy, JetStreamInfo, LeafListener, LeafOptions, LeafRemote,
-    LeafUrl, Limits, LinkTimeouts, Lookup, MqttOptions, Options, RemoteSettings, RouteTls,
-    RouteUrl, ServerMetadata, SignedCredentials, Signer, TlsOptions, WebSocketOptions,
-    WriteTimeout,
+    Admission, Advertised, ClientTls, ClusterOptions, Compression, GatewayOptions, GatewayRemote,
+    HandshakeFirst, HttpProxy, JetStreamInfo, LeafListener, LeafOptions, LeafRemote, LeafUrl,
+    Limits, Lookup, MqttOptions, Options, RemoteSettings, RouteTls, RouteUrl, ServerMetadata,
+    SignedCredentials, Signer, TlsOptions, WebSocketOptions,
 };
 pub use rejections::{Rejection, Rejections};
 pub use route::{

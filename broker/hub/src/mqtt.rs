@@ -74,7 +74,7 @@ impl Mqtt {
         })
     }
 
-    /// Provides the streams for [`MqttOptions::wait_for_streams`], once.
+    /// Provides the streams for `wait_for_streams`, once.
     pub fn attach_streams(&self, streams: Arc<dyn Streams>) {
         self.streams.set(streams).ok();
     }
@@ -106,7 +106,7 @@ pub(crate) fn serve(mqtt: Arc<Mqtt>, io: Io, cid: u64, peer: SocketAddr) {
     let connection = endpoint.connection.clone();
     connection.set_mqtt();
     let limits = mqtt.shared.limits();
-    let timeout = match options.auth_timeout {
+    let timeout = match options.configured.authorization.timeout() {
         Some(timeout) => timeout,
         None if mqtt
             .shared

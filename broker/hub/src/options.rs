@@ -1,9 +1,9 @@
 //! The hub's options: the server's identity, limits and listeners.
+//!
+//! A field `configured` is a block of the configuration as parsed. Beside it stands what had to be loaded or resolved.
 
 mod gateway;
 mod leaf;
-mod mqtt;
-mod websocket;
 
 pub use self::{
     gateway::{GatewayOptions, GatewayRemote},
@@ -11,17 +11,14 @@ pub use self::{
         ClientTls, HttpProxy, LeafListener, LeafOptions, LeafRemote, LeafUrl, RemoteSettings,
         SignedCredentials, Signer,
     },
-    mqtt::MqttOptions,
-    websocket::{Cookies, WebSocketOptions},
 };
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use identity::Permissions;
-pub use routing::outbound::WriteTimeout;
 use serde::{Deserialize, Serialize};
+pub use settings::options::{Compression, HandshakeFirst, LinkTimeouts, WriteTimeout};
 use tokio::net::lookup_host;
-pub use wire::route::compression::Mode as Compression;
 
 /// Everything a hub needs to know before its first connection.
 #[derive(Clone)]
@@ -176,7 +173,7 @@ impl Default for Limits {
             ping_interval: Duration::from_secs(120),
             ping_max: 2,
             write_deadline: Duration::from_secs(10),
-            write_timeout: WriteTimeout::Close,
+            write_timeout: WriteTimeout::default(),
             auth_timeout: Duration::from_secs(2),
             max_closed_clients: 10_000,
             no_fast_producer_stall: false,
@@ -203,34 +200,22 @@ pub struct TlsOptions {
     pub connection_rate_limit: Option<u64>,
 }
 
-/// Whether the TLS handshake comes before the INFO line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HandshakeFirst {
-    /// INFO in plain text, then the handshake. Every client supports this.
-    No,
-    Yes,
-    /// Wait this long for a handshake, then fall back to INFO first.
-    Auto(Duration),
+/// The WebSocket listener.
+#[derive(Clone, Default)]
+pub struct WebSocketOptions {
+    pub configured: settings::options::WebSocket,
+    pub tls: Option<TlsOptions>,
 }
 
-/// Ping and write timeouts of a leafnode or gateway link. `None` = the same as for clients.
-#[derive(Clone, Copy, Debug)]
-pub struct LinkTimeouts {
-    pub ping_interval: Option<Duration>,
-    pub ping_max: Option<u32>,
-    pub write_deadline: Option<Duration>,
-    pub write_timeout: WriteTimeout,
-}
-
-impl Default for LinkTimeouts {
-    fn default() -> LinkTimeouts {
-        LinkTimeouts {
-            ping_interval: None,
-            ping_max: None,
-            write_deadline: None,
-            write_timeout: WriteTimeout::Retry,
-        }
-    }
+/// The MQTT listener and its sessions.
+#[derive(Clone)]
+pub struct MqttOptions {
+    pub configured: settings::options::Mqtt,
+    /// Over WebSocket, that listener's TLS applies instead.
+    pub tls: Option<TlsOptions>,
+    /// This server's JetStream domain, even if its JetStream is off; empty for none.
+    pub own_domain: String,
+    pub account_domains: BTreeMap<String, String>,
 }
 
 /// Decides whether a server is admitted, given its certificate chain in DER.
@@ -313,7 +298,7 @@ impl Default for ClusterOptions {
             ping_max: None,
             max_pending: 256 * 1024 * 1024,
             write_deadline: None,
-            write_timeout: WriteTimeout::Retry,
+            write_timeout: WriteTimeout::default(),
             auth_timeout: Duration::from_secs(5),
             pool_size: 3,
             accounts: Vec::new(),

@@ -75,10 +75,8 @@ impl Shared {
         options: Options,
         authenticator: Arc<dyn Authenticator>,
     ) -> Shared {
-        let websocket_port = options
-            .websocket
-            .as_ref()
-            .map_or(0, |websocket| websocket.port);
+        let websocket_port = options.websocket.as_ref().and_then(|it| it.configured.port);
+        let websocket_port = websocket_port.map_or(0, |port| port.to_bind());
         Shared {
             router,
             server_share: options.memory.share(SERVER_ACCOUNT),

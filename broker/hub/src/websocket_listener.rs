@@ -1,6 +1,6 @@
 //! New WebSocket clients, up to the point where their driver takes over.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use routing::claimed::CookieLogin;
 use tokio::{
@@ -9,7 +9,7 @@ use tokio::{
     time::timeout,
 };
 use websocket::{
-    Refusal, Upgrade,
+    Origins, Refusal, Upgrade,
     upgrade::{self, Granted, Parsed},
 };
 
@@ -22,7 +22,7 @@ use crate::{
     linger,
     link::Handshake,
     mqtt::{self, Mqtt},
-    options::{Cookies, WebSocketOptions},
+    options::WebSocketOptions,
     shared::{Phase, Shared},
     stream::{AsyncStream, Tcp},
     websocket::{Masking, Parameters, Upgraded, WebSocket},
@@ -38,17 +38,19 @@ const MQTT_PATH: &str = "/mqtt";
 const MQTT_SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 /// Bytes of a request that are read at once.
 const REQUEST_BYTES: usize = 2048;
+/// The default timeout for the TLS handshake and the HTTP request.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn cookie_login(names: &Cookies, upgrade: &Upgrade) -> CookieLogin {
+fn cookie_login(names: &settings::options::WebSocket, upgrade: &Upgrade) -> CookieLogin {
     let value = |name: &Option<String>| {
         let found = name.as_deref().and_then(|name| upgrade.cookie(name));
         found.unwrap_or_default().to_owned()
     };
     CookieLogin {
-        jwt: value(&names.jwt),
-        user: value(&names.user),
-        pass: value(&names.pass),
-        token: value(&names.token),
+        jwt: value(&names.jwt_cookie),
+        user: value(&names.user_cookie),
+        pass: value(&names.pass_cookie),
+        token: value(&names.token_cookie),
     }
 }
 
@@ -115,7 +117,8 @@ impl WebSockets {
         // Small messages must not be delayed. A socket that rejects the option still works.
         let _ = stream.set_nodelay(true);
         let handshake = perform_handshake(&self, &options, stream);
-        let outcome = match timeout(options.handshake_timeout, Box::pin(handshake)).await {
+        let limit = options.configured.handshake_timeout;
+        let outcome = match timeout(limit.unwrap_or(HANDSHAKE_TIMEOUT), Box::pin(handshake)).await {
             Ok(outcome) => outcome,
             Err(_) => {
                 tracing::debug!(%peer, "websocket handshake timed out");
@@ -182,13 +185,14 @@ async fn perform_handshake(
         }
     };
     let service = Service::of(&upgrade);
+    let headers = Vec::from_iter(options.configured.headers.clone());
     let granted = Granted {
         subprotocol: MQTT_SUBPROTOCOLS.into_iter().find(|name| {
             service == Service::Mqtt && upgrade.subprotocols.iter().any(|it| it == name)
         }),
         no_masking: service == Service::Leafnode && upgrade.no_masking,
-        compression: options.compression && upgrade.compression,
-        headers: &options.headers,
+        compression: options.configured.compression && upgrade.compression,
+        headers: &headers,
     };
     let response = upgrade::accept(&upgrade, &granted);
     stream.write_all(response.as_bytes()).await?;
@@ -214,7 +218,7 @@ async fn perform_handshake(
         Upgraded {
             websocket: Box::new(WebSocket::new(stream, parameters, rest)),
             tls,
-            cookies: Box::new(cookie_login(&options.cookies, &upgrade)),
+            cookies: Box::new(cookie_login(&options.configured, &upgrade)),
         },
     ))
 }
@@ -243,7 +247,11 @@ async fn read_request(
             }
             _ => {}
         }
-        upgrade.check_origin(&options.origins, options.tls.is_some())?;
+        let origins = Origins {
+            same: options.configured.same_origin,
+            allowed: options.configured.allowed_origins.clone(),
+        };
+        upgrade.check_origin(&origins, options.tls.is_some())?;
         return Ok((upgrade, bytes.split_off(consumed)));
     }
 }

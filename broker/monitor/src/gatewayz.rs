@@ -113,7 +113,7 @@ pub fn gatewayz(sources: &Sources, options: &GatewayzOptions) -> Gatewayz {
 }
 
 fn listener(hub: &Hub, gateway: &GatewayOptions) -> Listener {
-    let address = gateway.advertise.as_deref().unwrap_or_default();
+    let address = gateway.configured.advertise.as_deref().unwrap_or_default();
     let split = address.rsplit_once(':');
     let (host, port) = match split.and_then(|(host, port)| Some((host, port.parse().ok()?))) {
         Some(advertised) => advertised,

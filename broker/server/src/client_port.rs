@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Advertised, Limits, ServerMetadata, TlsOptions, WriteTimeout};
+use hub::{Advertised, Limits, ServerMetadata, TlsOptions};
 use pki::ocsp::clients::Registry;
 use settings::Options;
 
@@ -82,7 +82,7 @@ pub fn limits(options: &Options) -> Limits {
         ping_interval: configured.ping_interval,
         ping_max: configured.max_pings_out,
         write_deadline: configured.write_deadline,
-        write_timeout: transport::write_timeout(configured.write_timeout, WriteTimeout::Close),
+        write_timeout: configured.write_timeout,
         auth_timeout: options.authentication_timeout(),
         max_closed_clients: configured.max_closed_clients,
         no_fast_producer_stall: options.no_fast_producer_stall,

@@ -49,10 +49,10 @@ pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> 
     let tls = gateway.tls.as_ref();
     let password = gateway.password.clone().unwrap_or_default();
     Ok(Some(GatewayOptions {
+        configured: gateway.clone(),
         name: name.clone(),
         host: host(options).to_owned(),
         port: port.to_bind(),
-        advertise: gateway.advertise.clone(),
         user: gateway.user.clone().map(|user| (user, password)),
         tls: tls
             .map(|tls| transport::route_tls(tls, &known_hosts))
@@ -61,11 +61,6 @@ pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> 
         admits: tls
             .and_then(|tls| transport::admission(tls, &known_hosts, gateway.user.as_deref())),
         remotes,
-        reject_unknown: gateway.reject_unknown,
-        connect_retries: gateway.connect_retries,
-        connect_backoff: gateway.connect_backoff,
-        auth_timeout: gateway.authentication_timeout(),
-        timeouts: transport::link_timeouts(&gateway.timeouts),
         connect_error_reports: options.connect_error_reports,
         reconnect_error_reports: options.reconnect_error_reports,
     }))

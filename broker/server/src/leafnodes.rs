@@ -9,19 +9,13 @@ use hub::{Hub, LeafListener, LeafOptions, host_and_port};
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::Options;
-use settings::options::Port;
 use tokio::net::TcpListener;
 
 use crate::transport;
 
-/// The host that the leafnode listener binds to.
-pub fn host(options: &Options) -> &str {
-    options.leafnodes.host.as_deref().unwrap_or("0.0.0.0")
-}
-
 /// Accepts leafnodes until the hub stops.
 pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
-    let address = host_and_port(host(options), listener.local_addr()?.port());
+    let address = host_and_port(options.leafnodes.host(), listener.local_addr()?.port());
     tracing::info!("Listening for leafnode connections on {address}");
     let hub = hub.clone();
     task_cpu::spawn("listener", async move { hub.leaves.serve(listener).await });
@@ -34,9 +28,7 @@ pub fn hub_options(
     ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<LeafOptions> {
     let leafnodes = &options.leafnodes;
-    let listener = leafnodes
-        .port
-        .map(|port| listener(options, port, ocsp_registry));
+    let listener = leafnodes.port.map(|_| listener(options, ocsp_registry));
     let defaults = options.default_jetstream_domain.iter();
     let open = defaults.filter(|(_, domain)| domain.is_empty());
     let open: Vec<String> = open.map(|(account, _)| account.clone()).collect();
@@ -45,12 +37,10 @@ pub fn hub_options(
         .iter()
         .filter(|it| !crate::accounts::may_have_jetstream(options, it));
     Ok(LeafOptions {
+        configured: leafnodes.clone(),
         hub_jetstream_accounts: using_hub.cloned().collect(),
         listener: listener.transpose()?,
         remotes: remotes::of(leafnodes, ocsp_registry)?,
-        reconnect: leafnodes.reconnect,
-        isolate: leafnodes.isolate,
-        timeouts: transport::link_timeouts(&leafnodes.timeouts),
         open_jetstream_accounts: open,
         never_extends: options.jetstream.never_extends(),
         will_extend: options.jetstream.will_extend(),
@@ -59,23 +49,11 @@ pub fn hub_options(
     })
 }
 
-fn listener(
-    options: &Options,
-    port: Port,
-    ocsp_registry: &Arc<Registry>,
-) -> anyhow::Result<LeafListener> {
-    let leafnodes = &options.leafnodes;
-    let configured = leafnodes.tls.as_ref();
+fn listener(options: &Options, ocsp_registry: &Arc<Registry>) -> anyhow::Result<LeafListener> {
+    let configured = options.leafnodes.tls.as_ref();
     let encryption = configured.map(|tls| transport::accepting_tls(tls, ocsp_registry));
     Ok(LeafListener {
-        host: host(options).to_owned(),
-        port: port.to_bind(),
-        advertise: leafnodes.advertise.clone(),
-        no_advertise: leafnodes.no_advertise,
         tls: encryption.transpose().context("leafnodes tls")?,
         accepts: configured.map(tls::pin_check),
-        auth_timeout: leafnodes.authentication_timeout(),
-        compression: transport::compression(&leafnodes.compression),
-        min_version: leafnodes.min_version.clone(),
     })
 }

@@ -32,7 +32,7 @@ impl Listeners<Reserved> {
         let routes = reserve_if_set(&host, &mut options.cluster.port, "route connections")
             .await
             .context("Error listening on router port")?;
-        let host = leafnodes::host(options).to_owned();
+        let host = options.leafnodes.host().to_owned();
         let leafnodes = reserve_if_set(&host, &mut options.leafnodes.port, "leafnode connections")
             .await
             .context("Error listening on leafnode port")?;
@@ -40,7 +40,7 @@ impl Listeners<Reserved> {
         let gateways = reserve_if_set(&host, &mut options.gateway.port, "gateway connections")
             .await
             .context("Error listening on gateway port")?;
-        let host = mqtt::host(options).to_owned();
+        let host = options.mqtt.host().to_owned();
         let mqtt = reserve_if_set(&host, &mut options.mqtt.port, "MQTT connections")
             .await
             .context("Unable to listen for MQTT connections")?;

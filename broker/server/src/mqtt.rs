@@ -3,22 +3,16 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Hub, MqttOptions, TlsOptions, host_and_port};
+use hub::{Hub, MqttOptions, host_and_port};
 use mqtt::limits::Limits;
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
-use pki::tls;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{MqttLimits, Tls};
 use tokio::net::TcpListener;
 
-use crate::varz;
-
-/// The host that the MQTT listener binds to. The default does not follow the client host.
-pub fn host(options: &Options) -> &str {
-    options.mqtt.host.as_deref().unwrap_or("0.0.0.0")
-}
+use crate::{transport, varz};
 
 /// The listener's TLS block, if there is a listener.
 pub fn tls(options: &Options) -> Option<&Tls> {
@@ -32,7 +26,7 @@ pub fn scheme(options: &Options) -> &'static str {
 
 /// Serves clients until the hub stops.
 pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
-    let address = host_and_port(host(options), listener.local_addr()?.port());
+    let address = host_and_port(options.mqtt.host(), listener.local_addr()?.port());
     tracing::info!(
         "Listening for MQTT clients on {}://{address}",
         scheme(options)
@@ -47,45 +41,17 @@ pub fn hub_options(
     options: &Options,
     ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<Option<MqttOptions>> {
-    let (configured, default) = (&options.mqtt, MqttOptions::default());
-    if configured.port.is_none() {
+    if options.mqtt.port.is_none() {
         return Ok(None);
     }
-    let tls = tls(options).map(|tls| tls_options(tls, options.allow_non_tls, ocsp_registry));
-    let auth_timeout = configured.authorization.timeout;
+    let tls =
+        tls(options).map(|tls| transport::immediate_tls(tls, options.allow_non_tls, ocsp_registry));
     Ok(Some(MqttOptions {
-        tls: tls.transpose()?,
-        auth_timeout: auth_timeout.filter(|limit| !limit.is_zero()),
-        ack_wait: configured.ack_wait.unwrap_or(default.ack_wait),
-        max_ack_pending: configured
-            .max_ack_pending
-            .unwrap_or(default.max_ack_pending),
-        max_session_expiry: configured.consumer_inactive_threshold,
-        reject_qos2_publish: configured.reject_qos2_publish,
-        downgrade_qos2_subscribe: configured.downgrade_qos2_subscribe,
-        wait_for_streams: configured.wait_for_streams,
-        replicas: configured.stream_replicas.map_or(0, |count| count as usize),
-        api_timeout: configured.js_api_timeout.unwrap_or(default.api_timeout),
+        configured: options.mqtt.clone(),
+        tls: tls.transpose().context("mqtt tls")?,
         own_domain: options.jetstream.domain.clone().unwrap_or_default(),
-        domain: configured.js_domain.clone(),
         account_domains: options.default_jetstream_domain.clone(),
     }))
-}
-
-fn tls_options(
-    configured: &Tls,
-    allow_non_tls: bool,
-    ocsp_registry: &Arc<Registry>,
-) -> anyhow::Result<TlsOptions> {
-    Ok(TlsOptions {
-        config: tls::for_clients(configured, ocsp_registry).context("mqtt tls")?,
-        verify: configured.verify || configured.verify_and_map,
-        timeout: configured.timeout,
-        // The TLS handshake always comes first on this port.
-        handshake_first: hub::HandshakeFirst::Yes,
-        allow_non_tls,
-        connection_rate_limit: configured.connection_rate_limit,
-    })
 }
 
 /// The limits of the session stores that this server leads.
@@ -119,7 +85,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
     let tls_timeout = tls.map_or(Tls::default().timeout, |tls| tls.timeout);
     let ack_wait_ns = configured.ack_wait.map(|wait| wait.as_nanos() as u64);
     varz::omit_empty([
-        ("host", json!(host(options))),
+        ("host", json!(options.mqtt.host())),
         ("port", json!(port.to_bind())),
         ("no_auth_user", json!(configured.no_auth_user)),
         ("auth_timeout", json!(auth_timeout)),

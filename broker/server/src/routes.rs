@@ -5,7 +5,7 @@ use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
 use anyhow::Context;
-use hub::{ClusterOptions, RouteUrl, WriteTimeout};
+use hub::{ClusterOptions, RouteUrl};
 use settings::Options;
 use settings::options::RoutePool;
 
@@ -68,13 +68,13 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
         reconnect_error_reports: options.reconnect_error_reports,
         ping_max: cluster.max_pings_out,
         write_deadline: cluster.write_deadline,
-        write_timeout: transport::write_timeout(cluster.write_timeout, WriteTimeout::Retry),
+        write_timeout: cluster.write_timeout,
         pool_size: match cluster.pool {
             RoutePool::Disabled => 0,
             RoutePool::Connections(size) => size,
         },
         accounts: cluster.accounts.clone(),
-        compression: transport::compression(&cluster.compression),
+        compression: cluster.compression.clone(),
         permissions: authorization
             .permissions
             .as_ref()

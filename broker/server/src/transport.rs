@@ -1,31 +1,37 @@
-//! Converts the TLS, timeout and compression options that several kinds of connection share into the hub's types.
+//! Loads the certificates of listeners and links.
 
 use std::sync::Arc;
 
-use hub::{
-    Admission, Compression, CompressionLevel, HandshakeFirst, LinkTimeouts, RouteTls, TlsOptions,
-    WriteTimeout,
-};
+use hub::{Admission, HandshakeFirst, RouteTls, TlsOptions};
 use pki::ocsp::clients::Registry;
 use pki::tls;
-use settings::options::{self, Tls};
+use settings::options::Tls;
 
 /// Mandatory TLS on a listener for clients or leafnodes.
 pub fn accepting_tls(
-    configured: &options::Tls,
+    configured: &Tls,
     ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<TlsOptions> {
     Ok(TlsOptions {
         config: tls::for_clients(configured, ocsp_registry)?,
         verify: configured.verify || configured.verify_and_map,
         timeout: configured.timeout,
-        handshake_first: match configured.handshake_first {
-            options::HandshakeFirst::No => HandshakeFirst::No,
-            options::HandshakeFirst::Always => HandshakeFirst::Yes,
-            options::HandshakeFirst::Fallback(wait) => HandshakeFirst::Auto(wait),
-        },
+        handshake_first: configured.handshake_first,
         allow_non_tls: false,
         connection_rate_limit: configured.connection_rate_limit,
+    })
+}
+
+/// TLS on the WebSocket or MQTT listener, where the handshake always comes first.
+pub fn immediate_tls(
+    configured: &Tls,
+    allow_non_tls: bool,
+    ocsp_registry: &Arc<Registry>,
+) -> anyhow::Result<TlsOptions> {
+    Ok(TlsOptions {
+        handshake_first: HandshakeFirst::Always,
+        allow_non_tls,
+        ..accepting_tls(configured, ocsp_registry)?
     })
 }
 
@@ -54,33 +60,4 @@ pub fn admission(tls: &Tls, hosts: &[String], user: Option<&str>) -> Option<Admi
         let is_known = |user: &String| tls::names(own).contains(user);
         hosts.iter().any(|host| tls::is_for_host(own, host)) || user.as_ref().is_some_and(is_known)
     }))
-}
-
-/// Converts a `write_timeout`; `default` is the default for this kind of connection.
-pub fn write_timeout(configured: options::WriteTimeout, default: WriteTimeout) -> WriteTimeout {
-    match configured {
-        options::WriteTimeout::Default => default,
-        options::WriteTimeout::Close => WriteTimeout::Close,
-        options::WriteTimeout::Retry => WriteTimeout::Retry,
-    }
-}
-
-pub fn link_timeouts(configured: &options::LinkTimeouts) -> LinkTimeouts {
-    LinkTimeouts {
-        ping_interval: configured.ping_interval,
-        ping_max: configured.max_pings_out,
-        write_deadline: configured.write_deadline,
-        write_timeout: write_timeout(configured.write_timeout, WriteTimeout::Retry),
-    }
-}
-
-pub fn compression(configured: &options::Compression) -> Compression {
-    match configured {
-        options::Compression::Off => Compression::Off,
-        options::Compression::Accept => Compression::Accept,
-        options::Compression::S2Fast => Compression::Always(CompressionLevel::Fast),
-        options::Compression::S2Better => Compression::Always(CompressionLevel::Better),
-        options::Compression::S2Best => Compression::Always(CompressionLevel::Best),
-        options::Compression::S2Auto(thresholds) => Compression::Auto(thresholds.clone()),
-    }
 }

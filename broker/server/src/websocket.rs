@@ -1,29 +1,24 @@
 //! The WebSocket listener and its options.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
-use hub::{Cookies, Hub, Origins, TlsOptions, WebSocketOptions};
+use hub::{Hub, WebSocketOptions};
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
-use pki::tls;
 use serde_json::{Map, Value, json};
 use settings::Options;
-use settings::options::{Port, Tls};
+use settings::options::Port;
 use tokio::net::TcpListener;
 
-use crate::{listen, varz};
-
-/// The default timeout for the TLS handshake and the HTTP request.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::{listen, transport, varz};
 
 /// Binds the listener, if one is configured. A port that the system chose is written back to `options`.
 pub async fn reserve(options: &mut Options) -> anyhow::Result<Option<listen::Reserved>> {
     let Some(port) = options.websocket.port else {
         return Ok(None);
     };
-    let listener = listen::reserve(host(options), port, "websocket connections").await?;
+    let listener = listen::reserve(options.websocket.host(), port, "websocket connections").await?;
     options.websocket.port = Some(Port::Fixed(listener.address.port()));
     Ok(Some(listener))
 }
@@ -49,50 +44,15 @@ pub fn hub_options(
     ocsp_registry: &Arc<Registry>,
 ) -> anyhow::Result<Option<WebSocketOptions>> {
     let configured = &options.websocket;
-    let Some(port) = configured.port else {
+    if configured.port.is_none() {
         return Ok(None);
-    };
-    let tls = match &configured.tls {
-        Some(tls) if !configured.no_tls => Some(tls_options(tls, ocsp_registry)?),
-        _ => None,
-    };
+    }
+    let tls = configured.tls.as_ref().filter(|_| !configured.no_tls);
+    let tls = tls.map(|tls| transport::immediate_tls(tls, false, ocsp_registry));
     Ok(Some(WebSocketOptions {
-        host: host(options).to_owned(),
-        port: port.to_bind(),
-        advertise: configured.advertise.clone(),
-        tls,
-        origins: Origins {
-            same: configured.same_origin,
-            allowed: configured.allowed_origins.clone(),
-        },
-        handshake_timeout: configured.handshake_timeout.unwrap_or(HANDSHAKE_TIMEOUT),
-        compression: configured.compression,
-        headers: configured.headers.clone().into_iter().collect(),
-        cookies: Cookies {
-            jwt: configured.jwt_cookie.clone(),
-            user: configured.user_cookie.clone(),
-            pass: configured.pass_cookie.clone(),
-            token: configured.token_cookie.clone(),
-        },
-        // Zero means unset.
-        auth_timeout: configured
-            .authorization
-            .timeout
-            .filter(|limit| !limit.is_zero()),
-        ping_interval: configured.ping_interval,
+        configured: configured.clone(),
+        tls: tls.transpose().context("websocket tls")?,
     }))
-}
-
-fn tls_options(configured: &Tls, ocsp_registry: &Arc<Registry>) -> anyhow::Result<TlsOptions> {
-    Ok(TlsOptions {
-        config: tls::for_clients(configured, ocsp_registry).context("websocket tls")?,
-        verify: configured.verify || configured.verify_and_map,
-        timeout: configured.timeout,
-        // The TLS handshake always comes first on this port.
-        handshake_first: hub::HandshakeFirst::Yes,
-        allow_non_tls: false,
-        connection_rate_limit: configured.connection_rate_limit,
-    })
 }
 
 /// The listener as `varz` shows it.
@@ -103,7 +63,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
     };
     let tls = configured.tls.as_ref();
     let shown = [
-        ("host", json!(host(options))),
+        ("host", json!(options.websocket.host())),
         ("port", json!(port.to_bind())),
         ("advertise", json!(configured.advertise)),
         ("no_auth_user", json!(configured.no_auth_user)),
@@ -153,12 +113,11 @@ pub fn scheme(options: &Options) -> &'static str {
 
 fn url(options: &Options) -> Option<String> {
     let port = options.websocket.port?.to_bind();
-    Some(format!("{}://{}:{port}", scheme(options), host(options)))
-}
-
-/// The host that the WebSocket listener binds to. The default is all interfaces, whatever the client host is.
-fn host(options: &Options) -> &str {
-    options.websocket.host.as_deref().unwrap_or("0.0.0.0")
+    Some(format!(
+        "{}://{}:{port}",
+        scheme(options),
+        options.websocket.host()
+    ))
 }
 
 #[cfg(test)]
@@ -171,8 +130,8 @@ mod tests {
             host: "127.0.0.1".to_owned(),
             ..Options::default()
         };
-        assert_eq!(host(&options), "0.0.0.0");
+        assert_eq!(options.websocket.host(), "0.0.0.0");
         options.websocket.host = Some("::1".to_owned());
-        assert_eq!(host(&options), "::1");
+        assert_eq!(options.websocket.host(), "::1");
     }
 }

@@ -31,7 +31,7 @@ pub use authorization::{
     AuthCallout, Authorization, ConnectionType, Credentials, ListenerAuthorization, Login,
     LoginProof, Permissions, ResponsePermission, SubjectPermission, User,
 };
-pub use cluster::{Cluster, ClusterAuthorization, Compression, RoutePool};
+pub use cluster::{Cluster, ClusterAuthorization, RoutePool};
 pub use gateway::{Gateway, GatewayRemote};
 pub use jetstream::{
     Archive, BatchLimits, Cipher, JetStream, JetStreamLimits, Rebuild, Recovery, SyncInterval,
@@ -47,6 +47,7 @@ pub use resolver::{DirectoryKind, OperatorSource, Resolver};
 pub use tls::{CertificatePair, HandshakeFirst, OcspPeer, Tls, TlsVersion};
 pub use token_issuers::{KeySource, TokenIssuer, TokenKeys, TokenSelector, is_key_url};
 pub use websocket::WebSocket;
+pub use wire::route::compression::Mode as Compression;
 
 /// The port clients expect.
 pub const DEFAULT_PORT: u16 = 4222;
@@ -215,6 +216,9 @@ impl Options {
         authentication_timeout(self.authorization.timeout, self.tls.as_ref())
     }
 }
+
+/// The host of a listener that names none. It does not follow the client host.
+const ALL_INTERFACES: &str = "0.0.0.0";
 
 fn authentication_timeout(configured: Option<Duration>, tls: Option<&Tls>) -> Duration {
     let with_tls = |tls: &Tls| tls.timeout + Duration::from_secs(1);

@@ -23,7 +23,7 @@ impl Clients {
             .auth_required_of(listener.kind());
         match (listener, self.shared.websocket()) {
             (ListenerKind::WebSockets, Some(websocket)) => {
-                info.host = websocket.host.clone();
+                info.host = websocket.configured.host().to_owned();
                 info.port = self.shared.websocket_port.load(Ordering::Relaxed) as u16;
                 info.tls_required = websocket.tls.is_some();
                 info.tls_available = info.tls_required;

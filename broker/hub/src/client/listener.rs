@@ -112,7 +112,7 @@ impl Clients {
             .shared
             .websocket()
             .filter(|_| listener == ListenerKind::WebSockets);
-        let own = websocket.and_then(|websocket| websocket.auth_timeout);
+        let own = websocket.and_then(|websocket| websocket.configured.authorization.timeout());
         own.unwrap_or(self.shared.limits().auth_timeout)
     }
 }
@@ -189,8 +189,8 @@ pub(crate) async fn negotiate_tls(
     let handshake_first = match tls.handshake_first {
         _ if is_greeted => false,
         HandshakeFirst::No => false,
-        HandshakeFirst::Yes => true,
-        HandshakeFirst::Auto(pause) => {
+        HandshakeFirst::Always => true,
+        HandshakeFirst::Fallback(pause) => {
             matches!(timeout(pause, speaks_tls(&stream)).await, Ok(true))
         }
     };

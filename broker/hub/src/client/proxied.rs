@@ -43,8 +43,10 @@ pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut gre
     let handshake_first = tls.as_ref().map(|tls| tls.handshake_first);
     let greets = match handshake_first {
         None | Some(HandshakeFirst::No) => true,
-        Some(HandshakeFirst::Yes) => false,
-        Some(HandshakeFirst::Auto(pause)) => timeout(pause, stream.peek(&mut [0])).await.is_err(),
+        Some(HandshakeFirst::Always) => false,
+        Some(HandshakeFirst::Fallback(pause)) => {
+            timeout(pause, stream.peek(&mut [0])).await.is_err()
+        }
     };
     if greets && stream.write_all(&greeting.line()).await.is_err() {
         return;

@@ -63,12 +63,12 @@ pub(super) async fn keep_connected(
             false => (failures, was_connected) = (0, true),
         }
         if options.remote(&name).is_none()
-            && failures > u64::from(options.connect_retries)
+            && failures > u64::from(options.configured.connect_retries)
             && gateways.forget(&name)
         {
             return;
         }
-        let delay = match (failures, options.connect_backoff) {
+        let delay = match (failures, options.configured.connect_backoff) {
             (0, _) => RETRY_DELAY / 10,
             (_, false) => RETRY_DELAY,
             (_, true) => BACKOFF.delay(failures - 1),

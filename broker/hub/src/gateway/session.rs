@@ -60,7 +60,7 @@ pub(super) async fn accept(gateways: Arc<Gateways>, handshake: Handshake) {
     match Box::pin(greet(&gateways, &options, handshake)).await {
         Ok(handshake) => {
             let driver = GatewaySession::start(&gateways, handshake, false, |_| {});
-            let limit_ms = options.auth_timeout.as_millis() as u64;
+            let limit_ms = options.configured.authentication_timeout().as_millis() as u64;
             driver.connection().set_deadline_ms(limit_ms);
             driver.run().await;
         }

@@ -15,6 +15,7 @@ use routing::{
     connection::{Connection, signal, traits},
     delivery::OriginKind,
     liveness::{Liveness, Sample, Timeouts},
+    outbound::WriteTimeout,
 };
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use wire::{CloseReason, Error, encode};
@@ -22,7 +23,7 @@ use wire::{CloseReason, Error, encode};
 use super::{Hub, timers::Timers};
 use crate::{
     close,
-    options::{ClusterOptions, Compression, Limits, LinkTimeouts, WriteTimeout},
+    options::{self, ClusterOptions, Compression, Limits, LinkTimeouts},
     shared::Phase,
 };
 
@@ -102,11 +103,20 @@ struct Policy {
     is_probed: bool,
 }
 
+/// Converts a `write_timeout`; `default` is the default for this kind of connection.
+fn write_timeout(configured: options::WriteTimeout, default: WriteTimeout) -> WriteTimeout {
+    match configured {
+        options::WriteTimeout::Default => default,
+        options::WriteTimeout::Close => WriteTimeout::Close,
+        options::WriteTimeout::Retry => WriteTimeout::Retry,
+    }
+}
+
 impl Policy {
     fn for_clients(limits: &Limits) -> Policy {
         Policy {
             write_deadline: limits.write_deadline,
-            write_timeout: limits.write_timeout,
+            write_timeout: write_timeout(limits.write_timeout, WriteTimeout::Close),
             ping_interval: limits.ping_interval,
             ping_max: limits.ping_max,
             always_pinged: false,
@@ -117,20 +127,20 @@ impl Policy {
     fn for_links(limits: &Limits, own: &LinkTimeouts, interval_max: Duration) -> Policy {
         Policy {
             write_deadline: own.write_deadline.unwrap_or(limits.write_deadline),
-            write_timeout: own.write_timeout,
+            write_timeout: write_timeout(own.write_timeout, WriteTimeout::Retry),
             ping_interval: own
                 .ping_interval
                 .unwrap_or(limits.ping_interval.min(interval_max)),
-            ping_max: own.ping_max.unwrap_or(limits.ping_max),
+            ping_max: own.max_pings_out.unwrap_or(limits.ping_max),
             always_pinged: true,
-            is_probed: own.ping_interval.is_none() && own.ping_max.is_none(),
+            is_probed: own.ping_interval.is_none() && own.max_pings_out.is_none(),
         }
     }
 
     fn for_routes(limits: &Limits, cluster: &ClusterOptions) -> Policy {
         Policy {
             write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
-            write_timeout: cluster.write_timeout,
+            write_timeout: write_timeout(cluster.write_timeout, WriteTimeout::Retry),
             ping_interval: cluster.ping_interval.unwrap_or(ROUTE_PING_INTERVAL),
             ping_max: cluster.ping_max.unwrap_or(limits.ping_max),
             always_pinged: matches!(cluster.compression, Compression::Auto(_)),
@@ -214,7 +224,7 @@ fn sweep(hub: &Hub, clients: &mut ClientChecks) {
     let websocket_interval = hub
         .shared
         .websocket()
-        .and_then(|websocket| websocket.ping_interval);
+        .and_then(|websocket| websocket.configured.ping_interval);
     let websocket_policy = Policy {
         ping_interval: websocket_interval.unwrap_or(limits.ping_interval),
         ..client_policy.clone()
@@ -227,12 +237,15 @@ fn sweep(hub: &Hub, clients: &mut ClientChecks) {
                 check(route, &route_policy);
             }
         }
-        let leaf_policy =
-            Policy::for_links(&limits, &hub.leaves.options().timeouts, LEAF_PING_INTERVAL);
+        let leaf_policy = Policy::for_links(
+            &limits,
+            &hub.leaves.options().configured.timeouts,
+            LEAF_PING_INTERVAL,
+        );
         let timeouts = hub
             .gateways
             .options()
-            .map(|gateway| gateway.timeouts)
+            .map(|gateway| gateway.configured.timeouts)
             .unwrap_or_default();
         let gateway_policy = Policy::for_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
         for link in &hub.link_connections() {

@@ -20,7 +20,7 @@ use crate::{
     link::{Handshake, refused, with_timeout},
     login,
     options::HandshakeFirst,
-    options::LeafListener,
+    options::LeafOptions,
     shared::Phase,
 };
 
@@ -44,11 +44,13 @@ impl Leaves {
         let pending = self.handshakes.fetch_add(1, Ordering::Relaxed);
         let is_full = pending + self.router.leaf_connections.lock().len()
             >= self.shared.limits().max_connections;
-        let greeted = match &self.options().listener {
+        let greeted = match &*self.options() {
             _ if is_full => Err(refused("maximum connections exceeded")),
             // Boxed, to keep the future of an established link small.
-            Some(listener) => Box::pin(self.greet(listener, handshake, id, &nonce)).await,
-            None => Err(refused("leafnodes are not accepted")),
+            options if options.listener.is_some() => {
+                Box::pin(self.greet(options, handshake, id, &nonce)).await
+            }
+            _ => Err(refused("leafnodes are not accepted")),
         };
         self.handshakes.fetch_sub(1, Ordering::Relaxed);
         match greeted {
@@ -67,7 +69,7 @@ impl Leaves {
 
     async fn greet(
         &self,
-        listener: &LeafListener,
+        options: &LeafOptions,
         mut handshake: Handshake,
         id: u64,
         nonce: &str,
@@ -78,16 +80,14 @@ impl Leaves {
             ..self.info()
         };
         if !handshake.is_deflated {
-            listener
-                .compression
-                .name()
-                .clone_into(&mut info.compression);
+            info.compression = options.configured.compression.name().to_owned();
         }
-        let tls = listener.tls.as_ref().filter(|_| !handshake.is_websocket);
+        let tls = options.listener.as_ref().and_then(|it| it.tls.as_ref());
+        let tls = tls.filter(|_| !handshake.is_websocket);
         let is_tls_first = match tls.map(|tls| tls.handshake_first) {
             None | Some(HandshakeFirst::No) => false,
-            Some(HandshakeFirst::Yes) => true,
-            Some(HandshakeFirst::Auto(pause)) => handshake.has_input_within(pause).await,
+            Some(HandshakeFirst::Always) => true,
+            Some(HandshakeFirst::Fallback(pause)) => handshake.has_input_within(pause).await,
         };
         if !is_tls_first {
             handshake.write_info(&info).await?;
@@ -103,14 +103,14 @@ impl Leaves {
         let info_sent_at = Instant::now();
         // A leafnode that wants compression says so in an INFO before its CONNECT.
         let theirs = with_timeout(
-            listener.auth_timeout,
+            options.configured.authentication_timeout(),
             "authentication",
             handshake.read_info_if_next(),
         )
         .await?;
         handshake.round_trip = Some(info_sent_at.elapsed());
         let theirs = theirs.map_or(String::new(), |info| info.compression);
-        let compression = Negotiated::new(&listener.compression, &theirs, &handshake);
+        let compression = Negotiated::new(&options.configured.compression, &theirs, &handshake);
         if let Some(level) = &compression.level {
             level.set_anonymous(true);
             handshake = handshake.compress(level.clone());

@@ -208,12 +208,7 @@ impl LeafSession {
                 CloseReason::ClusterNamesIdentical,
             ));
         }
-        let leafnodes = self.leaves.options();
-        match leafnodes
-            .listener
-            .as_ref()
-            .and_then(|listener| listener.min_version.as_ref())
-        {
+        match &self.leaves.options().configured.min_version {
             Some(min) if version(&options.version) < version(min) => {
                 let text = format!("connection rejected since minimum version required is {min:?}");
                 Err(refuse(text, CloseReason::MinimumVersionRequired))
@@ -291,7 +286,7 @@ impl LeafSession {
         let permissions = Permissions::try_new(peer.rules);
         let permissions = permissions
             .map_err(|error| refuse(error.to_string(), CloseReason::ProtocolViolation))?;
-        let is_isolated = peer.is_isolated || leaves.options().isolate;
+        let is_isolated = peer.is_isolated || leaves.options().configured.isolate;
         let site = match peer.server.cluster.as_str() {
             "" if peer.server.id.is_empty() => {
                 format!("{}/{}", leaves.router.server_name(), connection.id)

@@ -177,7 +177,10 @@ async fn keep_connected(leaves: Arc<Leaves>, remote: Arc<Remote>) {
                 // The next address may work at once.
                 None if !is_established && position + 1 < urls.len() => Duration::ZERO,
                 // Jitter, so that the leafnodes of a restarted hub do not all reconnect together.
-                None => options.reconnect.mul_f64(0.5 + rand::random::<f64>()),
+                None => options
+                    .configured
+                    .reconnect
+                    .mul_f64(0.5 + rand::random::<f64>()),
             };
             tokio::select! {
                 () = sleep(pause) => {}

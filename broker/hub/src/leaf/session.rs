@@ -110,8 +110,8 @@ impl LeafSession {
             nonce,
         );
         let connection = endpoint.connection.clone();
-        let limit = match (&role, &leaves.options().listener) {
-            (Role::Accepted, Some(listener)) => listener.auth_timeout,
+        let limit = match role {
+            Role::Accepted => leaves.options().configured.authentication_timeout(),
             _ => ESTABLISH_TIMEOUT,
         };
         connection.set_deadline_ms(limit.as_millis() as u64);

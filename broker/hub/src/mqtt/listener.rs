@@ -36,7 +36,7 @@ impl Mqtt {
     ) -> Option<(String, bool)> {
         let account_domain = options.account_domains.get(account.name());
         let named = account_domain.filter(|domain| !domain.is_empty());
-        let named = named.or(options.domain.as_ref());
+        let named = named.or(options.configured.js_domain.as_ref());
         let own = &options.own_domain;
         let is_in_cluster = self.shared.jetstream().is_on || self.routes.have_jetstream();
         let hub = || self.leaves.hub_domain(account);

@@ -250,15 +250,17 @@ impl Session {
         options: Arc<MqttOptions>,
         is_excess: bool,
     ) -> Session {
-        let max_expiry = options.max_session_expiry;
+        let configured = &options.configured;
+        let max_expiry = configured.consumer_inactive_threshold;
+        let resend_ms = configured.ack_wait().as_millis();
         let settings = Settings {
-            window: options.max_ack_pending.max(1),
-            resend_ms: options.ack_wait.as_millis().try_into().unwrap_or(u32::MAX),
+            window: configured.max_ack_pending().max(1),
+            resend_ms: resend_ms.try_into().unwrap_or(u32::MAX),
             max_expiry_seconds: max_expiry.map_or(NEVER, |max| {
                 max.as_millis().div_ceil(1000).try_into().unwrap_or(NEVER)
             }),
-            reject_qos2_publish: options.reject_qos2_publish,
-            downgrade_qos2_subscribe: options.downgrade_qos2_subscribe,
+            reject_qos2_publish: configured.reject_qos2_publish,
+            downgrade_qos2_subscribe: configured.downgrade_qos2_subscribe,
             clock: unix_ms,
         };
         Session {
@@ -293,7 +295,7 @@ impl Session {
             .mqtt
             .streams
             .get()
-            .filter(|_| self.options.wait_for_streams)
+            .filter(|_| self.options.configured.wait_for_streams)
             .cloned()
     }
 
@@ -302,7 +304,8 @@ impl Session {
         let Some(streams) = self.streams() else {
             return Ok(());
         };
-        let ready = tokio::time::timeout(self.options.api_timeout, streams.ready()).await;
+        let ready =
+            tokio::time::timeout(self.options.configured.js_api_timeout(), streams.ready()).await;
         ready.map_err(|_| {
             self.fail(Error::new(
                 Reason::ServerUnavailable,
@@ -338,11 +341,11 @@ impl Session {
         let relay = RelayOptions {
             domain,
             is_remote,
-            replicas: match self.options.replicas {
+            replicas: match self.options.configured.stream_replicas.unwrap_or(0) {
                 0 if !is_remote && mqtt.shared.options().cluster.is_none() => 1,
-                configured => configured,
+                configured => configured as usize,
             },
-            timeout: self.options.api_timeout,
+            timeout: self.options.configured.js_api_timeout(),
             max_payload: mqtt.shared.limits().max_payload,
         };
         let connection = self.host.connection.clone();

@@ -1,18 +1,17 @@
 //! The gateway listener and the other clusters of the super-cluster.
 
-use std::time::Duration;
+use settings::options::Gateway;
 
-use super::{Admission, ClientTls, LinkTimeouts, RouteTls, RouteUrl};
+use super::{Admission, ClientTls, RouteTls, RouteUrl};
 
 #[derive(Clone)]
 pub struct GatewayOptions {
+    pub configured: Gateway,
     /// The name of this server's cluster. Fixed at the start, like the address.
     pub name: String,
     pub host: String,
     /// If it is 0, [`crate::Gateways::serve`] uses the listener's.
     pub port: u16,
-    /// `host:port` advertised to other clusters in place of the listen address.
-    pub advertise: Option<String>,
     /// User and password that peers must present, and that this server presents if a URL has none. The password may be
     /// a bcrypt hash.
     pub user: Option<(String, String)>,
@@ -21,14 +20,6 @@ pub struct GatewayOptions {
     pub admits: Option<Admission>,
     /// An entry with this cluster's own name is ignored.
     pub remotes: Vec<GatewayRemote>,
-    /// Only the clusters in `remotes` are connected.
-    pub reject_unknown: bool,
-    /// Further attempts to reach a cluster that was only discovered.
-    pub connect_retries: u32,
-    /// The pause between attempts doubles up to 30 s.
-    pub connect_backoff: bool,
-    pub auth_timeout: Duration,
-    pub timeouts: LinkTimeouts,
     /// The first failed attempt is logged, and then every nth: before the first link, and after it.
     pub connect_error_reports: u64,
     pub reconnect_error_reports: u64,
@@ -37,19 +28,14 @@ pub struct GatewayOptions {
 impl GatewayOptions {
     pub fn new(name: &str) -> GatewayOptions {
         GatewayOptions {
+            configured: Gateway::default(),
             name: name.to_owned(),
             host: "0.0.0.0".to_owned(),
             port: 0,
-            advertise: None,
             user: None,
             tls: None,
             admits: None,
             remotes: Vec::new(),
-            reject_unknown: false,
-            connect_retries: 0,
-            connect_backoff: false,
-            auth_timeout: Duration::from_secs(2),
-            timeouts: LinkTimeouts::default(),
             connect_error_reports: 3600,
             reconnect_error_reports: 1,
         }

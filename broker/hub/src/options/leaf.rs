@@ -2,20 +2,17 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use settings::options::Leafnodes;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::{Admission, Compression, LinkTimeouts, TlsOptions};
+use super::{Admission, Compression, TlsOptions};
 
 #[derive(Clone)]
 pub struct LeafOptions {
+    pub configured: Leafnodes,
     /// Without it, leafnodes are not accepted over WebSocket either.
     pub listener: Option<LeafListener>,
     pub remotes: Vec<LeafRemote>,
-    /// Pause between attempts to reach a remote. It varies by half at random.
-    pub reconnect: Duration,
-    /// Interest is not propagated from one leafnode to another.
-    pub isolate: bool,
-    pub timeouts: LinkTimeouts,
     /// Accounts whose JetStream API crosses leafnode links without a domain prefix.
     pub open_jetstream_accounts: Vec<String>,
     /// Those of them that have no JetStream here, and so use their hub's.
@@ -34,9 +31,7 @@ impl Default for LeafOptions {
         LeafOptions {
             listener: None,
             remotes: Vec::new(),
-            reconnect: Duration::from_secs(1),
-            isolate: false,
-            timeouts: LinkTimeouts::default(),
+            configured: Leafnodes::default(),
             open_jetstream_accounts: Vec::new(),
             hub_jetstream_accounts: Vec::new(),
             never_extends: false,
@@ -47,37 +42,11 @@ impl Default for LeafOptions {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct LeafListener {
-    pub host: String,
-    /// If it is 0, [`crate::Leaves::serve`] uses the listener's.
-    pub port: u16,
-    /// `host:port` advertised to leafnodes in place of the listen address.
-    pub advertise: Option<String>,
-    pub no_advertise: bool,
     pub tls: Option<TlsOptions>,
     /// Validates the certificates of leafnodes that connect with TLS, and again after a reload.
     pub accepts: Option<Admission>,
-    pub auth_timeout: Duration,
-    pub compression: Compression,
-    /// Such as `2.10.0`.
-    pub min_version: Option<String>,
-}
-
-impl Default for LeafListener {
-    fn default() -> LeafListener {
-        LeafListener {
-            host: "0.0.0.0".to_owned(),
-            port: 0,
-            advertise: None,
-            no_advertise: false,
-            tls: None,
-            accepts: None,
-            auth_timeout: Duration::from_secs(2),
-            compression: Compression::Off,
-            min_version: None,
-        }
-    }
 }
 
 /// One hub to connect to.

@@ -78,8 +78,8 @@ impl Shared {
             return Vec::new();
         };
         self.listener_urls(
-            options.advertise.as_deref(),
-            &options.host,
+            options.configured.advertise.as_deref(),
+            options.configured.host(),
             &self.websocket_port,
         )
     }

@@ -25,9 +25,9 @@ pub async fn region(
         host: "127.0.0.1".to_owned(),
         port: listener.local_addr().unwrap().port(),
         remotes: known.iter().map(remote).collect(),
-        auth_timeout: DEADLINE,
         ..GatewayOptions::new(name)
     };
+    gateway.configured.auth_timeout = Some(DEADLINE);
     change(&mut gateway);
     let mut options = options(id);
     options.gateway = Some(gateway);
@@ -144,7 +144,7 @@ async fn a_refused_gateway_reports_why() {
     let user = |password: &str| Some(("gateway".to_owned(), password.to_owned()));
     let a = region("A", "a", &[], |options| {
         options.user = user("right");
-        options.reject_unknown = true;
+        options.configured.reject_unknown = true;
     })
     .await;
     let refused = [

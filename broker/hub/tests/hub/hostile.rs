@@ -186,11 +186,9 @@ async fn half_handshakes_neither_keep_others_out_nor_stay() {
         allow_non_tls: true,
         connection_rate_limit: None,
     });
-    options.websocket = Some(WebSocketOptions {
-        host: "127.0.0.1".to_owned(),
-        handshake_timeout: patience,
-        ..WebSocketOptions::default()
-    });
+    let websocket = options.websocket.insert(WebSocketOptions::default());
+    websocket.configured.host = Some("127.0.0.1".to_owned());
+    websocket.configured.handshake_timeout = Some(patience);
     let server = Server::with(options, Users::default()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let websockets = listener.local_addr().unwrap();

@@ -55,9 +55,7 @@ async fn messages_cross_in_both_directions_at_every_compression() {
     ] {
         let (hub, edge) = (Server::named("HUB").await, Server::named("EDGE").await);
         let mut settings = hub
-            .accept_leaves(|options| {
-                options.listener.as_mut().unwrap().compression = Compression::Accept
-            })
+            .accept_leaves(|options| options.configured.compression = Compression::Accept)
             .await;
         settings.compression = mode.clone();
         let (up, down) = (hub.hear("up", None), edge.hear("down", None));
@@ -106,7 +104,7 @@ async fn interest_is_announced_without_the_leafnodes_own() {
 async fn a_hub_that_advertises_nothing_sends_an_empty_list() {
     let hub = Server::named("HUB").await;
     let settings = hub
-        .accept_leaves(|options| options.listener.as_mut().unwrap().no_advertise = true)
+        .accept_leaves(|options| options.configured.no_advertise = true)
         .await;
     let stream = TcpStream::connect(("127.0.0.1", settings.urls[0].port)).await;
     let info = Client::new(stream.unwrap()).info().await;
@@ -119,7 +117,9 @@ async fn isolation_holds_across_routes() {
     let second = Server::in_cluster("H2", "hub", &[&first]).await;
     let settings = (
         first.accept_leaves(|_| {}).await,
-        second.accept_leaves(|options| options.isolate = true).await,
+        second
+            .accept_leaves(|options| options.configured.isolate = true)
+            .await,
     );
     let (edge, isolated) = (Server::named("EDGE").await, Server::named("ISOLATED").await);
     edge.hear("of.edge", None);
@@ -368,9 +368,7 @@ async fn a_refused_leafnode_is_told_why() {
     )
     .await;
     let settings = hub
-        .accept_leaves(|options| {
-            options.listener.as_mut().unwrap().min_version = Some("2.10.0".to_owned())
-        })
+        .accept_leaves(|options| options.configured.min_version = Some("2.10.0".to_owned()))
         .await;
     let good = r#""user":"edge","version":"2.10.1""#;
     for (connect, then, reason) in [

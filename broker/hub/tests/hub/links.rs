@@ -95,11 +95,10 @@ impl Server {
             ..LeafUrl::default()
         };
         let mut options = (*self.hub.leaves.options()).clone();
-        options.listener = Some(LeafListener {
-            host: url.host.clone(),
-            auth_timeout: crate::support::DEADLINE,
-            ..LeafListener::default()
-        });
+        options.listener = Some(LeafListener::default());
+        options.configured.host = Some(url.host.clone());
+        options.configured.authorization.timeout = Some(crate::support::DEADLINE);
+        options.configured.compression = hub::Compression::Off;
         change(&mut options);
         self.hub.leaves.set_options(options);
         let hub = self.hub.clone();
@@ -118,10 +117,9 @@ impl Server {
             signer: None,
             migrate_after: None,
         };
-        self.hub.leaves.set_options(LeafOptions {
-            remotes: remotes.iter().map(remote).collect(),
-            reconnect: std::time::Duration::from_millis(20),
-            ..(*self.hub.leaves.options()).clone()
-        });
+        let mut options = (*self.hub.leaves.options()).clone();
+        options.remotes = remotes.iter().map(remote).collect();
+        options.configured.reconnect = std::time::Duration::from_millis(20);
+        self.hub.leaves.set_options(options);
     }
 }

@@ -105,7 +105,7 @@ async fn hear_the_reason<S: AsyncRead + AsyncWrite + Unpin>(mut client: Client<S
 async fn who_is_sent_away_while_it_talks_hears_why() {
     let server = Server::with(options("NAUTH"), users()).await;
     hear_the_reason(server.connect().await).await;
-    let (server, connector) = secured_with(HandshakeFirst::Yes, false, None, users()).await;
+    let (server, connector) = secured_with(HandshakeFirst::Always, false, None, users()).await;
     let stream = tokio::net::TcpStream::connect(server.clients).await;
     let mut client = encrypt(&connector, stream.unwrap()).await;
     client.info().await;

@@ -84,8 +84,8 @@ async fn a_broken_header_ends_the_connection() {
 async fn a_handshake_comes_behind_the_header() {
     for handshake_first in [
         hub::HandshakeFirst::No,
-        hub::HandshakeFirst::Yes,
-        hub::HandshakeFirst::Auto(Duration::from_secs(10)),
+        hub::HandshakeFirst::Always,
+        hub::HandshakeFirst::Fallback(Duration::from_secs(10)),
     ] {
         let (server, connector) = tls::secured(handshake_first, false).await;
         let mut limits = server.hub.shared.options().limits.clone();

@@ -50,16 +50,14 @@ async fn handshakes_of_websockets_are_limited_too() {
         config: configs().0,
         verify: false,
         timeout: DEADLINE,
-        handshake_first: HandshakeFirst::Yes,
+        handshake_first: HandshakeFirst::Always,
         allow_non_tls: false,
         connection_rate_limit: Some(0),
     };
-    options.websocket = Some(WebSocketOptions {
-        host: "127.0.0.1".to_owned(),
-        handshake_timeout: DEADLINE,
-        tls: Some(tls),
-        ..WebSocketOptions::default()
-    });
+    let websocket = options.websocket.insert(WebSocketOptions::default());
+    websocket.configured.host = Some("127.0.0.1".to_owned());
+    websocket.configured.handshake_timeout = Some(DEADLINE);
+    websocket.tls = Some(tls);
     let server = Server::with(options, Users::default()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -157,7 +155,7 @@ async fn both_kinds_may_share_a_port() {
 
 #[tokio::test]
 async fn the_handshake_may_come_first() {
-    for mode in [HandshakeFirst::Yes, HandshakeFirst::Auto(DEADLINE)] {
+    for mode in [HandshakeFirst::Always, HandshakeFirst::Fallback(DEADLINE)] {
         let (server, connector) = secured(mode, false).await;
         let stream = TcpStream::connect(server.clients).await.unwrap();
         let mut client = encrypt(&connector, stream).await;
@@ -165,7 +163,8 @@ async fn the_handshake_may_come_first() {
         talk(&mut client).await;
         assert!(server.hub.router.connections()[0].tls_first);
     }
-    let (server, connector) = secured(HandshakeFirst::Auto(Duration::from_millis(20)), false).await;
+    let (server, connector) =
+        secured(HandshakeFirst::Fallback(Duration::from_millis(20)), false).await;
     let hesitant = server.connect().await;
     talk(&mut encrypt(&connector, hesitant.into_stream()).await).await;
 }
@@ -205,7 +204,7 @@ async fn routes_can_be_encrypted() {
 
 #[tokio::test]
 async fn an_encrypted_connection_ends_with_a_goodbye() {
-    let (server, connector) = secured(HandshakeFirst::Yes, false).await;
+    let (server, connector) = secured(HandshakeFirst::Always, false).await;
     let name = ServerName::try_from("localhost").unwrap();
     let stream = TcpStream::connect(server.clients).await.unwrap();
     let mut stream = connector.connect(name, stream).await.unwrap();

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use flate2::{Decompress, FlushDecompress};
-use hub::{Cookies, Origins, WebSocketOptions};
+use hub::WebSocketOptions;
 use identity::PermissionRules;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -25,11 +25,9 @@ const PONG: u8 = 0x8a;
 
 async fn start(websocket: WebSocketOptions, users: Users) -> (Server, SocketAddr) {
     let mut options = options("NWS");
-    options.websocket = Some(WebSocketOptions {
-        host: "127.0.0.1".to_owned(),
-        handshake_timeout: DEADLINE,
-        ..websocket
-    });
+    let websocket = options.websocket.insert(websocket);
+    websocket.configured.host = Some("127.0.0.1".to_owned());
+    websocket.configured.handshake_timeout = Some(DEADLINE);
     let server = Server::with(options, users).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -211,10 +209,8 @@ async fn a_client_talks_in_frames() {
 
 #[tokio::test]
 async fn long_messages_are_compressed_both_ways() {
-    let websocket = WebSocketOptions {
-        compression: true,
-        ..WebSocketOptions::default()
-    };
+    let mut websocket = WebSocketOptions::default();
+    websocket.configured.compression = true;
     let (server, address) = start(websocket, Users::default()).await;
     let mut other = server.modern().await;
     other.send("SUB from.web 1\r\n").await;
@@ -282,10 +278,8 @@ async fn who_is_sent_away_while_it_talks_hears_why() {
 
 #[tokio::test]
 async fn safari_gets_a_compressed_message_in_one_frame() {
-    let websocket = WebSocketOptions {
-        compression: true,
-        ..WebSocketOptions::default()
-    };
+    let mut websocket = WebSocketOptions::default();
+    websocket.configured.compression = true;
     let (_server, address) = start(websocket, Users::default()).await;
     let lines = "Origin: http://localhost\r\nSec-WebSocket-Extensions: permessage-deflate\r\n\
                  User-Agent: Mozilla/5.0 (iPhone) AppleWebKit/605.1.15 Version/18.0 Safari/604.1\r\n";
@@ -303,14 +297,9 @@ async fn safari_gets_a_compressed_message_in_one_frame() {
 
 #[tokio::test]
 async fn requests_that_are_not_granted() {
-    let websocket = WebSocketOptions {
-        origins: Origins {
-            same: true,
-            allowed: Vec::new(),
-        },
-        headers: vec![("X-Test".to_owned(), "a b".to_owned())],
-        ..WebSocketOptions::default()
-    };
+    let mut websocket = WebSocketOptions::default();
+    websocket.configured.same_origin = true;
+    websocket.configured.headers = [("X-Test".to_owned(), "a b".to_owned())].into();
     let (_server, address) = start(websocket, Users::default()).await;
     let (_, answer) = Peer::ask(address, "Origin: http://evil.example\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 403 Forbidden\r\n"), "{answer}");
@@ -323,13 +312,8 @@ async fn requests_that_are_not_granted() {
 
 #[tokio::test]
 async fn cookies_say_what_connect_does_not() {
-    let websocket = WebSocketOptions {
-        cookies: Cookies {
-            user: Some("who".to_owned()),
-            ..Cookies::default()
-        },
-        ..WebSocketOptions::default()
-    };
+    let mut websocket = WebSocketOptions::default();
+    websocket.configured.user_cookie = Some("who".to_owned());
     let users = Users {
         users: vec![("web", "A", PermissionRules::default())],
     };
@@ -352,12 +336,10 @@ async fn cookies_say_what_connect_does_not() {
 
 #[tokio::test]
 async fn half_a_request_does_not_stay() {
-    let websocket = WebSocketOptions::default();
+    let mut websocket = WebSocketOptions::default();
+    websocket.configured.handshake_timeout = Some(Duration::from_millis(50));
     let mut options = options("NWS");
-    options.websocket = Some(WebSocketOptions {
-        handshake_timeout: Duration::from_millis(50),
-        ..websocket
-    });
+    options.websocket = Some(websocket);
     let server = Server::with(options, Users::default()).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -370,10 +352,8 @@ async fn half_a_request_does_not_stay() {
 
 #[tokio::test]
 async fn who_does_not_log_in_has_a_time_of_its_own() {
-    let websocket = WebSocketOptions {
-        auth_timeout: Some(Duration::from_millis(50)),
-        ..WebSocketOptions::default()
-    };
+    let mut websocket = WebSocketOptions::default();
+    websocket.configured.authorization.timeout = Some(Duration::from_millis(50));
     let users = Users {
         users: vec![("a", "A", PermissionRules::default())],
     };
@@ -392,7 +372,7 @@ async fn plain_http_on_a_tls_port_gets_status_400() {
         config: crate::tls::configs().0,
         verify: false,
         timeout: DEADLINE,
-        handshake_first: hub::HandshakeFirst::Yes,
+        handshake_first: hub::HandshakeFirst::Always,
         allow_non_tls: false,
         connection_rate_limit: None,
     };

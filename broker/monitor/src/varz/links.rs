@@ -88,9 +88,9 @@ pub(super) fn leaf(sources: &Sources) -> LeafVarz {
         let tls = listener.tls.as_ref();
         let tls_timeout = tls.map_or(DEFAULT_TLS_TIMEOUT, |tls| tls.timeout);
         ListenerVarz {
-            host: listener.host.clone(),
+            host: options.configured.host().to_owned(),
             port: sources.hub.leaves.port(),
-            auth_timeout: listener.auth_timeout.as_secs_f64(),
+            auth_timeout: options.configured.authentication_timeout().as_secs_f64(),
             tls_timeout: tls_timeout.as_secs_f64(),
             tls_required: tls.is_some(),
             tls_verify: tls.is_some_and(|tls| tls.verify),
@@ -101,7 +101,11 @@ pub(super) fn leaf(sources: &Sources) -> LeafVarz {
         listener,
         remotes: options.remotes.iter().map(leaf_remote).collect(),
         tls_ocsp_peer_verify: facts.leaf_ocsp_peer_verify,
-        write_deadline: options.timeouts.write_deadline.map_or(0, text::nanos),
+        write_deadline: options
+            .configured
+            .timeouts
+            .write_deadline
+            .map_or(0, text::nanos),
         write_timeout: facts.leaf_write_timeout,
     }
 }
@@ -134,17 +138,21 @@ pub(super) fn gateway(sources: &Sources) -> GatewayVarz {
         listener: Some(ListenerVarz {
             host: options.host.clone(),
             port: sources.hub.gateways.port(),
-            auth_timeout: options.auth_timeout.as_secs_f64(),
+            auth_timeout: options.configured.authentication_timeout().as_secs_f64(),
             tls_timeout: tls_timeout.as_secs_f64(),
             tls_required: tls.is_some(),
             tls_verify: tls.is_some(),
             tls_cert_not_after: facts.certificate_ends.gateway.map(text::timestamp),
         }),
-        advertise: options.advertise.clone(),
-        connect_retries: u64::from(options.connect_retries),
+        advertise: options.configured.advertise.clone(),
+        connect_retries: u64::from(options.configured.connect_retries),
         gateways: options.remotes.iter().map(remote).collect(),
-        reject_unknown: options.reject_unknown,
-        write_deadline: options.timeouts.write_deadline.map_or(0, text::nanos),
+        reject_unknown: options.configured.reject_unknown,
+        write_deadline: options
+            .configured
+            .timeouts
+            .write_deadline
+            .map_or(0, text::nanos),
         write_timeout: facts.gateway_write_timeout,
     }
 }

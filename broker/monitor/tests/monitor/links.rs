@@ -56,10 +56,9 @@ async fn assert_no_password(server: &Server) {
 async fn leaf_hub() -> (Server, u16) {
     let (listener, port) = listener().await;
     let mut options = named("NHUB", "hub");
-    options.leafnodes.listener = Some(LeafListener {
-        port,
-        ..LeafListener::default()
-    });
+    options.leafnodes.listener = Some(LeafListener::default());
+    options.leafnodes.configured.port = Some(settings::options::Port::Fixed(port));
+    options.leafnodes.configured.compression = hub::Compression::Off;
     let server = Server::start_with(options).await;
     let hub = server.hub.clone();
     tokio::spawn(async move { hub.leaves.serve(listener).await });

@@ -16,7 +16,6 @@ use pki::tls;
 use settings::options::{self, HandshakeFirst, Leafnodes, RemoteCredentials, Tls, scheme_of};
 
 use crate::server_url::ServerUrl;
-use crate::transport;
 
 /// The port of remotes whose URL names none, also over WebSocket.
 const DEFAULT_PORT: u16 = 7422;
@@ -92,7 +91,7 @@ fn terms(
         deny_exports: remote.deny_exports.clone(),
         isolate: remote.isolate,
         request_isolation: remote.request_isolation,
-        compression: transport::compression(&remote.compression),
+        compression: remote.compression.clone(),
         websocket_compression: remote.websocket_compression,
         websocket_no_masking: remote.websocket_no_masking,
         requires_tls: tls.is_some() || remote.urls.iter().any(asks_for_tls),

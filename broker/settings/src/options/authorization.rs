@@ -130,3 +130,10 @@ pub struct ListenerAuthorization {
     pub token: Option<String>,
     pub timeout: Option<Duration>,
 }
+
+impl ListenerAuthorization {
+    /// Time for CONNECT, if it overrides that of other clients. Zero means unset.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.timeout.filter(|limit| !limit.is_zero())
+    }
+}

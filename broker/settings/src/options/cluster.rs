@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Permissions, Port, Tls, WriteTimeout};
+use super::{Compression, Permissions, Port, Tls, WriteTimeout};
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Cluster {
@@ -49,25 +49,5 @@ pub enum RoutePool {
 impl Default for RoutePool {
     fn default() -> Self {
         RoutePool::Connections(3)
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Compression {
-    /// Do what the other side wants.
-    #[default]
-    Accept,
-    Off,
-    S2Fast,
-    S2Better,
-    S2Best,
-    /// Choose by round trip time: uncompressed, fast, better, best above each threshold.
-    S2Auto(Vec<Duration>),
-}
-
-impl Compression {
-    /// `s2_auto` with the default thresholds.
-    pub fn auto() -> Self {
-        Compression::S2Auto([10, 50, 100].map(Duration::from_millis).to_vec())
     }
 }

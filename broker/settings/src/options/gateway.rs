@@ -16,9 +16,11 @@ pub struct Gateway {
     /// `authorization` has permissions, which do not apply to gateways.
     pub has_permissions: bool,
     pub tls: Option<Tls>,
+    /// `host:port` advertised to other clusters in place of the listen address.
     pub advertise: Option<String>,
     /// Further attempts to reach a cluster that was only discovered.
     pub connect_retries: u32,
+    /// The pause between attempts doubles up to 30 s.
     pub connect_backoff: bool,
     /// Only the clusters in `remotes` are connected.
     pub reject_unknown: bool,

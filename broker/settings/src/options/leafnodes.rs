@@ -18,6 +18,7 @@ pub struct Leafnodes {
     /// A client user may connect a leafnode only if its connection types say so.
     pub require_connection_type: bool,
     pub tls: Option<Tls>,
+    /// `host:port` advertised to leafnodes in place of the listen address.
     pub advertise: Option<String>,
     pub no_advertise: bool,
     /// Older leafnodes are refused.
@@ -27,7 +28,7 @@ pub struct Leafnodes {
     pub isolate: bool,
     pub timeouts: LinkTimeouts,
     pub remotes: Vec<LeafRemote>,
-    /// The pause between attempts to reach a remote.
+    /// The pause between attempts to reach a remote. It varies by half at random.
     pub reconnect: Duration,
     /// For remotes without their own.
     pub dial_timeout: Duration,
@@ -55,6 +56,11 @@ impl Default for Leafnodes {
 }
 
 impl Leafnodes {
+    /// The host that the listener binds to.
+    pub fn host(&self) -> &str {
+        self.host.as_deref().unwrap_or(super::ALL_INTERFACES)
+    }
+
     pub fn enabled_remotes(&self) -> impl Iterator<Item = &LeafRemote> {
         self.remotes.iter().filter(|remote| !remote.disabled)
     }

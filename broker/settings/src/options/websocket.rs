@@ -8,26 +8,30 @@ use super::{ListenerAuthorization, Port, Tls};
 /// The listener for WebSocket clients.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct WebSocket {
-    /// Where to listen; the client host if absent.
     pub host: Option<String>,
     /// No listener without one.
     pub port: Option<Port>,
+    /// `host:port` advertised to WebSocket clients in place of the listen addresses.
     pub advertise: Option<String>,
     /// Serve without TLS, for example behind a proxy that has it.
     pub no_tls: bool,
     pub tls: Option<Tls>,
     pub same_origin: bool,
     pub allowed_origins: Vec<String>,
+    /// Time from the accepted connection to the end of the request.
     pub handshake_timeout: Option<Duration>,
+    /// Enables permessage-deflate for clients that offer it.
     pub compression: bool,
     pub authorization: ListenerAuthorization,
     pub no_auth_user: Option<String>,
+    /// Names of the cookies that supply credentials missing from CONNECT.
     pub jwt_cookie: Option<String>,
     pub user_cookie: Option<String>,
     pub pass_cookie: Option<String>,
     pub token_cookie: Option<String>,
     /// Header lines of every answer.
     pub headers: BTreeMap<String, String>,
+    /// Overrides the ping interval of other clients.
     pub ping_interval: Option<Duration>,
 }
 
@@ -43,6 +47,11 @@ const RESERVED_HEADERS: [&str; 6] = [
 const RESERVED_PREFIX: &str = "sec-websocket-";
 
 impl WebSocket {
+    /// The host that the listener binds to.
+    pub fn host(&self) -> &str {
+        self.host.as_deref().unwrap_or(super::ALL_INTERFACES)
+    }
+
     /// The first header line that an answer cannot have.
     pub(super) fn impossible_header(&self) -> Option<&str> {
         let mut names = self.headers.iter().filter(|(name, value)| {

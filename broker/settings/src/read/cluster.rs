@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use wire::route::compression::Level;
+
 use super::tls::Side;
 use super::{Reader, duration, is_url, set};
 use crate::options::{Cluster, ClusterAuthorization, Compression, Permissions, RoutePool};
@@ -24,7 +26,7 @@ pub enum Linked {
 impl Linked {
     fn when_on(self, auto: Compression) -> Compression {
         match self {
-            Linked::Routes => Compression::S2Fast,
+            Linked::Routes => Compression::Always(Level::Fast),
             Linked::Leafnodes => auto,
         }
     }
@@ -241,16 +243,16 @@ impl Reader<'_> {
         let mode = self.string(mode_entry)?;
         let auto = match thresholds.is_empty() {
             true => Compression::auto(),
-            false => Compression::S2Auto(thresholds),
+            false => Compression::Auto(thresholds),
         };
         let compression = match mode.to_ascii_lowercase().as_str() {
             "" if linked == Linked::Leafnodes => auto,
             "" | "accept" => Compression::Accept,
             "off" | "disabled" | "false" | "not supported" | "not_supported" => Compression::Off,
             "on" | "enabled" | "true" => linked.when_on(auto),
-            "fast" | "s2_fast" => Compression::S2Fast,
-            "better" | "s2_better" => Compression::S2Better,
-            "best" | "s2_best" => Compression::S2Best,
+            "fast" | "s2_fast" => Compression::Always(Level::Fast),
+            "better" | "s2_better" => Compression::Always(Level::Better),
+            "best" | "s2_best" => Compression::Always(Level::Best),
             "auto" | "s2_auto" => auto,
             _ => {
                 let reason = format!("unsupported compression mode {mode:?}");

@@ -2,6 +2,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use wire::route::compression::Level;
+
 use crate::options::*;
 use crate::{Problems, Source};
 
@@ -331,7 +333,7 @@ fn clusters_are_read() {
     assert_eq!(cluster.port, Some(Port::Fixed(6222)));
     assert_eq!(cluster.routes, ["nats://a:1", "nats://b:2"]);
     assert_eq!(cluster.pool, RoutePool::Disabled);
-    assert_eq!(cluster.compression, Compression::S2Fast);
+    assert_eq!(cluster.compression, Compression::Always(Level::Fast));
     assert_eq!(cluster.write_timeout, WriteTimeout::Close);
     let permissions = cluster.authorization.permissions.unwrap();
     assert_eq!(permissions.publish.allow, Some(vec!["a.>".to_owned()]));
@@ -343,7 +345,7 @@ fn clusters_are_read() {
     };
     let compression = ok(&auto("1ms, '0s', 5ms, '0s'")).cluster.compression;
     let ms = Duration::from_millis;
-    assert_eq!(compression, Compression::S2Auto(vec![ms(1), ms(0), ms(5)]));
+    assert_eq!(compression, Compression::Auto(vec![ms(1), ms(0), ms(5)]));
     check_errors(&auto("5ms, 1ms"), &["ascending order"]);
     check_errors(&auto("1ms, 2ms, 3ms, 4ms, 5ms"), &["no more than 4"]);
     check_errors(

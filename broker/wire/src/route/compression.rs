@@ -63,6 +63,11 @@ const ACCEPT: &str = "accept";
 const AUTO: &str = "s2_auto";
 
 impl Mode {
+    /// `s2_auto` with the default thresholds.
+    pub fn auto() -> Mode {
+        Mode::Auto([10, 50, 100].map(Duration::from_millis).to_vec())
+    }
+
     /// As `INFO` has it.
     pub fn name(&self) -> &'static str {
         match self {

@@ -1,5 +1,7 @@
 //! `leafnodes`, `gateway` and `default_js_domain`.
 
+use wire::route::compression::Level;
+
 use super::*;
 
 const ACCOUNT_KEY: &str = "ACQURQYUH7VFPEAQIX2TIPEZXL6DVAAB44IDJK4H5WNLEKC5IQBJS64B";
@@ -20,7 +22,7 @@ fn compression_that_is_on_adapts_for_leafnodes_and_is_fast_for_routes() {
     }
     assert_eq!(remote("compression: false").compression, Compression::Off);
     let cluster = ok("cluster { compression: true }").cluster;
-    assert_eq!(cluster.compression, Compression::S2Fast);
+    assert_eq!(cluster.compression, Compression::Always(Level::Fast));
 }
 
 #[test]
