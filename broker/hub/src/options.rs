@@ -18,10 +18,11 @@ use futures::future::BoxFuture;
 use identity::Permissions;
 use serde::{Deserialize, Serialize};
 pub use settings::options::{Compression, HandshakeFirst, LinkTimeouts, WriteTimeout};
+use smart_default::SmartDefault;
 use tokio::net::lookup_host;
 
 /// Everything a hub needs to know before its first connection.
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct Options {
     pub server: ServerMetadata,
     pub advertised: Advertised,
@@ -39,6 +40,7 @@ pub struct Options {
     /// `None` = not part of a super-cluster. Its remotes are dialled once [`crate::Gateways::serve`] is called.
     pub gateway: Option<GatewayOptions>,
     /// The account whose users can monitor the servers, `$SYS` unless configured.
+    #[default("$SYS")]
     pub system_account: String,
     /// Disables the publishers' caches of recent subscription matches.
     pub no_match_cache: bool,
@@ -46,27 +48,8 @@ pub struct Options {
     pub memory: Arc<budget::Pool>,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            server: ServerMetadata::default(),
-            advertised: Advertised::default(),
-            limits: Limits::default(),
-            tls: None,
-            cluster: None,
-            websocket: None,
-            mqtt: None,
-            leafnodes: LeafOptions::default(),
-            gateway: None,
-            system_account: "$SYS".to_owned(),
-            no_match_cache: false,
-            memory: Default::default(),
-        }
-    }
-}
-
 /// The part of an INFO line that is the same for every connection.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, SmartDefault)]
 pub struct ServerMetadata {
     /// Public nkey of the server (`N…`), new at each start.
     pub server_id: String,
@@ -75,16 +58,20 @@ pub struct ServerMetadata {
     /// As configured. A server can have one without a cluster port.
     pub cluster_name: String,
     /// The nats-server version whose behaviour is matched.
+    #[default("2.15.3")]
     pub version: String,
     pub git_commit: Option<String>,
     /// The Go version that nats-server reports. Some clients parse it.
+    #[default("go1.26.8")]
     pub go: String,
     /// The host sent to clients, as configured.
+    #[default("0.0.0.0")]
     pub host: String,
     /// Client port; if it is 0, [`crate::Clients::serve`] uses the listener's.
     pub port: u16,
     /// Public curve key (`X…`) for encrypted requests to this server.
     pub xkey: Option<String>,
+    #[default(5)]
     pub api_level: u32,
 }
 
@@ -105,33 +92,20 @@ pub struct Advertised {
     pub no_advertise: bool,
 }
 
-impl Default for ServerMetadata {
-    fn default() -> ServerMetadata {
-        ServerMetadata {
-            server_id: String::new(),
-            server_name: String::new(),
-            cluster_name: String::new(),
-            version: "2.15.3".to_owned(),
-            git_commit: None,
-            go: "go1.26.8".to_owned(),
-            host: "0.0.0.0".to_owned(),
-            port: 0,
-            xkey: None,
-            api_level: 5,
-        }
-    }
-}
-
 /// Limits of client connections. All of them may be changed while the hub runs
 /// (`Hub::set_limits`); a connection sees the new ones at its next operation.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, SmartDefault)]
 pub struct Limits {
+    #[default(65_536)]
     pub max_connections: usize,
     /// Largest header plus payload of one message, bytes.
+    #[default(1024 * 1024)]
     pub max_payload: usize,
     /// Pending bytes for one connection before it is closed as a slow consumer.
+    #[default(64 * 1024 * 1024)]
     pub max_pending: usize,
     /// Longest protocol line, bytes.
+    #[default(4096)]
     pub max_control_line: usize,
     /// The same for a client's `CONNECT`, if it differs.
     pub max_connect_line: Option<usize>,
@@ -139,14 +113,19 @@ pub struct Limits {
     pub max_subscriptions: usize,
     /// Tokens in a subscription's subject; 0 = no limit.
     pub max_sub_tokens: usize,
+    #[default(Duration::from_secs(120))]
     pub ping_interval: Duration,
     /// Unanswered pings before `Stale Connection`.
+    #[default(2)]
     pub ping_max: u32,
+    #[default(Duration::from_secs(10))]
     pub write_deadline: Duration,
     pub write_timeout: WriteTimeout,
     /// Time for CONNECT when authentication is required.
+    #[default(Duration::from_secs(2))]
     pub auth_timeout: Duration,
     /// Closed connections remembered for monitoring.
+    #[default(10_000)]
     pub max_closed_clients: usize,
     /// Drop messages for a slow consumer at once instead of stalling the publisher first.
     pub no_fast_producer_stall: bool,
@@ -155,34 +134,11 @@ pub struct Limits {
     /// Clients may not use headers at all.
     pub no_header_support: bool,
     /// Whole length of lame duck mode, grace included.
+    #[default(Duration::from_secs(120))]
     pub lame_duck_duration: Duration,
     /// Time between the announcement of lame duck mode and the first closed client.
+    #[default(Duration::from_secs(10))]
     pub lame_duck_grace: Duration,
-}
-
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            max_connections: 65_536,
-            max_payload: 1024 * 1024,
-            max_pending: 64 * 1024 * 1024,
-            max_control_line: 4096,
-            max_connect_line: None,
-            max_subscriptions: 0,
-            max_sub_tokens: 0,
-            ping_interval: Duration::from_secs(120),
-            ping_max: 2,
-            write_deadline: Duration::from_secs(10),
-            write_timeout: WriteTimeout::default(),
-            auth_timeout: Duration::from_secs(2),
-            max_closed_clients: 10_000,
-            no_fast_producer_stall: false,
-            proxy_protocol: false,
-            no_header_support: false,
-            lame_duck_duration: Duration::from_secs(120),
-            lame_duck_grace: Duration::from_secs(10),
-        }
-    }
 }
 
 /// TLS on the client port.
@@ -232,12 +188,14 @@ fn system_lookup(address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>
 }
 
 /// How this server finds and trusts its peers.
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct ClusterOptions {
     /// Peers with another cluster name are refused.
+    #[default("weir")]
     pub name: String,
     /// No name is configured: the server adopts that of the first peer that has one.
     pub is_name_dynamic: bool,
+    #[default("0.0.0.0")]
     pub host: String,
     /// Cluster port; if it is 0, [`crate::Routes::serve`] uses the listener's.
     pub port: u16,
@@ -249,63 +207,41 @@ pub struct ClusterOptions {
     pub tls: Option<RouteTls>,
     /// Authorizes inbound servers by their certificate chain, leaf first, in place of user and password.
     pub admits: Option<Admission>,
+    #[default(Arc::new(system_lookup))]
     pub lookup: Lookup,
     /// Initial and maximum backoff between attempts to reach a peer.
+    #[default(Duration::from_millis(50))]
     pub retry_min: Duration,
+    #[default(Duration::from_secs(30))]
     pub retry_max: Duration,
     /// Consecutive failed attempts after which a discovered peer is abandoned.
+    #[default(20)]
     pub attempts_max: u32,
     /// The first failed attempt is logged, and then every nth: before the first route to the peer, and after it.
+    #[default(3600)]
     pub connect_error_reports: u64,
+    #[default(1)]
     pub reconnect_error_reports: u64,
     /// With neither this nor `ping_max`, a dead path is detected within seconds.
     pub ping_interval: Option<Duration>,
     /// Unanswered pings before a route is closed; `None` = as many as for clients.
     pub ping_max: Option<u32>,
     /// Pending bytes for a peer before the route is closed.
+    #[default(256 * 1024 * 1024)]
     pub max_pending: usize,
     /// `None` = the same as for clients.
     pub write_deadline: Option<Duration>,
     pub write_timeout: WriteTimeout,
+    #[default(Duration::from_secs(5))]
     pub auth_timeout: Duration,
     /// Connections to each peer that accounts are spread over; 0 = one connection for everything.
+    #[default(3)]
     pub pool_size: u32,
     /// Accounts with a connection of their own, if there is a pool. The system account always has one.
     pub accounts: Vec<String>,
     pub compression: Compression,
     /// `publish` filters the local interest that is sent to peers, and `subscribe` the peers' interest that is served.
     pub permissions: Permissions,
-}
-
-impl Default for ClusterOptions {
-    fn default() -> ClusterOptions {
-        ClusterOptions {
-            name: "weir".to_owned(),
-            is_name_dynamic: false,
-            host: "0.0.0.0".to_owned(),
-            port: 0,
-            advertise: None,
-            user: None,
-            tls: None,
-            admits: None,
-            lookup: Arc::new(system_lookup),
-            retry_min: Duration::from_millis(50),
-            retry_max: Duration::from_secs(30),
-            attempts_max: 20,
-            connect_error_reports: 3600,
-            reconnect_error_reports: 1,
-            ping_interval: None,
-            ping_max: None,
-            max_pending: 256 * 1024 * 1024,
-            write_deadline: None,
-            write_timeout: WriteTimeout::default(),
-            auth_timeout: Duration::from_secs(5),
-            pool_size: 3,
-            accounts: Vec::new(),
-            compression: Compression::default(),
-            permissions: Permissions::default(),
-        }
-    }
 }
 
 /// Both directions of TLS between servers.

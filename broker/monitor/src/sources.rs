@@ -14,6 +14,7 @@ use hub::Hub;
 use parking_lot::{Mutex, RwLock};
 use primitives::json::is_empty;
 use serde::Serialize;
+use smart_default::SmartDefault;
 
 use crate::{KnownServers, process::CpuMeter, trust::TrustStats};
 
@@ -60,24 +61,28 @@ type Trust = Box<dyn Fn() -> TrustStats + Send + Sync>;
 type QueueLength = Box<dyn Fn() -> usize + Send + Sync>;
 
 /// The configuration values that monitoring reports. The server's identity, ports and client limits come from the hub.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, SmartDefault)]
 pub struct ServerFacts {
     pub feature_flags: crate::FeatureFlags,
     /// Version of this program, for `weir_build_info`.
+    #[default(env!("CARGO_PKG_VERSION").to_owned())]
     pub product_version: String,
     pub auth_required: bool,
     pub tls_required: bool,
     pub tls_verify: bool,
     /// Whether client certificates are checked with OCSP.
     pub tls_ocsp_peer_verify: bool,
+    #[default(Duration::from_secs(2))]
     pub tls_timeout: Duration,
     pub certificate_ends: CertificateEnds,
+    #[default("0.0.0.0")]
     pub http_host: String,
     /// 0 = not served.
     pub http_port: u16,
     pub https_port: u16,
     /// Put before every path, such as `/nats`; empty for none.
     pub http_base_path: String,
+    #[default(SystemTime::now())]
     pub config_load_time: SystemTime,
     /// `sha256:…` of the configuration file's contents, empty without a file.
     pub config_digest: String,
@@ -127,41 +132,6 @@ impl CertificateEnds {
         ];
         all.into_iter()
             .filter_map(|(listener, end)| Some((listener, end?)))
-    }
-}
-
-impl Default for ServerFacts {
-    fn default() -> ServerFacts {
-        ServerFacts {
-            feature_flags: crate::FeatureFlags::default(),
-            product_version: env!("CARGO_PKG_VERSION").to_owned(),
-            auth_required: false,
-            tls_required: false,
-            tls_verify: false,
-            tls_ocsp_peer_verify: false,
-            tls_timeout: Duration::from_secs(2),
-            certificate_ends: CertificateEnds::default(),
-            http_host: "0.0.0.0".to_owned(),
-            http_port: 0,
-            https_port: 0,
-            http_base_path: String::new(),
-            config_load_time: SystemTime::now(),
-            config_digest: String::new(),
-            trusted_proxies: Vec::new(),
-            tags: Vec::new(),
-            websocket: serde_json::Map::new(),
-            mqtt: serde_json::Map::new(),
-            metadata: BTreeMap::new(),
-            trusted_operators_jwt: Vec::new(),
-            trusted_operators_claim: Vec::new(),
-            cluster_urls: Vec::new(),
-            write_timeout: "",
-            cluster_write_timeout: "",
-            leaf_write_timeout: "",
-            gateway_write_timeout: "",
-            leaf_ocsp_peer_verify: false,
-            jetstream: None,
-        }
     }
 }
 

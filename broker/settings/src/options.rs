@@ -21,6 +21,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 use crate::{Position, Problem};
 
 pub use accounts::{
@@ -73,14 +75,16 @@ impl Port {
 }
 
 /// Everything a server can be told by its flags and its configuration file.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct Options {
     /// The file these options were read from.
     pub config_file: Option<PathBuf>,
     /// Equal for files that say the same; see [`Map::digest`](crate::Map::digest). Empty without a
     /// file.
     pub config_digest: String,
+    #[default("0.0.0.0".into())]
     pub host: String,
+    #[default(Port::Fixed(DEFAULT_PORT))]
     pub port: Port,
     pub client_advertise: Option<String>,
     pub server_name: Option<String>,
@@ -126,7 +130,9 @@ pub struct Options {
     pub websocket: WebSocket,
     pub mqtt: Mqtt,
 
+    #[default(3600)]
     pub connect_error_reports: u64,
+    #[default(1)]
     pub reconnect_error_reports: u64,
     pub no_fast_producer_stall: bool,
     pub disable_sublist_cache: bool,
@@ -141,66 +147,6 @@ pub struct Options {
     /// Blocks that are understood but that this server does not serve.
     pub unserved: Vec<Unserved>,
     pub warnings: Vec<Problem>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            config_file: None,
-            config_digest: String::new(),
-            host: "0.0.0.0".into(),
-            port: Port::Fixed(DEFAULT_PORT),
-            client_advertise: None,
-            server_name: None,
-            server_tags: Vec::new(),
-            server_metadata: BTreeMap::new(),
-            monitoring: Monitoring::default(),
-            limits: Limits::default(),
-            logging: Logging::default(),
-            pid_file: None,
-            ports_file_dir: None,
-            profile_port: None,
-            profile_block_rate: 0,
-            mappings: Vec::new(),
-            accounts: Vec::new(),
-            authorization: Authorization::default(),
-            no_auth_user: None,
-            default_sentinel: None,
-            logins: Vec::new(),
-            token_issuers: Vec::new(),
-            system_account: None,
-            no_system_account: false,
-            operators: Vec::new(),
-            trusted_keys: Vec::new(),
-            resolver: None,
-            resolver_tls: None,
-            resolver_preload: BTreeMap::new(),
-            resolver_pinned_accounts: Vec::new(),
-            tls: None,
-            allow_non_tls: false,
-            ocsp: Ocsp::default(),
-            ocsp_cache: OcspCache::default(),
-            jetstream: JetStream::default(),
-            default_jetstream_domain: BTreeMap::new(),
-            cluster: Cluster::default(),
-            leafnodes: Leafnodes::default(),
-            gateway: Gateway::default(),
-            websocket: WebSocket::default(),
-            mqtt: Mqtt::default(),
-            connect_error_reports: 3600,
-            reconnect_error_reports: 1,
-            no_fast_producer_stall: false,
-            disable_sublist_cache: false,
-            no_header_support: false,
-            proxy_protocol: false,
-            trusted_proxies: Vec::new(),
-            feature_flags: BTreeMap::new(),
-            max_connect_line_bytes: None,
-            allowed_algorithms: Vec::new(),
-            unserved: Vec::new(),
-            warnings: Vec::new(),
-        }
-    }
 }
 
 impl Options {

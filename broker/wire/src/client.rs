@@ -1,5 +1,7 @@
 //! What a client sends.
 
+use smart_default::SmartDefault;
+
 use crate::field::splits_into_fields;
 use crate::lexer::{self, Args, Gap, Step, Word};
 use crate::{Error, Field};
@@ -11,24 +13,17 @@ pub const MAX_PAYLOAD_DEFAULT: usize = 1024 * 1024;
 
 /// What a client may send. Changes during a connection: `headers` is known after `CONNECT`, the
 /// payload limit after authentication.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, SmartDefault)]
 pub struct Limits {
     /// Longest argument part of a control line, in bytes.
+    #[default(MAX_CONTROL_LINE_DEFAULT)]
     pub max_control_line: usize,
     /// Largest sum of headers and payload, in bytes; `None` is unlimited.
+    #[default(Some(MAX_PAYLOAD_DEFAULT))]
     pub max_payload: Option<usize>,
     /// Whether headers were negotiated; without them `HPUB` ends the connection.
+    #[default(true)]
     pub headers: bool,
-}
-
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            max_control_line: MAX_CONTROL_LINE_DEFAULT,
-            max_payload: Some(MAX_PAYLOAD_DEFAULT),
-            headers: true,
-        }
-    }
 }
 
 /// The outcome of [`parse`].

@@ -2,23 +2,27 @@
 
 use primitives::json::is_empty;
 use serde::{Deserialize, Serialize};
+use smart_default::SmartDefault;
 
 use crate::json::parse_lenient;
 
 /// The body of `CONNECT`, of clients, routes and leaf nodes. Keys that are absent keep the values of
 /// [`ConnectOptions::default`].
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, SmartDefault)]
 #[serde(default)]
 pub struct ConnectOptions {
     /// Whether every accepted operation is answered with `+OK`. True when absent.
     #[serde_with(skip_apply)]
+    #[default(true)]
     pub verbose: bool,
     /// Whether published subjects are validated. True when absent.
     #[serde_with(skip_apply)]
+    #[default(true)]
     pub pedantic: bool,
     /// Whether the client receives what it publishes. True when absent.
     #[serde_with(skip_apply)]
+    #[default(true)]
     pub echo: bool,
     #[serde_with(skip_apply)]
     pub tls_required: bool,
@@ -78,50 +82,6 @@ pub struct SubjectPermission {
     pub allow: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deny: Vec<String>,
-}
-
-impl Default for ConnectOptions {
-    fn default() -> ConnectOptions {
-        ConnectOptions {
-            verbose: true,
-            pedantic: true,
-            echo: true,
-            tls_required: false,
-            nkey: String::new(),
-            jwt: String::new(),
-            sig: String::new(),
-            auth_token: String::new(),
-            user: String::new(),
-            pass: String::new(),
-            name: String::new(),
-            lang: String::new(),
-            version: String::new(),
-            protocol: 0,
-            account: String::new(),
-            new_account: false,
-            headers: false,
-            no_responders: false,
-            proxy_sig: String::new(),
-            import: None,
-            export: None,
-            server_id: String::new(),
-            cluster: String::new(),
-            cluster_dynamic: false,
-            lnoc: false,
-            lnocu: false,
-            ln: false,
-            gateway: String::new(),
-            remote_account: String::new(),
-            domain: String::new(),
-            is_hub: false,
-            jetstream: false,
-            deny_pub: Vec::new(),
-            isolate: false,
-            compress_mode: String::new(),
-            weir_link: 0,
-            weir_sends_api: false,
-        }
-    }
 }
 
 impl ConnectOptions {

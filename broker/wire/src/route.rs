@@ -11,6 +11,8 @@ pub mod compression;
 pub mod encode;
 pub mod s2;
 
+use smart_default::SmartDefault;
+
 use crate::field::splits_into_fields;
 use crate::lexer::{self, Args, Gap, Step, Word};
 use crate::{Error, Field};
@@ -24,27 +26,19 @@ const CONTROL_LINE_MAX: usize = crate::client::MAX_CONTROL_LINE_DEFAULT * CONTRO
 pub const FIELDS_BYTES_MAX: usize = CONTROL_LINE_MAX - 64;
 
 /// What the other server may send.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, SmartDefault)]
 pub struct Limits {
     /// Longest argument part of a control line in bytes: the server option times
     /// [`CONTROL_LINE_FACTOR`].
+    #[default(CONTROL_LINE_MAX)]
     pub max_control_line: usize,
     /// Largest headers plus payload in bytes.
+    // Sizes have at most nine digits, so this refuses none: the limit that counts is the
+    // publishing client's, whose server already applied it.
+    #[default(999_999_999)]
     pub max_payload: usize,
     /// Whether this route carries one account only, which is then absent from the lines.
     pub dedicated: bool,
-}
-
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            max_control_line: CONTROL_LINE_MAX,
-            // Sizes have at most nine digits, so this refuses none: the limit that counts is the
-            // publishing client's, whose server already applied it.
-            max_payload: 999_999_999,
-            dedicated: false,
-        }
-    }
 }
 
 /// The outcome of [`parse`].

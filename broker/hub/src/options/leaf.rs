@@ -3,11 +3,12 @@
 use std::{io, sync::Arc, time::Duration};
 
 use settings::options::Leafnodes;
+use smart_default::SmartDefault;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::{Admission, Compression, TlsOptions};
 
-#[derive(Clone)]
+#[derive(Clone, SmartDefault)]
 pub struct LeafOptions {
     pub configured: Leafnodes,
     /// Without it, leafnodes are not accepted over WebSocket either.
@@ -22,24 +23,10 @@ pub struct LeafOptions {
     /// Links extend JetStream even if this server has neither JetStream nor a domain.
     pub will_extend: bool,
     /// The first failed attempt is logged, and then every nth: before the first link, and after it.
+    #[default(3600)]
     pub connect_error_reports: u64,
+    #[default(1)]
     pub reconnect_error_reports: u64,
-}
-
-impl Default for LeafOptions {
-    fn default() -> LeafOptions {
-        LeafOptions {
-            listener: None,
-            remotes: Vec::new(),
-            configured: Leafnodes::default(),
-            open_jetstream_accounts: Vec::new(),
-            hub_jetstream_accounts: Vec::new(),
-            never_extends: false,
-            will_extend: false,
-            connect_error_reports: 3600,
-            reconnect_error_reports: 1,
-        }
-    }
 }
 
 #[derive(Clone, Default)]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Authorization {
     /// The configuration has an `authorization` block, even an empty one.
@@ -75,21 +77,14 @@ pub struct SubjectPermission {
     pub deny: Vec<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault)]
 pub struct ResponsePermission {
     /// Answers to each request; no limit if absent.
+    #[default(Some(1))]
     pub max_messages: Option<u64>,
     /// How long after the request; no limit if absent.
+    #[default(Some(Duration::from_secs(120)))]
     pub expires: Option<Duration>,
-}
-
-impl Default for ResponsePermission {
-    fn default() -> Self {
-        Self {
-            max_messages: Some(1),
-            expires: Some(Duration::from_secs(120)),
-        }
-    }
 }
 
 /// A login without a JWT that stands for a user in an account's JWT.

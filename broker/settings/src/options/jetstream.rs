@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-#[derive(Debug, Clone, PartialEq)]
+use smart_default::SmartDefault;
+
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct JetStream {
     pub enabled: bool,
     /// Refuse requests with unknown fields.
+    #[default(true)]
     pub strict: bool,
     /// A `jetstream` folder under it holds the data. A temporary folder if absent.
     pub store_dir: Option<PathBuf>,
@@ -36,17 +39,22 @@ pub struct JetStream {
     /// Longest round trip between servers; stretches leases and failure detection.
     pub max_rtt: Option<Duration>,
     pub limits: JetStreamLimits,
+    #[default(64 * 1024 * 1024)]
     pub max_outstanding_catchup_bytes: u64,
     /// Bytes and messages of a stream that may wait to be stored.
+    #[default(128 * 1024 * 1024)]
     pub max_buffered_bytes: u64,
+    #[default(100_000)]
     pub max_buffered_messages: u64,
     /// API requests that may wait.
+    #[default(10_000)]
     pub request_queue_limit: u64,
     /// API information requests that may wait; the same as `request_queue_limit` if absent.
     pub info_queue_limit: Option<u64>,
     pub meta_compact: Option<u64>,
     pub meta_compact_bytes: Option<u64>,
     pub meta_compact_sync: bool,
+    #[default(4096)]
     pub max_concurrent_io: u32,
 }
 
@@ -57,42 +65,6 @@ impl JetStream {
 
     pub fn never_extends(&self) -> bool {
         self.extension_hint.as_deref() == Some("no_extend")
-    }
-}
-
-impl Default for JetStream {
-    fn default() -> Self {
-        Self {
-            enabled: false,
-            strict: true,
-            store_dir: None,
-            max_memory_bytes: None,
-            max_store_bytes: None,
-            sync_interval: SyncInterval::default(),
-            domain: None,
-            unique_tag: None,
-            encryption_key: None,
-            previous_encryption_key: None,
-            cipher: None,
-            extension_hint: None,
-            archive: None,
-            recovery: Recovery::default(),
-            import: false,
-            import_dry_run: false,
-            import_skip: Vec::new(),
-            max_feature_level: None,
-            max_rtt: None,
-            limits: JetStreamLimits::default(),
-            max_outstanding_catchup_bytes: 64 * 1024 * 1024,
-            max_buffered_bytes: 128 * 1024 * 1024,
-            max_buffered_messages: 100_000,
-            request_queue_limit: 10_000,
-            info_queue_limit: None,
-            meta_compact: None,
-            meta_compact_bytes: None,
-            meta_compact_sync: false,
-            max_concurrent_io: 4096,
-        }
     }
 }
 
@@ -160,28 +132,16 @@ pub struct Archive {
 }
 
 /// Ceilings for assets of this server; no ceiling where a field is absent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault)]
 pub struct JetStreamLimits {
     pub max_ack_pending: Option<u64>,
     pub max_ha_assets: Option<u64>,
     pub max_request_batch: Option<u64>,
     pub duplicate_window: Option<Duration>,
     /// Consumers of a stream that sets no limit itself.
+    #[default(Some(1000))]
     pub default_max_consumers: Option<u64>,
     pub batch: BatchLimits,
-}
-
-impl Default for JetStreamLimits {
-    fn default() -> Self {
-        Self {
-            max_ack_pending: None,
-            max_ha_assets: None,
-            max_request_batch: None,
-            duplicate_window: None,
-            default_max_consumers: Some(1000),
-            batch: BatchLimits::default(),
-        }
-    }
 }
 
 /// Limits of atomic and fast batches, each on their own. What is not set differs between the two.

@@ -3,13 +3,15 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 use super::{Compression, LinkTimeouts, Port, Tls};
 use crate::redact::redacted_url;
 
 /// The account of remotes and users that name none.
 pub(crate) const GLOBAL_ACCOUNT: &str = "$G";
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct Leafnodes {
     pub host: Option<String>,
     /// Leafnodes are not accepted if absent, not over WebSocket either.
@@ -23,36 +25,18 @@ pub struct Leafnodes {
     pub no_advertise: bool,
     /// Older leafnodes are refused.
     pub min_version: Option<String>,
+    #[default(Compression::auto())]
     pub compression: Compression,
     /// No leafnode is told the interest of another.
     pub isolate: bool,
     pub timeouts: LinkTimeouts,
     pub remotes: Vec<LeafRemote>,
     /// The pause between attempts to reach a remote. It varies by half at random.
+    #[default(Duration::from_secs(1))]
     pub reconnect: Duration,
     /// For remotes without their own.
+    #[default(Duration::from_secs(1))]
     pub dial_timeout: Duration,
-}
-
-impl Default for Leafnodes {
-    fn default() -> Self {
-        Self {
-            host: None,
-            port: None,
-            authorization: LeafAuthorization::default(),
-            require_connection_type: false,
-            tls: None,
-            advertise: None,
-            no_advertise: false,
-            min_version: None,
-            compression: Compression::auto(),
-            isolate: false,
-            timeouts: LinkTimeouts::default(),
-            remotes: Vec::new(),
-            reconnect: Duration::from_secs(1),
-            dial_timeout: Duration::from_secs(1),
-        }
-    }
 }
 
 impl Leafnodes {
@@ -94,10 +78,11 @@ pub struct LeafUser {
 }
 
 /// A hub, or the servers of a hub's cluster.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct LeafRemote {
     pub urls: Vec<String>,
     /// The local account that the link is bound to.
+    #[default(GLOBAL_ACCOUNT.to_owned())]
     pub account: String,
     pub credentials: Option<RemoteCredentials>,
     pub tls: Option<Tls>,
@@ -110,40 +95,16 @@ pub struct LeafRemote {
     pub deny_exports: Vec<String>,
     pub isolate: bool,
     pub request_isolation: bool,
+    #[default(Compression::auto())]
     pub compression: Compression,
     pub websocket_compression: bool,
     pub websocket_no_masking: bool,
     /// Give up JetStream leadership once the link has been down for this long.
     pub jetstream_cluster_migrate: Option<Duration>,
+    #[default(Duration::from_secs(1))]
     pub first_info_timeout: Duration,
     pub dial_timeout: Option<Duration>,
     pub disabled: bool,
-}
-
-impl Default for LeafRemote {
-    fn default() -> Self {
-        Self {
-            urls: Vec::new(),
-            account: GLOBAL_ACCOUNT.to_owned(),
-            credentials: None,
-            tls: None,
-            proxy: None,
-            no_randomize: false,
-            ignore_discovered_servers: false,
-            is_hub: false,
-            deny_imports: Vec::new(),
-            deny_exports: Vec::new(),
-            isolate: false,
-            request_isolation: false,
-            compression: Compression::auto(),
-            websocket_compression: false,
-            websocket_no_masking: false,
-            jetstream_cluster_migrate: None,
-            first_info_timeout: Duration::from_secs(1),
-            dial_timeout: None,
-            disabled: false,
-        }
-    }
 }
 
 impl LeafRemote {

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-#[derive(Debug, Clone, PartialEq)]
+use smart_default::SmartDefault;
+
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct Logging {
     pub debug: bool,
     pub trace: bool,
@@ -10,6 +12,7 @@ pub struct Logging {
     pub trace_verbose: bool,
     /// Trace message headers only, not payloads.
     pub trace_headers: bool,
+    #[default(true)]
     pub logtime: bool,
     pub logtime_utc: bool,
     pub file: Option<PathBuf>,
@@ -19,22 +22,4 @@ pub struct Logging {
     pub file_max_count: Option<u64>,
     pub syslog: bool,
     pub remote_syslog: Option<String>,
-}
-
-impl Default for Logging {
-    fn default() -> Self {
-        Self {
-            debug: false,
-            trace: false,
-            trace_verbose: false,
-            trace_headers: false,
-            logtime: true,
-            logtime_utc: false,
-            file: None,
-            file_size_limit_bytes: None,
-            file_max_count: None,
-            syslog: false,
-            remote_syslog: None,
-        }
-    }
 }

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 /// Whether clients are shown that this server's certificates are not revoked.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Ocsp {
@@ -25,22 +27,14 @@ pub enum OcspMode {
 }
 
 /// Where answers about clients' certificates are kept, for `ocsp_peer` of `tls`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault)]
 pub struct OcspCache {
     /// `None` keeps nothing.
+    #[default(Some("_rc_".into()))]
     pub store: Option<PathBuf>,
     /// Keep it in mind that a certificate was revoked, also when the answer is too old.
     pub preserve_revoked: bool,
     /// How often new answers are written to the disk, a second at least.
+    #[default(Duration::from_secs(5 * 60))]
     pub save_interval: Duration,
-}
-
-impl Default for OcspCache {
-    fn default() -> Self {
-        Self {
-            store: Some("_rc_".into()),
-            preserve_revoked: false,
-            save_interval: Duration::from_secs(5 * 60),
-        }
-    }
 }

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use smart_default::SmartDefault;
+
 /// Files are named, not read: whoever opens the listener reads them.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct Tls {
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
@@ -25,40 +27,18 @@ pub struct Tls {
     pub allow_insecure_cipher_suites: bool,
     pub cipher_suites: Vec<String>,
     pub curve_preferences: Vec<String>,
+    #[default(TlsVersion::V1_2)]
     pub min_version: TlsVersion,
     /// How long a handshake may take.
+    #[default(Duration::from_secs(2))]
     pub timeout: Duration,
     /// Handshakes per second; no limit if absent.
     pub connection_rate_limit: Option<u64>,
     /// SHA-256 of the accepted public keys, as lower case hex; any if empty.
     pub pinned_certs: BTreeSet<String>,
+    #[default(HandshakeFirst::No)]
     pub handshake_first: HandshakeFirst,
     pub ocsp_peer: Option<OcspPeer>,
-}
-
-impl Default for Tls {
-    fn default() -> Self {
-        Self {
-            cert_file: None,
-            key_file: None,
-            ca_file: None,
-            certificates: Vec::new(),
-            insecure: false,
-            verify: false,
-            verify_optional: false,
-            verify_and_map: false,
-            verify_cert_and_check_known_urls: false,
-            allow_insecure_cipher_suites: false,
-            cipher_suites: Vec::new(),
-            curve_preferences: Vec::new(),
-            min_version: TlsVersion::V1_2,
-            timeout: Duration::from_secs(2),
-            connection_rate_limit: None,
-            pinned_certs: BTreeSet::new(),
-            handshake_first: HandshakeFirst::No,
-            ocsp_peer: None,
-        }
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,27 +63,16 @@ pub enum HandshakeFirst {
 }
 
 /// How certificates of the other side are checked against their OCSP responder.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, SmartDefault)]
 pub struct OcspPeer {
     pub verify: bool,
+    #[default(Duration::from_secs(30))]
     pub allowed_clock_skew: Duration,
+    #[default(Duration::from_secs(2))]
     pub ca_timeout: Duration,
+    #[default(Duration::from_secs(3600))]
     pub cache_ttl_when_next_update_unset: Duration,
     pub warn_only: bool,
     pub unknown_is_good: bool,
     pub allow_when_ca_unreachable: bool,
-}
-
-impl Default for OcspPeer {
-    fn default() -> Self {
-        Self {
-            verify: false,
-            allowed_clock_skew: Duration::from_secs(30),
-            ca_timeout: Duration::from_secs(2),
-            cache_ttl_when_next_update_unset: Duration::from_secs(3600),
-            warn_only: false,
-            unknown_is_good: false,
-            allow_when_ca_unreachable: false,
-        }
-    }
 }
