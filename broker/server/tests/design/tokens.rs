@@ -1,5 +1,7 @@
 //! Splits Rust source into tokens, and leaves out what is compiled only for tests.
 
+use std::collections::BTreeSet;
+
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     /// An identifier, keyword or number.
@@ -48,19 +50,24 @@ pub fn item_length(tokens: &[Token]) -> usize {
     tokens.len()
 }
 
-pub fn without_tests(source: &str) -> Vec<Token> {
+/// The tokens and the number of lines that remain without the items for tests.
+pub fn without_tests(source: &str) -> (Vec<Token>, usize) {
     let tokens = split(source);
     let mut is_test = vec![false; tokens.len()];
+    let mut test_lines = BTreeSet::new();
     for at in 0..tokens.len() {
         let rest = &tokens[at..];
         if starts_with(rest, &["#", "[", "cfg", "(", "test"])
             || starts_with(rest, &["#", "[", "cfg", "(", "any", "(", "test"])
         {
-            is_test[at..at + item_length(rest)].fill(true);
+            let length = item_length(rest);
+            is_test[at..at + length].fill(true);
+            test_lines.extend(rest[0].line..=rest[length - 1].line);
         }
     }
     let marked = tokens.into_iter().zip(is_test);
-    marked.filter(|it| !it.1).map(|it| it.0).collect()
+    let kept = marked.filter(|it| !it.1).map(|it| it.0);
+    (kept.collect(), source.lines().count() - test_lines.len())
 }
 
 fn split(source: &str) -> Vec<Token> {
@@ -128,6 +135,7 @@ fn brackets_in_literals_and_comments_are_not_code() {
 fn items_and_fields_for_tests_are_left_out() {
     let source = "struct A { #[cfg(test)] b: B, c: C } #[cfg(test)] fn d<E, F>() {} mod g;";
     let kept: String = without_tests(source)
+        .0
         .into_iter()
         .map(|it| it.text)
         .collect();

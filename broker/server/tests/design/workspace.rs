@@ -23,6 +23,7 @@ pub static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
 pub struct Crate {
     /// The name of its directory, which is also the name that other crates use for it.
     pub name: String,
+    pub is_in_broker: bool,
     pub manifest: String,
     /// The library and the programs. The first file of each is its root.
     pub targets: Vec<Vec<File>>,
@@ -35,6 +36,8 @@ pub struct File {
     pub module: Vec<String>,
     pub code: Vec<Token>,
     pub comments: Vec<Token>,
+    /// All lines, blank ones too, except those of items for tests.
+    pub lines: usize,
 }
 
 impl File {
@@ -56,6 +59,7 @@ impl Crate {
         };
         Self {
             name: name.to_owned(),
+            is_in_broker: true,
             manifest: read(Path::new("Cargo.toml")).unwrap_or_default(),
             targets: vec![read_module(&read, Path::new("lib.rs"), &[])],
         }
@@ -74,6 +78,7 @@ fn read_crate(directory: &Path) -> Crate {
     let read = |path: &Path| fs::read_to_string(source.join(path)).ok();
     Crate {
         name: directory.file_name().unwrap().display().to_string(),
+        is_in_broker: directory.parent().unwrap().ends_with("broker"),
         manifest: fs::read_to_string(directory.join("Cargo.toml")).unwrap(),
         targets: roots.iter().map(|it| read_module(&read, it, &[])).collect(),
     }
@@ -86,7 +91,8 @@ fn read_module(
     module: &[String],
 ) -> Vec<File> {
     let source = read(path).unwrap_or_else(|| panic!("cannot read {}", path.display()));
-    let tokens = tokens::without_tests(&source).into_iter();
+    let (tokens, lines) = tokens::without_tests(&source);
+    let tokens = tokens.into_iter();
     let (comments, code): (Vec<_>, Vec<_>) = tokens.partition(|it| it.kind == Kind::Comment);
     let directory = match module.is_empty() || path.ends_with("mod.rs") {
         true => path.with_file_name(""),
@@ -108,6 +114,7 @@ fn read_module(
         module: module.to_vec(),
         code,
         comments,
+        lines,
     };
     files.insert(0, own);
     files
