@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::accountz::DataStats;
 use crate::jsz::{self, JetStreamVarz};
-use crate::varz::{ByKind, ClientTraffic};
+use crate::varz::ClientTraffic;
 use crate::{FeatureFlags, Sources, process, text};
 
 /// Bit of [`ServerInfo::flags`]: JetStream runs.
@@ -89,10 +89,10 @@ pub struct ServerStats {
     pub received: DataStats,
     pub received_from_clients: DataStats,
     pub slow_consumers: u64,
-    pub slow_consumer_stats: Option<ByKind>,
+    pub slow_consumer_stats: Option<hub::ByKind>,
     #[serde(skip_serializing_if = "is_empty")]
     pub stale_connections: u64,
-    pub stale_connection_stats: Option<ByKind>,
+    pub stale_connection_stats: Option<hub::ByKind>,
     #[serde(skip_serializing_if = "is_empty")]
     pub stalled_clients: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -195,9 +195,9 @@ pub fn statsz(sources: &Sources) -> ServerStats {
         received: DataStats::new(totals.in_messages, totals.in_bytes),
         received_from_clients: DataStats::new(clients.in_messages, clients.in_bytes),
         slow_consumers: totals.slow_consumers.total(),
-        slow_consumer_stats: ByKind::unless_zero(totals.slow_consumers),
+        slow_consumer_stats: Some(totals.slow_consumers).filter(|it| it.total() > 0),
         stale_connections: totals.stale_connections.total(),
-        stale_connection_stats: ByKind::unless_zero(totals.stale_connections),
+        stale_connection_stats: Some(totals.stale_connections).filter(|it| it.total() > 0),
         stalled_clients: totals.stalls,
         active_servers: sources.other_servers() + 1,
         routes,

@@ -5,7 +5,7 @@ mod links;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use hub::{RouteSnapshot, Traffic};
+use hub::{ByKind, RouteSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
@@ -148,33 +148,6 @@ pub struct ClusterVarz {
     pub tls_cert_not_after: Option<Timestamp>,
 }
 
-/// A count for each kind of connection.
-#[derive(Debug, Default, Serialize)]
-pub struct ByKind {
-    pub clients: u64,
-    pub routes: u64,
-    pub gateways: u64,
-    pub leafs: u64,
-}
-
-impl From<hub::ByKind> for ByKind {
-    fn from(counts: hub::ByKind) -> ByKind {
-        ByKind {
-            clients: counts.clients,
-            routes: counts.routes,
-            gateways: counts.gateways,
-            leafs: counts.leafs,
-        }
-    }
-}
-
-impl ByKind {
-    /// `None` if all counts are zero.
-    pub(crate) fn unless_zero(counts: hub::ByKind) -> Option<ByKind> {
-        (counts.total() > 0).then(|| counts.into())
-    }
-}
-
 /// How often writers queue for the disk. This server has one writer, so the counts are zero.
 #[derive(Debug, Default, Serialize)]
 pub struct DiskIoWaitStats {
@@ -302,8 +275,8 @@ pub fn varz(sources: &Sources) -> Varz {
         trusted_operators_claim: facts.trusted_operators_claim.clone(),
         system_account: hub.shared.options().system_account.clone(),
         trust: sources.trust(),
-        slow_consumer_stats: totals.slow_consumers.into(),
-        stale_connection_stats: totals.stale_connections.into(),
+        slow_consumer_stats: totals.slow_consumers,
+        stale_connection_stats: totals.stale_connections,
         disk_io_wait_stats: DiskIoWaitStats::default(),
         proxies: (!facts.trusted_proxies.is_empty()).then(|| Proxies {
             trusted: facts

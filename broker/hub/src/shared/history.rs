@@ -16,12 +16,12 @@ use super::{ClientEvent, Shared};
 use routing::snapshot::{ClosedRecord, ConnectionSnapshot, snapshot};
 
 /// A count for each kind of connection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct ByKind {
     pub clients: u64,
     pub routes: u64,
-    pub leafs: u64,
     pub gateways: u64,
+    pub leafs: u64,
 }
 
 impl ByKind {

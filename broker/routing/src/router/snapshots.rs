@@ -27,11 +27,6 @@ impl Router {
         self.registry.client(cid)
     }
 
-    /// One live leafnode connection.
-    pub fn leaf_connection(&self, id: u64) -> Option<ConnectionSnapshot> {
-        self.registry.leaf(id)
-    }
-
     /// Records that an account's auth callout refused a client or leafnode, and why.
     pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
         let client = self.clients.lock().get(&cid).cloned();
