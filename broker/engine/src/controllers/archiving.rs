@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use budget::Backoff;
 use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, LocalMember, Registry, Servers};
 use futures::{FutureExt, StreamExt};
@@ -23,8 +24,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 const PASSES_PER_AGE: u32 = 20;
 const CONCURRENT_STREAMS: usize = 4;
-/// The delay after a failure doubles from [`INTERVAL_MIN`] up to this.
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(INTERVAL_MIN, Duration::from_secs(30));
 
 /// The time between two checks of the free space, and its increase for each replica that a shortage makes them visit.
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,17 +33,17 @@ const SHORTAGE_LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// When work that has failed is tried again.
 #[derive(Clone, Copy)]
-struct Backoff {
-    delay: Duration,
+struct Retry {
+    retries: u64,
     until: Instant,
 }
 
-impl Backoff {
-    fn after(previous: Option<Backoff>) -> Backoff {
-        let delay = previous.map_or(INTERVAL_MIN, |it| BACKOFF_MAX.min(2 * it.delay));
-        Backoff {
-            delay,
-            until: Instant::now() + delay,
+impl Retry {
+    fn after(previous: Option<Retry>) -> Retry {
+        let retries = previous.map_or(0, |it| it.retries + 1);
+        Retry {
+            retries,
+            until: Instant::now() + BACKOFF.delay(retries),
         }
     }
 
@@ -140,7 +140,7 @@ impl Archiver {
     /// or have requested one.
     async fn run_passes(&self, archive: &Archive, owners: Owners) {
         let (mut backoffs, mut unfinished) =
-            (BTreeMap::<u64, Backoff>::new(), BTreeSet::<u64>::new());
+            (BTreeMap::<u64, Retry>::new(), BTreeSet::<u64>::new());
         let mut next_round = Instant::now() + interval(archive);
         loop {
             let requested = match unfinished.is_empty() {
@@ -161,7 +161,7 @@ impl Archiver {
             for local in locals {
                 let group = local.replica.assignment.read().group;
                 if local.replica.is_attached()
-                    && !backoffs.get(&group).is_some_and(Backoff::is_running)
+                    && !backoffs.get(&group).is_some_and(Retry::is_running)
                 {
                     due.push(async move { (group, run_pass(&local.replica, owners).await) });
                 }
@@ -171,7 +171,7 @@ impl Archiver {
                 let previous = backoffs.remove(&group);
                 match outcome {
                     Some(has_more) => unfinished.extend(has_more.then_some(group)),
-                    None => drop(backoffs.insert(group, Backoff::after(previous))),
+                    None => drop(backoffs.insert(group, Retry::after(previous))),
                 }
                 tokio::task::consume_budget().await;
             }

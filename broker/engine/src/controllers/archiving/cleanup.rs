@@ -19,7 +19,7 @@ use replicas::replica::archive::find_strays;
 use replicas::replica::has_files;
 use tokio::time::{Instant, sleep};
 
-use super::{Backoff, interval};
+use super::{Retry, interval};
 
 /// The time between two cleanups when no stream or server is removed.
 const FULL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -100,7 +100,7 @@ impl Cleanup {
         // The present and former members, as far as this server knows of them.
         let mut nodes = self.member.founders.lock().clone();
         nodes.insert(self.env.node());
-        let (mut cleaned, mut next_full, mut backoff) = (None, Instant::now(), None::<Backoff>);
+        let (mut cleaned, mut next_full, mut backoff) = (None, Instant::now(), None::<Retry>);
         loop {
             let seen = self.meta.read(fingerprint);
             if self.env.is_clustered() {
@@ -124,7 +124,7 @@ impl Cleanup {
                             noted
                                 .into_iter()
                                 .for_each(|folder| archive.check_later(folder));
-                            backoff = Some(Backoff::after(backoff));
+                            backoff = Some(Retry::after(backoff));
                         }
                     }
                 }
