@@ -67,7 +67,9 @@ async fn known_key(registry: Registry<'_>, place: &AccountPlace) -> Result<Optio
     for key in registry.list().await? {
         // Another account's corrupt ledger must not block a new Account.
         let ledger = registry.read_ledger(&key).await;
-        if ledger.is_ok_and(|it| it.has_moved_from(&place.id)) {
+        if ledger.is_ok_and(|it| {
+            it.account().as_ref() == Some(&place.id) || it.has_moved_from(&place.id)
+        }) {
             return Ok(Some(key));
         }
     }
@@ -92,9 +94,12 @@ pub(super) async fn restore(
     let (Some(holder), true) = (ledger.account(), exists(registry, &seed).await?) else {
         return Ok(None);
     };
+    let was_ours = holder == place.id || ledger.has_moved_from(&place.id);
+    // During a move both Accounts are live, and the ledger names whichever was reconciled last.
+    let holder = registry.holder_of(&key, &place.id).await?.unwrap_or(holder);
     if holder != place.id {
         let resource = registry.resources.find(&place.id);
-        let Some(resource) = resource.filter(|_| ledger.has_moved_from(&place.id)) else {
+        let Some(resource) = resource.filter(|_| was_ours) else {
             return Ok(None);
         };
         // With the UID, an approval that stays on the Cluster does not cover a later user of the name.

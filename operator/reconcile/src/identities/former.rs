@@ -50,9 +50,17 @@ impl Registry<'_> {
                 account_tags.insert(account.to_owned(), tag);
             }
         }
-        let mut account_tags = account_tags.iter();
-        let found = account_tags.find(|(_, tag)| **tag == desired);
-        Ok(found.map(|(account, _)| account.clone()))
+        for (account, tag) in account_tags.iter() {
+            if *tag != desired {
+                continue;
+            }
+            // A move leaves the old tag in place until the claims change.
+            let ledger = self.read_ledger(account).await;
+            if !ledger.is_ok_and(|it| it.has_moved_from(id)) {
+                return Ok(Some(account.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// The Account that manages or last managed the account of this key.
