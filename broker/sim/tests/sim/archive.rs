@@ -122,6 +122,13 @@ async fn assert_readable(cluster: &Cluster, seqs: impl Iterator<Item = u64> + Cl
         .engines_at(0)
         .filter_map(|it| it.replica(ACCOUNT, "S"))
     {
+        let has_applied = || {
+            local.replica.group().is_none_or(|it| it.commit_lag() == 0)
+                && local
+                    .replica
+                    .read(|it| Some(it.store().last_seq()) >= seqs.clone().max())
+        };
+        until("the log is applied", || has_applied().then_some(())).await;
         let mut from = 0;
         until("all is downloaded", || {
             observer::is_here(&local.replica, &mut from).then_some(())

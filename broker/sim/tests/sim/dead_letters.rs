@@ -14,7 +14,7 @@ use sim::fault;
 use sim::names::EVENTS;
 use sim::nemesis;
 use sim::plan::Plan;
-use sim::scenario::{ask, client, perform, play, play_plan, until_ready, until_serving};
+use sim::scenario::{ask, client, perform, play, play_plan, until, until_ready, until_serving};
 use tokio::time::{Instant, sleep};
 
 const DEAD: &str = "DEAD";
@@ -137,6 +137,11 @@ fn a_lost_confirmation_repeats_nothing_after_the_duplicate_window() {
         perform(&mut admin, "STREAM.CREATE.DEAD", &target(-1)).await;
         publish(&mut admin, 1).await;
         let (_, ack) = fetch(&mut admin).await.expect("the message");
+        let stored = || read(cluster, EVENTS, |it| it.store().last_seq());
+        until("all replicas have it", || {
+            (stored() == [1; 3]).then_some(())
+        })
+        .await;
         answer(&mut admin, ack, "+TERM");
         while !read(cluster, DEAD, |it| it.store().last_seq()).contains(&1) {
             sleep(Duration::from_micros(100)).await;

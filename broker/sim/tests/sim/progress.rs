@@ -10,7 +10,7 @@ use sim::broker::ACCOUNT;
 use sim::client::{Client, Inbox};
 use sim::cluster::Cluster;
 use sim::observer;
-use sim::scenario::{ask, client, perform, play, publish, until_ready, until_serving};
+use sim::scenario::{ask, client, perform, play, publish, until, until_ready, until_serving};
 use tokio::time::{Instant, sleep};
 
 /// How long progress may be deferred.
@@ -42,6 +42,15 @@ impl Worker {
         for _ in 0..messages {
             publish(&mut client).await;
         }
+        let local = cluster.brokers[&broker]
+            .engine()
+            .unwrap()
+            .replica(ACCOUNT, "S")
+            .unwrap();
+        until("the leader has a lease", || {
+            local.replica.lease().holds().then_some(())
+        })
+        .await;
         Worker {
             client,
             broker,
