@@ -104,6 +104,8 @@ pub(crate) struct Replica {
     changed: Notify,
     /// Notified at each heartbeat while the disk is full.
     disk_full: Notify,
+    /// The first index that the log is to keep after the latest checkpoint.
+    purge_before: AtomicU64,
     /// Counts what leaders have sent to be stored here.
     taken: AtomicU64,
     stop: Stop,

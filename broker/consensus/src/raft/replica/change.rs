@@ -330,12 +330,8 @@ impl Replica {
         let upto = self.needed_by_none(index);
         if let Some(upto) = upto {
             self.raft.trigger().purge_log(upto).await.map_err(closed)?;
-            // The purge waits for the pending attempts to send these entries.
-            self.raft
-                .trigger()
-                .reset_backoff([])
-                .await
-                .map_err(closed)?;
+            self.purge_before.store(upto + 1, Ordering::Relaxed);
+            self.unblock_purge();
         }
         Ok(())
     }

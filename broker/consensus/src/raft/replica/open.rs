@@ -120,6 +120,7 @@ impl Replica {
             campaign: parking_lot::Mutex::default(),
             changed: Notify::new(),
             disk_full: Notify::new(),
+            purge_before: AtomicU64::new(0),
             taken: AtomicU64::new(0),
             stop,
             receiver: Receiver::default(),

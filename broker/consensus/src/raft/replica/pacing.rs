@@ -25,6 +25,7 @@ impl Replica {
             return None;
         }
         self.set_election_timer(false);
+        self.unblock_purge();
         let followers = self.followers();
         if followers.is_empty() || self.withholds_heartbeats() {
             return None;
@@ -34,6 +35,13 @@ impl Replica {
             self.send_heartbeats();
         }
         Some((idle?, followers))
+    }
+
+    /// A purge waits for the pending attempts to send its entries, so this ends the pauses before them.
+    pub(super) fn unblock_purge(&self) {
+        if self.log.first_index() < self.purge_before.load(Ordering::Relaxed) {
+            tokio::task::unconstrained(self.raft.trigger().reset_backoff([])).now_or_never();
+        }
     }
 
     fn followers(&self) -> Vec<NodeId> {
