@@ -4,12 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use api::Bridge;
+use futures::channel::mpsc;
 use futures::future::{BoxFuture, ready};
-use futures::{FutureExt, StreamExt, TryStreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use kube::api::DynamicObject;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{self, Store};
-use kube::runtime::watcher::Event;
+use kube::runtime::watcher::{self, Event};
 use kube::runtime::{Controller, WatchStreamExt};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::Value;
@@ -18,7 +19,11 @@ use super::clusters::{self, ClusterView};
 use super::coverage::Coverage;
 use super::triggers::{Change, Dependent, Feed};
 use crate::context::Context;
+use crate::drive::Driven;
 use crate::stop::Stop;
+
+/// The changed objects that may wait for their controller.
+const QUEUED_OBJECTS_MAX: usize = 1024;
 
 /// The controllers of a kind, one for each watched namespace.
 pub type Controllers<K> = Vec<Controller<DeserializeGuard<K>>>;
@@ -44,7 +49,7 @@ pub fn controllers<K: Dependent>(
                 }
             })
             .applied_objects();
-        Controller::for_stream(objects, store)
+        driven_separately(context, objects, store)
     };
     context.watched().into_iter().map(controller).collect()
 }
@@ -64,9 +69,32 @@ pub fn bridges(context: &Arc<Context>, feed: &Feed, coverage: &Coverage) -> Cont
                 }
             })
             .applied_objects();
-        Controller::for_stream(objects, store)
+        driven_separately(context, objects, store)
     };
     context.watched().into_iter().map(controller).collect()
+}
+
+/// A controller whose main watch runs in a task of its own. kube pauses all of a controller's watches whenever one fails,
+/// and every namespace waits for the first result of this one.
+fn driven_separately<K: Driven>(
+    context: &Arc<Context>,
+    objects: impl Stream<Item = watcher::Result<DeserializeGuard<K>>> + Send + 'static,
+    store: Store<DeserializeGuard<K>>,
+) -> Controller<DeserializeGuard<K>> {
+    let (context, (sender, changed)) = (Arc::clone(context), mpsc::channel(QUEUED_OBJECTS_MAX));
+    let objects = objects.default_backoff().filter_map(move |object| {
+        if let Err(error) = &object {
+            let kind = K::kind(&());
+            context.metrics.watch_failed(&kind);
+            tracing::warn!(%kind, %error, "watch failed; retrying");
+        }
+        ready(object.ok().map(Ok))
+    });
+    let (watching, handle) = objects.forward(sender).remote_handle();
+    tokio::spawn(watching);
+    // The handle passes a panic on, and ends the task when the controller is dropped.
+    let end = handle.into_stream().filter_map(|_| ready(None));
+    Controller::for_stream(changed.map(Ok).chain(end), store)
 }
 
 /// The stores of Clusters, and the futures that fill them.
@@ -156,6 +184,18 @@ mod tests {
     use k8s_openapi::api::core::v1::Secret;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_paused_controller_does_not_delay_the_first_list() {
+        let kubernetes = crate::kubernetes::Kubernetes::default();
+        let context = Arc::new(kubernetes.context());
+        let (feed, coverage) = (Feed::default(), Coverage::default());
+        let _never_polled = bridges(&context, &feed, &coverage);
+        let limit = std::time::Duration::from_secs(10);
+        tokio::time::timeout(limit, coverage.settled())
+            .await
+            .unwrap();
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_deletion_that_the_watch_missed_affects_everything() {
