@@ -157,7 +157,7 @@ fn acknowledging_before_the_sync_is_caught() {
         sync: SyncPolicy::Always,
         ..Plan::syncing_late(seed)
     };
-    assert!(!is_caught(1..4, right));
+    (1..4).for_each(|seed| play(&right(seed)).expect_no_violation());
 }
 
 #[test]
@@ -168,5 +168,5 @@ fn forgetting_votes_is_caught() {
         forgets_votes: false,
         ..Plan::forgetting_votes(seed)
     };
-    assert!(!is_caught(1..4, right));
+    (1..4).for_each(|seed| play(&right(seed)).expect_no_violation());
 }
