@@ -115,6 +115,11 @@ impl<'a> Admin<'a> {
         }
         for name in self.catalog.names() {
             if self.catalog.current(&name)["num_replicas"].as_u64() < Some(REPLICAS) {
+                // A placement that avoids one broker may leave too few.
+                if self.catalog.current(&name)["placement"].is_object() {
+                    self.update(&connection, &name, &json!({"placement": null}))
+                        .await?;
+                }
                 let changes = json!({"num_replicas": REPLICAS});
                 self.update(&connection, &name, &changes).await?;
             }
