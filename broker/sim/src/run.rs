@@ -216,6 +216,8 @@ async fn settle(cluster: &mut Cluster) -> Option<String> {
 
 /// Deletes all streams, after which no object may stay in any archive.
 async fn delete_streams(cluster: &mut Cluster) -> Option<String> {
+    // After a power failure, streams can serve before the meta group has a leader.
+    scenario::until_ready(cluster).await;
     let mut client = scenario::client(cluster, "deleter");
     for stream in cluster.streams.clone() {
         let subject = format!("STREAM.DELETE.{stream}");
