@@ -6,7 +6,7 @@ use consensus::NodeId;
 use jetstream::consumer::DeadLetterInfo;
 use jetstream::dead_letter::{ANY_STREAM, ORIGINS_KEY};
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::{MetaState, StreamKey};
 
 use super::meta_group::MetaGroup;
@@ -21,7 +21,7 @@ pub fn route(
     origin: &StreamKey,
     target: &str,
 ) -> Result<Vec<NodeId>, String> {
-    if env.level.get() < Level::V2 {
+    if !env.level.has(Feature::DeadLetters) {
         return Err(LEVEL_TOO_LOW.to_owned());
     }
     let (account, origin) = origin;

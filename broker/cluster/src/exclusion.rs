@@ -10,7 +10,7 @@ use std::time::Duration;
 use consensus::NodeId;
 use consensus::formation::Event;
 use futures::future::join_all;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::MetaState;
 use replicas::peer::{Exclusion, rpc};
 use tokio::time::{Instant, sleep};
@@ -47,7 +47,7 @@ pub async fn run(member: Arc<LocalMember>) {
 pub async fn check(member: &LocalMember) {
     let env = &member.servers.env;
     let has_joined = member.servers.meta.read(|meta| is_listed(meta, env.node()));
-    if env.level.get() < Level::V3 || !(has_joined || member.exclusion().is_some()) {
+    if !env.level.has(Feature::RecordedRemovals) || !(has_joined || member.exclusion().is_some()) {
         return;
     }
     let Some(id) = member.lineage.borrow().cluster else {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{ChangeError, Group, NodeId, ProposeError};
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::MetaCommand;
 use tokio::time::Instant;
 
@@ -118,7 +118,7 @@ impl MembershipChanges {
         // Wait for the record before making the server a voter, except at level 1. A level 1 server turns JetStream off
         // if it sees another voter with its name, so the old voter must be replaced at once.
         let is_recorded = meta.read(|meta| meta.servers().contains_key(&node));
-        if !is_recorded && self.servers.env.level.get() > Level::BASE {
+        if !is_recorded && self.servers.env.level.has(Feature::RecordedJoins) {
             return Ok(());
         }
         let namesakes: Vec<NodeId> = meta.read(|meta| {
@@ -151,7 +151,7 @@ impl MembershipChanges {
         let _turn = turn.map_err(|_| ChangeError::InProgress)?;
         let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
         group.check_voters(&voters_without(&group, node))?;
-        let is_recorded = self.servers.env.level.get() >= Level::V3;
+        let is_recorded = self.servers.env.level.has(Feature::RecordedRemovals);
         let set_retiring = async |retiring| match is_recorded {
             true => {
                 let command = MetaCommand::SetRetiring { node, retiring };

@@ -29,7 +29,7 @@ use cluster::{Cluster, Servers};
 use parking_lot::Mutex;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::{Feature, Level};
 use replicas::meta::allowance::{self, TierUsage};
 use replicas::meta::directory::{Directory, DirectoryChange};
 use replicas::meta::{MetaCommand, MetaState};
@@ -302,13 +302,13 @@ impl Federation {
         {
             return false;
         }
-        let level = Level::V2;
-        if env.level.get() < level {
+        if !env.level.has(Feature::SuperClusters) {
             return false;
         }
         // A standalone server may not have recorded its level. Record it now, because an older release must no longer
         // open this store.
-        if meta.read(MetaState::level) < level {
+        if !meta.read(MetaState::level).has(Feature::SuperClusters) {
+            let level = Feature::SuperClusters.level();
             meta.propose(&MetaCommand::RaiseLevel { level }).ok();
         }
         let token = env.random.draw();

@@ -8,7 +8,7 @@ use consensus::NodeId;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};
-use replicas::level::Level;
+use replicas::level::Feature;
 
 use super::Federation;
 use crate::wire::Probe;
@@ -37,7 +37,7 @@ pub async fn choose(
     let has_tags = !required_tags(config).is_empty();
     if refusal.0.contains(&Reason::Offline)
         || !has_tags && (is_standalone || assignment::expects_servers(&federation.servers))
-        || !federation.env.level.allows(Level::V3).await
+        || !federation.env.level.allows(Feature::RemotePlacement).await
     {
         return Ok(None);
     }

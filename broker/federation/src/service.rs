@@ -8,7 +8,7 @@ use bytes::Bytes;
 use cluster::assignment;
 use cluster::placement::Refusal;
 use replicas::bus::{Handler, Incoming, Outgoing, SubscriptionId};
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
@@ -124,7 +124,7 @@ impl Service {
         if !self.federation.meta.is_leader() {
             return;
         }
-        if self.federation.env.level.get() >= Level::V2 {
+        if self.federation.env.level.has(Feature::SuperClusters) {
             self.send_heartbeat();
             self.log_reachability();
         } else if self.federation.has_met_any() {
@@ -250,7 +250,7 @@ async fn respond(
     host: &dyn Host,
     Envelope { from, votes, call }: Envelope,
 ) -> Option<Bytes> {
-    if federation.env.level.get() < Level::V2 || !federation.confirm_leader().await {
+    if !federation.env.level.has(Feature::SuperClusters) || !federation.confirm_leader().await {
         return None;
     }
     Some(match &call {

@@ -17,7 +17,7 @@ use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use mqtt::capture::{Stream, Unavailable, Verdict, Write};
 use parking_lot::Mutex;
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::peer::holders;
 use replicas::peer::rpc::StoreCaptured;
 use replicas::tasks::Tasks;
@@ -64,7 +64,7 @@ impl Capture {
             while self.env.is_clustered() && !read_index::catch_up(&self.servers).await {
                 sleep(RETRY).await;
             }
-            if !self.env.level.allows(Level::V3).await {
+            if !self.env.level.allows(Feature::MqttTickets).await {
                 tracing::warn!(
                     "MQTT wait_for_streams has no effect until feature level 3 is reached"
                 );
@@ -80,7 +80,7 @@ impl Capture {
             return Err(Unavailable);
         }
         let subject = std::str::from_utf8(subject).ok();
-        let Some(subject) = subject.filter(|_| self.env.level.get() >= Level::V3) else {
+        let Some(subject) = subject.filter(|_| self.env.level.has(Feature::MqttTickets)) else {
             return Ok(None);
         };
         Ok(self.meta.read(|meta| {

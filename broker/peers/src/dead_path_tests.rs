@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use bytes::BytesMut;
 use consensus::GroupId;
+use engine::level::Level;
 use engine::peer::frame;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
-use engine::level::Level;
+use engine::level::Feature;
 use engine::peer::frame::Kind;
 use engine::peer::{Hello, UnsupportedRpc};
 use parking_lot::RwLock;
@@ -236,7 +236,7 @@ pub async fn serve(
     service: Arc<dyn Service>,
     max_rtt: Duration,
 ) {
-    let supports_error_frames = from.levels.max >= Level::V2;
+    let supports_error_frames = from.levels.max.has(Feature::ErrorFrames);
     let handle = |request| {
         let response = service
             .admits(&from)
@@ -281,7 +281,7 @@ impl Transport for Peers {
 #[cfg(test)]
 mod tests {
     use bytes::Buf as _;
-    use engine::level::LevelRange;
+    use engine::level::{Level, LevelRange};
 
     use parking_lot::Mutex;
 

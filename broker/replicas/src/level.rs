@@ -16,16 +16,117 @@ pub struct Level(pub u32);
 impl Level {
     /// The first release, which announces no level.
     pub const BASE: Level = Level(1);
-    /// Adds error frames between peers and the versioned meta checkpoint.
-    pub const V2: Level = Level(2);
-    /// Adds versioned assignments and recorded server removals.
-    pub const V3: Level = Level(3);
-    /// Adds archives that belong to their stream.
-    pub const V4: Level = Level(4);
-    /// Adds the formats of 0.4.0; see `docs/internals/formats.md`.
-    pub const V5: Level = Level(5);
     /// The highest level that this build supports.
-    pub const NEWEST: Level = Level::V5;
+    pub const NEWEST: Level = Level(5);
+    /// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
+    /// clean stop. Older releases safely refuse the few streams that need these levels.
+    pub const UNRECORDED_MAX: Level = Level(5);
+
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.level()
+    }
+}
+
+macro_rules! features {
+    ($($level:literal => { $($(#[$doc:meta])* $name:ident,)* })*) => {
+        /// A format, command or behaviour that every member must support before one of them uses it.
+        #[derive(Debug, Clone, Copy)]
+        pub enum Feature {
+            $($($(#[$doc])* $name,)*)*
+        }
+
+        impl Feature {
+            /// The level that introduced it.
+            pub fn level(self) -> Level {
+                match self {
+                    $($(Feature::$name)|* => Level($level),)*
+                }
+            }
+        }
+    };
+}
+
+features! {
+    2 => {
+        /// Error frames in reply to unknown peer RPCs.
+        ErrorFrames,
+        /// A joining server becomes a voter only after the meta state has its record.
+        RecordedJoins,
+        /// Checkpoints that empty the log of a quiet cluster.
+        QuietCheckpoints,
+        /// Message ids in page files.
+        PagedState,
+        /// A duplicate window that survives the promotion of a mirror.
+        MirroredIds,
+        /// `Restore::Remove` and `Restore::Position`.
+        RestoreCommands,
+        /// Streams continue without stores that are lost for good.
+        FencedStores,
+        /// Consumers copy failed messages to another stream.
+        DeadLetters,
+        /// The directory of other clusters' streams.
+        SuperClusters,
+    }
+    3 => {
+        /// Large payloads that a stream shares with the WAL.
+        BorrowedPayloads,
+        /// Acknowledged writes in provisional WAL segments.
+        ProvisionalSegments,
+        /// A tombstone in the WAL for a replica that moved away.
+        Tombstones,
+        /// Assignments count their updates.
+        AssignmentVersions,
+        /// The meta state records the removal of a server.
+        RecordedRemovals,
+        /// Streams exclude clock steps and unverified downtime from their time.
+        ClockOffsets,
+        /// Replicas move out of a zone that their quorum depends on.
+        ZoneSpreading,
+        /// One heartbeat for all idle groups between two servers.
+        CoalescedHeartbeats,
+        /// Usage reports that list only the changed accounts.
+        UsageChanges,
+        /// Followers serve direct gets after a read index.
+        FollowerReads,
+        /// Placement probes and relayed moves between clusters, and the client's cluster in relayed requests.
+        RemotePlacement,
+        /// Epochs, and what mirrors and sources record of gaps and replaced origins.
+        StreamEpochs,
+        /// Log entries for the TTLs of stored messages.
+        StoredTtls,
+        /// Per-key order, fairness and priorities.
+        Scheduling,
+        /// Snapshots of waiting pulls, and forwarded acks.
+        PullHandover,
+        /// The log entry for the reset of a `last_per_subject` consumer.
+        LastPerSubjectReset,
+        /// MQTT acknowledgements that wait for streams.
+        MqttTickets,
+    }
+    4 => {
+        /// Archived objects that belong to their stream.
+        SharedArchives,
+        /// Servers report the faults of their disks.
+        DiskReports,
+        /// A leader that uses no lease waives it, so that its successor need not wait.
+        WaivedLeases,
+        /// Delivery rates, and the leases of keys.
+        RatesAndKeyLeases,
+        /// The times of schedules in a restore or a move.
+        RestoredSchedules,
+        /// A restore that replaces a live stream.
+        StagedReplacements,
+    }
+    5 => {
+        /// The backlogs of ordered consumers.
+        Backlogs,
+        /// The log entry that gives up the messages of a lost object.
+        LostObjects,
+        /// RPCs for the archive's ownership and headroom.
+        ArchiveCoordination,
+        /// Servers compare the delays of their disks.
+        SlowDisks,
+    }
 }
 
 impl Default for Level {
@@ -70,6 +171,10 @@ impl ActiveLevel {
         *self.0.borrow()
     }
 
+    pub fn has(&self, feature: Feature) -> bool {
+        self.get().has(feature)
+    }
+
     /// The feature levels that this server announces to its peers.
     pub fn range(&self) -> LevelRange {
         LevelRange {
@@ -78,11 +183,11 @@ impl ActiveLevel {
         }
     }
 
-    /// Whether a client's request may use this level. A new cluster starts at the base level and raises it within moments, so
+    /// Whether a client's request may use this feature. A new cluster starts at the base level and raises it within moments, so
     /// this waits before it refuses.
-    pub async fn allows(&self, level: Level) -> bool {
+    pub async fn allows(&self, feature: Feature) -> bool {
         let mut levels = self.changes();
-        let raised = levels.wait_for(|active| *active >= level);
+        let raised = levels.wait_for(|active| active.has(feature));
         tokio::time::timeout(RAISE_WAIT_MAX, raised).await.is_ok()
     }
 
@@ -105,9 +210,9 @@ mod tests {
         let level = ActiveLevel::default();
         let raise = async {
             tokio::time::sleep(RAISE_WAIT_MAX / 2).await;
-            level.set(Level::V2);
+            level.set(Level(2));
         };
-        assert!(tokio::join!(level.allows(Level::V2), raise).0);
-        assert!(!level.allows(Level::V3).await);
+        assert!(tokio::join!(level.allows(Feature::DeadLetters), raise).0);
+        assert!(!level.allows(Feature::Scheduling).await);
     }
 }

@@ -10,7 +10,7 @@ use directory::Directory;
 use serde::{Deserialize, Serialize};
 use storage::wal::GroupId;
 
-use crate::level::Level;
+use crate::level::{Feature, Level};
 
 pub mod allowance;
 mod assignment;
@@ -266,7 +266,7 @@ impl MetaState {
                 let group = existing.group;
                 let mut updated = existing.changed_to(stream);
                 // The level is replicated state, so every server computes the same version.
-                updated.version += u64::from(self.level >= Level::V3);
+                updated.version += u64::from(self.level.has(Feature::AssignmentVersions));
                 self.streams.insert(updated);
                 MetaEvent::Updated { key, group, reply }
             }
@@ -446,7 +446,9 @@ mod tests {
         move_to(&mut state, &[2], true);
         let stored = serde_json::to_string(&state).unwrap();
         assert!(!stored.contains("version") && !stored.contains("retiring"));
-        state.apply(MetaCommand::RaiseLevel { level: Level::V3 });
+        state.apply(MetaCommand::RaiseLevel {
+            level: Feature::AssignmentVersions.level(),
+        });
         move_to(&mut state, &[3], true);
         move_to(&mut state, &[3], true);
         finish(&mut state, &[3]);

@@ -149,12 +149,12 @@ pub async fn publish(client: &mut Client) -> u64 {
 /// Waits until every running broker allows the newest feature level.
 pub async fn until_newest_level(cluster: &Cluster) {
     for engine in cluster.brokers.values().filter_map(|it| it.engine()) {
+        let mut levels = engine.env().level.changes();
+        let raised = levels.wait_for(|level| *level == engine::level::Level::NEWEST);
         assert!(
-            engine
-                .env()
-                .level
-                .allows(engine::level::Level::NEWEST)
+            tokio::time::timeout(Duration::from_secs(2), raised)
                 .await
+                .is_ok()
         );
     }
 }

@@ -8,7 +8,7 @@ use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::dead_letter::refusal;
 use replicas::leader::LocalStream;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ pub(super) async fn check_config(
     if config.dead_letter_stream().is_none() {
         return Ok(());
     }
-    if !local.replica.env.level.allows(Level::V2).await {
+    if !local.replica.env.level.allows(Feature::DeadLetters).await {
         return Err(refusal(LEVEL_TOO_LOW));
     }
     let changes_filters = local.replica.read(|machine| {

@@ -18,7 +18,7 @@ use jetstream::config::{validate_create, validate_restore, validate_update};
 use jetstream::{ApiError, StreamConfig};
 use replicas::bus::Outgoing;
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, Ownership};
 use serde::Deserialize;
@@ -95,7 +95,9 @@ async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Ro
         .assignment(&(account.to_owned(), request.stream.to_owned()));
     let Some(stream) = local.filter(|it| !it.is_arriving()) else {
         return match federation.owner(account, request.stream) {
-            Some(owner) if federation.level() >= Level::V3 => Break(relay(federation, job, &owner)),
+            Some(owner) if federation.level().has(Feature::RemotePlacement) => {
+                Break(relay(federation, job, &owner))
+            }
             _ => Continue(None),
         };
     };
@@ -184,7 +186,7 @@ fn relay(federation: &Arc<Federation>, job: &Job, cluster: &str) -> Outcome {
         .routing
         .origin
         .unwrap_or_else(|| checksum(federation.name().as_bytes()));
-    let origin = (federation.level() >= Level::V3).then_some(origin);
+    let origin = (federation.level().has(Feature::RemotePlacement)).then_some(origin);
     let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed(origin));
     match federation.is_reachable(cluster) && federation.send(message) {
         true => Outcome::Relayed,

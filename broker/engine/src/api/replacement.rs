@@ -12,7 +12,7 @@ use jetstream::api::{ApiRequest, SUCCESS};
 use jetstream::config::validate_restore;
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, StreamConfig};
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand, Ownership, StreamKey, staged_key};
 use replicas::peer::rpc::{self, Rpc};
 
@@ -30,7 +30,7 @@ impl StreamChanges {
         config: &StreamConfig,
         created: Timestamp,
     ) -> Result<Ownership, ApiError> {
-        if !self.env.level.allows(Level::V4).await {
+        if !self.env.level.allows(Feature::StagedReplacements).await {
             // The error names the field, as an older release's error about an unknown field does.
             return Err(ApiError::invalid_json("weir_replace needs feature level 4"));
         }

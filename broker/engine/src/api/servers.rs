@@ -13,7 +13,7 @@ use jetstream::api::{
     EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,
 };
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand};
 
 use super::{Job, Outcome, changes, moves};
@@ -128,7 +128,7 @@ impl ServerRequests {
                 "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
             ))
         };
-        if self.env.level.get() < Level::V2 {
+        if !self.env.level.has(Feature::FencedStores) {
             return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
         }
         let fenced = self.meta.read(|meta| meta.fenced_stores().clone());

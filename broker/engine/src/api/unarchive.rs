@@ -10,7 +10,7 @@ use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 use replicas::archive::{AFTER_KEY, may_archive, reads_content};
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::peer::rpc;
 use replicas::replica::archive::{self, recall};
 
@@ -39,7 +39,12 @@ impl Preparation {
         let (peers, group) = (&*env.peers, self.group);
         let ask = async |node| match node == env.node() {
             true => Some(capacity(env, registry, group)),
-            false if !peers.is_online(node) || !peers.supports(node, Level::V5) => None,
+            false
+                if !peers.is_online(node)
+                    || !peers.supports(node, Feature::ArchiveCoordination.level()) =>
+            {
+                None
+            }
             false => rpc::call(peers, node, &rpc::StreamCapacity { group }, RPC_TIMEOUT).await,
         };
         let replies = join_all(self.nodes.clone().into_iter().map(ask)).await;
@@ -48,7 +53,7 @@ impl Preparation {
             nodes.extend(reply.is_some().then_some(*node));
             capacities.extend(reply);
         }
-        if nodes.is_empty() && env.level.get() >= Level::V5 {
+        if nodes.is_empty() && env.level.has(Feature::ArchiveCoordination) {
             return Err(ApiError::CLUSTER_NOT_AVAIL);
         }
         self.check_space(&capacities)?;

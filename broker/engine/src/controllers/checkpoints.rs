@@ -15,7 +15,7 @@ use quiet::Quiet;
 use replicas::activity::Duty;
 use replicas::env::Env;
 use replicas::leader::LocalStream;
-use replicas::level::Level;
+use replicas::level::{Feature, Level};
 use replicas::meta::META_GROUP;
 use replicas::replica::Replica;
 use tokio::time::Instant;
@@ -216,7 +216,7 @@ impl Checkpointer {
                     && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
             // Below level 2, keep the log: a replica on the first release that misses purged entries would get the
             // whole stream again.
-            if env.is_clustered() && env.level.get() < Level::V2 {
+            if env.is_clustered() && !env.level.has(Feature::QuietCheckpoints) {
                 continue;
             }
             if is_worth_it {

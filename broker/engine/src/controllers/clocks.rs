@@ -14,7 +14,7 @@ use replicas::activity::Duty;
 use replicas::clock::Reading;
 use replicas::env::Env;
 use replicas::format::json_version;
-use replicas::level::Level;
+use replicas::level::{Feature, Level};
 use replicas::peer::rpc;
 use storage::format::{Format, NewerFormat};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
@@ -92,7 +92,7 @@ impl ClockMonitor {
             Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
             Ok(_) => {}
             // Below level 3, a stream cannot exclude unverified downtime from its time.
-            Err(_) if env.level.get() < Level::V3 => {}
+            Err(_) if !env.level.has(Feature::ClockOffsets) => {}
             Err(_) => {
                 if let Some(recorded_ns) = read_ns(env, FILE) {
                     env.clock.verify_downtime(recorded_ns);
@@ -108,7 +108,7 @@ impl ClockMonitor {
         let env = &self.env;
         loop {
             let peers = self.servers.connected();
-            let has_trusted_time = env.level.get() >= Level::V3;
+            let has_trusted_time = env.level.has(Feature::ClockOffsets);
             let ask =
                 |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
             let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
@@ -210,7 +210,7 @@ impl ClockMonitor {
 /// This broker's answer to [`rpc::Time`].
 pub(crate) fn vote(env: &Env) -> Option<i64> {
     // An outvoted server abstains below level 3, because older releases trust a single response.
-    let abstains = env.level.get() < Level::V3 && env.clock.read().is_outvoted;
+    let abstains = !env.level.has(Feature::ClockOffsets) && env.clock.read().is_outvoted;
     env.clock.vote_ns().filter(|_| !abstains)
 }
 

@@ -17,7 +17,7 @@ use jetstream::command::Action;
 use jetstream::config::Retention;
 use replicas::env::Env;
 use replicas::leader::{LocalStream, Update};
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::Assignment;
 use replicas::peer::rpc;
 use replicas::replica::{Replica, advisory, promotion, ttls};
@@ -66,7 +66,8 @@ impl Convergence {
     /// Verifies that the stream's log has seen no newer assignment, and records this assignment's version in the log.
     async fn claim(&self, replica: &Replica, assignment: &Assignment) -> bool {
         let logged = replica.read(|machine| machine.assignment_version());
-        let is_versioned = assignment.version > 0 || self.env.level.get() >= Level::V3;
+        let is_versioned =
+            assignment.version > 0 || self.env.level.has(Feature::AssignmentVersions);
         // Confirm the assignment with the meta leader if versions cannot decide. That is so below feature level 3, and
         // after a forced recovery, in which a corrupt replica can keep a version that the meta state never received.
         if !is_versioned || assignment.version < logged {

@@ -14,7 +14,7 @@ use replicas::disk::{
     Delays, Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working,
 };
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::peer::rpc;
 use storage::fs::OpenMode;
 use tokio::task::JoinSet;
@@ -45,7 +45,7 @@ async fn compare(env: &Env, is_slow: &AtomicBool) {
     loop {
         sleep(COMPARE_INTERVAL).await;
         let delays = env.disk.delays.lock().clone();
-        if delays.is_mostly_waiting() && env.level.get() >= Level::V5 {
+        if delays.is_mostly_waiting() && env.level.has(Feature::SlowDisks) {
             let request = |peer| rpc::call(&*env.peers, peer, &rpc::DiskDelay {}, REPORT_TIMEOUT);
             let calls = Vec::from_iter(env.peers.online().into_iter().map(request));
             let replies = futures::future::join_all(calls).await;
@@ -139,7 +139,7 @@ impl Reporter {
             let peer = outcome
                 .ok()
                 .flatten()
-                .filter(|_| env.level.get() < Level::V4);
+                .filter(|_| !env.level.has(Feature::DiskReports));
             self.refused_at
                 .extend(peer.map(|peer| (peer, Instant::now())));
         }

@@ -11,7 +11,7 @@ use consensus::NodeId;
 use futures::future::join_all;
 use jetstream::config::Storage;
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand, Origin, StreamKey};
 use replicas::peer::{Space, rpc};
 
@@ -49,7 +49,7 @@ impl ZoneSpreader {
             return true;
         }
         let are_located = || Candidates::new(&self.servers, &self.meta.plan()).are_all_located();
-        if self.env.level.get() < Level::V3 || !are_located() {
+        if !self.env.level.has(Feature::ZoneSpreading) || !are_located() {
             return false;
         }
         match self.measure(&exposed).await {

@@ -13,16 +13,13 @@ use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use futures::future::join_all;
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::{Feature, Level};
 use replicas::meta::{MetaCommand, MetaState};
 use replicas::peer::rpc;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
-/// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
-/// clean stop. Older releases safely refuse the few streams that need these levels.
-const UNRECORDED_MAX: Level = Level::V5;
 
 /// The highest level that this server agrees to.
 pub(crate) fn accepted(env: &Env) -> Level {
@@ -34,16 +31,16 @@ pub(crate) fn activate(env: &Env, meta: &MetaGroup) {
     let stored = meta.stored_level();
     env.level.set(match env.is_clustered() {
         true => stored,
-        false => stored.max(accepted(env).min(UNRECORDED_MAX)),
+        false => stored.max(accepted(env).min(Level::UNRECORDED_MAX)),
     });
-    if env.level.get() >= Level::V3 {
+    if env.level.has(Feature::ProvisionalSegments) {
         env.wal.allow_provisional_segments();
     }
-    if env.level.get() >= Level::V4 {
+    if env.level.has(Feature::WaivedLeases) {
         env.consensus.allow_waiving_leases();
     }
     env.consensus
-        .coalesce_heartbeats(env.level.get() >= Level::V3);
+        .coalesce_heartbeats(env.level.has(Feature::CoalescedHeartbeats));
 }
 
 /// Proposes and records higher feature levels.

@@ -7,7 +7,7 @@ use jetstream::consumer::End;
 use replicas::bus::{Handler, Incoming};
 use replicas::leader::inbox::RequestKind;
 use replicas::leader::{GetHandler, Leader, Leadership, LocalStream, Requests, TO_LEADER};
-use replicas::level::Level;
+use replicas::level::Feature;
 
 use super::gets::FollowerGets;
 use super::pulls::{PULL_GROUP, PullBuffer, pull_subject};
@@ -72,7 +72,7 @@ impl StreamRoutes {
             self.buffer_pulls();
         }
         let is_handed_over = leader.leadership().is_handed_over();
-        let forwards_acks = self.local.replica.env.level.get() >= Level::V3;
+        let forwards_acks = self.local.replica.env.level.has(Feature::PullHandover);
         let buffer = self.pulls.as_ref().filter(|_| has_successor);
         if let Some(buffer) = buffer.filter(|_| is_handed_over) {
             buffer.hold_late_acks(&self.router);

@@ -8,7 +8,7 @@ use consensus::BoxFuture;
 use jetstream::command::{Action, MAX_BATCH_BYTES, Restore};
 use jetstream::consumer::scheduling::BACKLOGS_LEVEL_TOO_LOW;
 use replicas::leader::LocalStream;
-use replicas::level::Level;
+use replicas::level::{Feature, Level};
 use replicas::meta::Departure;
 use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
@@ -86,11 +86,12 @@ async fn complete(
         return Ok(());
     }
     session.send_messages().await?;
-    if session.progress.level < Level::V5 && local.replica.read(|it| it.consumers().has_backlogs())
+    if !session.progress.level.has(Feature::Backlogs)
+        && local.replica.read(|it| it.consumers().has_backlogs())
     {
         return Err(Failure::Fatal(BACKLOGS_LEVEL_TOO_LOW.into()));
     }
-    let moves_schedules = session.progress.level >= Level::V4;
+    let moves_schedules = session.progress.level.has(Feature::RestoredSchedules);
     let closing = || {
         local.replica.read(|machine| {
             let schedules = moves_schedules.then(|| machine.schedule_actions());

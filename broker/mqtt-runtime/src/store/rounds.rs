@@ -8,7 +8,7 @@ use std::time::Duration;
 use budget::{Holding, Purpose};
 use mqtt::limits::Stats;
 use mqtt::store::{Input, Round, State, Store, TICK_MS};
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot};
@@ -144,7 +144,7 @@ impl Rounds {
 
     fn take_inputs(&mut self) {
         self.store
-            .allow_tickets(self.replica.env.level.get() >= Level::V3);
+            .allow_tickets(self.replica.env.level.has(Feature::MqttTickets));
         if self.inputs.is_empty() {
             self.store.count_refused(self.inbox.take(&mut self.inputs));
         }

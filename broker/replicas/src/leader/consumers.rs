@@ -31,7 +31,7 @@ pub use requests::nobody_listens;
 use super::interest::InterestWatch;
 use crate::bus::Outgoing;
 use crate::leader::pacing::Pacer;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::replica::Replica;
 use crate::replica::events::{ChangeEvent, Mailbox};
 
@@ -305,7 +305,7 @@ impl Consumers {
         self.with_source(replica, id, |delivery, source| {
             let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
             delivery.reset(now_ns, start, source);
-            if replica.env.level.get() >= Level::V3 {
+            if replica.env.level.has(Feature::LastPerSubjectReset) {
                 delivery.skip_superseded(now_ns, source);
             }
             Ok(start)

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use super::LocalStream;
 use crate::bus::{Handler, Incoming, Outgoing};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::replica::Replica;
 
 /// Replaces `$JS.API.` in a get that a follower forwards to the leader.
@@ -87,7 +87,7 @@ impl Handler for GetHandler {
 fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) -> bool {
     let replica = &*local.replica;
     if !barrier::is_open(local, is_leader) {
-        return replica.env.level.get() < Level::V3 && forward(replica, message);
+        return !replica.env.level.has(Feature::FollowerReads) && forward(replica, message);
     }
     let reply = Answer::parse(message)
         .ok()

@@ -40,7 +40,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Replica;
 use crate::archive::{Archive, ArchiveError, Folder, Owners};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::peer::rpc;
 
 /// The most segments that each stage of a pass moves, so that one stream neither delays the others nor fills the disk.
@@ -278,7 +278,7 @@ impl Pass<'_> {
             false => self.replica.env.now_ns().saturating_sub(after_ns),
         };
         let may_share =
-            self.replica.env.level.get() >= Level::V4 || self.table(ObjectTable::is_open);
+            self.replica.env.level.has(Feature::SharedArchives) || self.table(ObjectTable::is_open);
         // A full disk accepts no log entry, and a replica's own objects need none. They are converted to shared objects
         // once there is space again.
         match may_share && !self.replica.is_full() {

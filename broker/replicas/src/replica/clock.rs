@@ -5,7 +5,7 @@ use jetstream::command::{Action, Restore};
 
 use super::{Propose, Replica};
 use crate::activity::Duty;
-use crate::level::Level;
+use crate::level::Feature;
 
 impl Replica {
     /// The stream time, valid while this replica leads. All timers of the stream and its consumers use it.
@@ -23,7 +23,7 @@ impl Replica {
         self.read(|machine| {
             let mut clock = self.role.clock.lock();
             let now = self.env.clock.read();
-            if self.env.level.get() >= Level::V3 {
+            if self.env.level.has(Feature::ClockOffsets) {
                 clock.repeat_unless_in(machine.timeline());
             } else if clock.lag_ns(now) != 0 {
                 clock.converge(now, machine.next_removal_ns().is_some());
@@ -47,7 +47,7 @@ impl Replica {
         propose: Propose,
         next: &Action,
     ) -> Result<i64, ProposeError> {
-        let may_correct = self.env.level.get() >= Level::V3 && self.is_leader();
+        let may_correct = self.env.level.has(Feature::ClockOffsets) && self.is_leader();
         let is_copying = matches!(
             next,
             Action::Copy(_) | Action::Restore(Restore::Messages(_))

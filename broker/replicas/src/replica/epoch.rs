@@ -8,7 +8,7 @@ use jetstream::command::Action;
 use jetstream::lineage::Lineage;
 
 use super::{Replica, Undecided};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::random::Random;
 
 pub(super) struct Epochs {
@@ -37,7 +37,7 @@ impl Replica {
     pub(super) fn begin_epoch(&self, time_ns: i64) -> Result<(), ProposeError> {
         let id = self.epoch_id();
         if self.role.epochs.proposed.load(Ordering::Acquire) != id
-            && self.env.level.get() >= Level::V3
+            && self.env.level.has(Feature::StreamEpochs)
         {
             self.append(time_ns, Group::propose, Action::BeginEpoch(id), None)?;
             self.role.epochs.proposed.store(id, Ordering::Release);
@@ -49,7 +49,7 @@ impl Replica {
     pub async fn current_lineage(&self) -> Result<Option<Lineage>, Undecided> {
         let id = self.epoch_id();
         let lineage = self.read(StreamMachine::lineage);
-        let Some(lineage) = lineage.filter(|_| self.env.level.get() >= Level::V3) else {
+        let Some(lineage) = lineage.filter(|_| self.env.level.has(Feature::StreamEpochs)) else {
             return Ok(None);
         };
         if !lineage.is_in_epoch(id) {

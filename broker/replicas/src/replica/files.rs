@@ -12,7 +12,7 @@ use super::{Replica, snapshot};
 use crate::archive::Folder;
 use crate::blocking;
 use crate::env::Env;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::meta::Assignment;
 
 pub struct Files {
@@ -121,7 +121,7 @@ impl Replica {
         group: GroupId,
         stream_remains: bool,
     ) -> Result<(), consensus::OpenError> {
-        match stream_remains && env.level.get() >= Level::V3 {
+        match stream_remains && env.level.has(Feature::Tombstones) {
             true => env.consensus.retire(group),
             false => env.consensus.remove(group),
         }

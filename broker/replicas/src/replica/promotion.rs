@@ -18,7 +18,7 @@ use jetstream::stream::message_id;
 use messages::{Error, Filters, StoredMessage};
 use tokio::time::Instant;
 
-use crate::level::Level;
+use crate::level::Feature;
 use crate::replica::Replica;
 use crate::replica::archive::ArchivedGet;
 
@@ -27,7 +27,7 @@ const ID_OVERHEAD_BYTES: usize = 32;
 
 /// Whether the stream is a mirror that records the ids of the messages it copies.
 pub fn tracks_ids(replica: &Replica) -> bool {
-    replica.env.level.get() >= Level::V2
+    replica.env.level.has(Feature::MirroredIds)
         && replica.read(|machine| {
             machine.config().mirror.is_some() && machine.config().duplicate_window_ns > 0
         })
@@ -44,7 +44,7 @@ pub async fn prepare(replica: &Replica, desired: &StreamConfig) -> Option<()> {
         return Some(());
     }
     if !is_detached {
-        if replica.env.level.get() < Level::V2 {
+        if !replica.env.level.has(Feature::MirroredIds) {
             let (account, stream) = replica.key();
             tracing::warn!(
                 account,

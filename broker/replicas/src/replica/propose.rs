@@ -18,7 +18,7 @@ use super::owner::Blocked;
 use super::proposals::{Decision, Undecided, Waiter};
 use crate::blocking;
 use crate::executions::RequestId;
-use crate::level::Level;
+use crate::level::Feature;
 
 /// How long a request still waits for its outcome after the leadership that proposed it has ended.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,15 +55,17 @@ impl Replica {
             return Err(Ok(Err(ApiError::BAD_REQUEST)));
         }
         if let Some(config) = action.consumer_config() {
-            if config.scheduling().is_some() && !self.env.level.allows(Level::V3).await {
+            if config.scheduling().is_some() && !self.env.level.allows(Feature::Scheduling).await {
                 return Err(Ok(Err(refusal(scheduling::LEVEL_TOO_LOW))));
             }
-            if config.delivery_rates().is_some() && !self.env.level.allows(Level::V4).await {
+            if config.delivery_rates().is_some()
+                && !self.env.level.allows(Feature::RatesAndKeyLeases).await
+            {
                 return Err(Ok(Err(refusal(rate::LEVEL_TOO_LOW))));
             }
         }
         if matches!(&action, Action::Restore(Restore::Consumer { state, .. }) if state.backlogs().is_some())
-            && !self.env.level.allows(Level::V5).await
+            && !self.env.level.allows(Feature::Backlogs).await
         {
             return Err(Ok(Err(refusal(scheduling::BACKLOGS_LEVEL_TOO_LOW))));
         }

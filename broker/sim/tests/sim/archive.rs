@@ -66,7 +66,7 @@ fn play(plan: Plan, level: Level, replicas: u64, scenario: impl AsyncFnOnce(&mut
         until_ready(cluster).await;
         request(cluster, "STREAM.CREATE.S", config(replicas, "2s")).await;
         publish(cluster, 1..=MESSAGES).await;
-        let place = if level < Level::V4 {
+        let place = if level < Level(4) {
             Place::OwnObject
         } else {
             Place::SharedObjects
@@ -303,7 +303,7 @@ fn the_copies_of_level_3_become_one_and_that_of_a_removed_broker_goes() {
                 is_encrypted,
                 ..plan()
             },
-            Level::V3,
+            Level(3),
             3,
             async |cluster| {
                 let copies = cluster.world.archive.objects().len();

@@ -508,7 +508,7 @@ fn ordinary_downtime_of_a_cluster_counts_toward_the_age() {
 /// At level 2 the stream is what a released version would have written.
 #[test]
 fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
-    play_at(Level::V2, 1, YEAR, async |site| {
+    play_at(Level(2), 1, YEAR, async |site| {
         let old = site.publish().await;
         site.restart_at(0).await;
         sleep(seconds(5)).await;
@@ -565,7 +565,7 @@ fn a_pause_ends_by_the_clock() {
 
 #[test]
 fn below_level_3_a_step_forward_waits_until_it_ages_no_message() {
-    play_at(Level::V2, 1, -14 * HOUR, async |site| {
+    play_at(Level(2), 1, -14 * HOUR, async |site| {
         site.set_clocks(0);
         sleep(seconds(590)).await;
         let sent = site.publish().await;

@@ -82,7 +82,7 @@ async fn put(client: &mut Client, broker: NodeId, value: &str) {
 
 #[test]
 fn a_follower_answers_from_its_own_store_from_level_3() {
-    for level in [Level::V2, Level::V3] {
+    for level in [Level(2), Level(3)] {
         play_plan(&Plan::new(1), async |cluster| {
             for node in cluster.nodes() {
                 cluster.broker(node).expect("it exists").max_feature_level = level;
@@ -99,7 +99,7 @@ fn a_follower_answers_from_its_own_store_from_level_3() {
                     .all(|it| *it == value)
             );
             let values_sent = (cluster.world.network.sent_bytes() - before) / VALUE_BYTES as u64;
-            assert_eq!(values_sent, if level == Level::V3 { 0 } else { 10 });
+            assert_eq!(values_sent, if level == Level(3) { 0 } else { 10 });
         });
     }
 }

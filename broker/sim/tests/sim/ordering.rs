@@ -484,7 +484,7 @@ fn a_blocked_key_waits_for_its_release() {
 fn ordering_is_refused_until_the_feature_level_allows_it() {
     play_plan(&Plan::new(1), async |cluster| {
         for broker in cluster.brokers.values_mut() {
-            broker.max_feature_level = Level::V2;
+            broker.max_feature_level = Level(2);
         }
         cluster.heal().await;
         until_ready(cluster).await;
@@ -502,7 +502,7 @@ fn ordering_is_refused_until_the_feature_level_allows_it() {
         assert_eq!(info["error"]["code"], 404, "{info}");
 
         for engine in cluster.engines_at(0) {
-            engine.env().offer.write().ceilings.max_feature_level = Level::V3;
+            engine.env().offer.write().ceilings.max_feature_level = Level(3);
         }
         until_ready(cluster).await;
         let info = perform(&mut client, &create, &request).await;

@@ -25,7 +25,7 @@ use jetstream::stream::Restoration;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
 use replicas::leader::LocalStream;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::listening::Listening;
 use replicas::meta::ReplyTo;
 use replicas::meta::allowance::replicas_of;
@@ -326,7 +326,13 @@ impl<'a> Session<'a> {
         while let Some(item) = self.next_item()? {
             // Every replica must support `Restore::Remove`.
             if matches!(item, Item::Legacy(_))
-                && !self.local.replica.env.level.allows(Level::V2).await
+                && !self
+                    .local
+                    .replica
+                    .env
+                    .level
+                    .allows(Feature::RestoreCommands)
+                    .await
             {
                 return Err(Failure::Upgrading);
             }
@@ -371,13 +377,21 @@ impl<'a> Session<'a> {
         let positions = self.restoring.positions();
         // Every replica must support `Restore::Position`. Below that level, the positions are derived from the
         // messages' headers.
-        if !positions.is_empty() && self.local.replica.env.level.allows(Level::V2).await {
+        if !positions.is_empty()
+            && self
+                .local
+                .replica
+                .env
+                .level
+                .allows(Feature::RestoreCommands)
+                .await
+        {
             for position in positions {
                 self.store(position).await?;
             }
         }
         let replica = &self.local.replica;
-        if replica.env.level.get() >= Level::V3 {
+        if replica.env.level.has(Feature::StreamEpochs) {
             for entry in self.restoring.lineage(replica.epoch_id()) {
                 self.store(entry).await?;
             }
@@ -410,7 +424,9 @@ impl<'a> Session<'a> {
         let outcome = propose(&self.local.replica, Restore::Messages(messages)).await?;
         self.in_flight.push_back((bytes, outcome));
         match schedules {
-            Some(schedules) if env.level.allows(Level::V4).await => self.store(schedules).await,
+            Some(schedules) if env.level.allows(Feature::RestoredSchedules).await => {
+                self.store(schedules).await
+            }
             _ => Ok(()),
         }
     }

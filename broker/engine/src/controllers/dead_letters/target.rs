@@ -3,7 +3,7 @@
 use cluster::Registry;
 use jetstream::command::{Action, DeadLetterBatch};
 use jetstream::{Answer, ApiError};
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::peer::DeadLetterReceipt;
 use replicas::peer::rpc::StoreDeadLetters;
 use replicas::replica::Replica;
@@ -14,7 +14,7 @@ pub(crate) async fn store(
     request: StoreDeadLetters,
 ) -> Option<DeadLetterReceipt> {
     let local = registry.get(&request.account, &request.target)?;
-    if local.leadership().is_none() || local.replica.env.level.get() < Level::V2 {
+    if local.leadership().is_none() || !local.replica.env.level.has(Feature::DeadLetters) {
         return None;
     }
     let outcome = match admit(&local.replica, &request.batch) {

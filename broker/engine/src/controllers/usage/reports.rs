@@ -11,7 +11,7 @@ use cluster::Servers;
 use consensus::NodeId;
 use futures::FutureExt;
 use replicas::env::Env;
-use replicas::level::Level;
+use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;
 use replicas::peer::{Rpc, rpc};
 use replicas::tasks::Tasks;
@@ -88,7 +88,7 @@ impl Reporter {
         let is_full_due = self
             .full_sent_at
             .is_none_or(|at| at.elapsed() >= FULL_INTERVAL);
-        if is_full_due || env.level.get() < Level::V3 {
+        if is_full_due || !env.level.has(Feature::UsageChanges) {
             self.full_sent_at = self.sent_at;
             self.sessions.clear();
         }

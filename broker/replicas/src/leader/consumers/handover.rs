@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::Consumers;
 use crate::bus::Outgoing;
 use crate::leader::LocalStream;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::peer::{PullReport, Reader, WaitingPulls};
 
 /// The maximum number of one consumer's pull requests that are reported to the other replicas in case of a crash. Any
@@ -149,7 +149,7 @@ impl Consumers {
             .remote_pulls
             .next_version(term, local.replica.env.now_ns());
         let group = local.replica.assignment.read().group;
-        let has_snapshots = local.replica.env.level.get() >= Level::V3;
+        let has_snapshots = local.replica.env.level.has(Feature::PullHandover);
         let mut reports = Vec::new();
         for consumer in std::mem::take(&mut self.reports.changed) {
             let delivery = self.delivery(&consumer);

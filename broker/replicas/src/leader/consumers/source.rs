@@ -15,7 +15,7 @@ use messages::Filters;
 
 use super::{Consumer, Consumers};
 use crate::leader::pacing::Pacer;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::replica::Replica;
 
 impl Consumers {
@@ -223,11 +223,11 @@ impl Consumer {
         delivery.set_clock_offset(machine.timeline().offset_ns());
         delivery.set_memory_pressure(replica.memory_pressure().0);
         if delivery.has_dead_letter_stream() {
-            delivery.allow_dead_letters(replica.env.level.get() >= Level::V2);
+            delivery.allow_dead_letters(replica.env.level.has(Feature::DeadLetters));
         }
         if delivery.state().lanes().is_some() || delivery.has_rate() {
-            delivery.allow_level_4(replica.env.level.get() >= Level::V4);
-            delivery.allow_backlogs(replica.env.level.get() >= Level::V5);
+            delivery.allow_level_4(replica.env.level.has(Feature::RatesAndKeyLeases));
+            delivery.allow_backlogs(replica.env.level.has(Feature::Backlogs));
         }
         if delivery.awaits_feature_level() {
             self.allow_scheduling(replica, machine, machine.now_ns());
@@ -237,7 +237,7 @@ impl Consumer {
 
     /// Enables scheduling once the feature level allows it. The delivery must be up to date with the stream.
     fn allow_scheduling(&mut self, replica: &Replica, machine: &StreamMachine, now_ns: i64) {
-        if self.delivery.awaits_feature_level() && replica.env.level.get() >= Level::V3 {
+        if self.delivery.awaits_feature_level() && replica.env.level.has(Feature::Scheduling) {
             let source = unattended(machine, &self.filters);
             self.delivery.allow_scheduling(now_ns, &source);
         }

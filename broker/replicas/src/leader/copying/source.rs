@@ -16,7 +16,7 @@ use super::external::Reachability;
 use super::schedule::Waker;
 use super::without_domain;
 use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::replica::Replica;
 use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
 
@@ -234,7 +234,7 @@ impl Source {
     fn send(&mut self, replica: &Replica, waker: &Waker) {
         let options = &replica.env.options;
         let token = || short_hash(&replica.env.random.draw().to_le_bytes());
-        if replica.env.level.get() >= Level::V3 {
+        if replica.env.level.has(Feature::StreamEpochs) {
             self.copier.enable_lineage(replica.now_ns());
         }
         let mut sends = Vec::new();
@@ -372,7 +372,7 @@ impl Source {
                 "origin stream removed messages before they were copied"
             );
         }
-        if replica.env.level.get() < Level::V3 {
+        if !replica.env.level.has(Feature::StreamEpochs) {
             (copied.is_gap, copied.note) = (false, None);
         }
         Some(copied)

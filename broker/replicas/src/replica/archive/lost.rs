@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Pass, SEGMENTS_PER_STAGE};
 use crate::archive::{ArchiveError, record};
-use crate::level::Level;
+use crate::level::Feature;
 use crate::replica::{Replica, repair};
 
 /// The pause after a check that failed, so that checks do not crowd out the downloads for readers.
@@ -103,7 +103,7 @@ impl Pass<'_> {
         };
         let may_abandon = self.archive.ownership.is_approved(&loss.approval)
             && replica.is_leader()
-            && replica.env.level.get() >= Level::V5;
+            && replica.env.level.has(Feature::LostObjects);
         if may_abandon {
             for (&first, &last) in &lost {
                 match self.abandon(first..=last).await {

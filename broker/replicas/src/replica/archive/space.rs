@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{SEGMENTS_PER_STAGE, recall};
 use crate::archive::may_archive;
 use crate::env::Env;
-use crate::level::Level;
+use crate::level::Feature;
 use crate::peer::rpc;
 use crate::replica::Replica;
 
@@ -127,7 +127,7 @@ pub async fn report_shortage(replica: &Replica) {
     // A follower that cannot use the archive must not slow the others.
     let is_working = !replica.files.archiving.shortage.lock().has_last_pass_failed;
     if is_working
-        && env.level.get() >= Level::V5
+        && env.level.has(Feature::ArchiveCoordination)
         && let Some(leader) = replica.leader().filter(|it| *it != env.node())
     {
         let report = rpc::ReportShortage { group };

@@ -74,7 +74,7 @@ async fn it_gets_that_copy_from_its_archive() {
     let first = testing::env();
     let second = testing::env_with_archive();
     // Own objects need no log, which this replica lacks.
-    second.level.set(crate::level::Level::V3);
+    second.level.set(crate::level::Level(3));
     let (broken, whole) = (broken(&first), replica(&second));
     crate::replica::archive::maintain(
         &whole,

@@ -87,7 +87,7 @@ fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
     for (level, is_corrupt) in [
         (Level::NEWEST, false),
         (Level::NEWEST, true),
-        (Level::V4, false),
+        (Level(4), false),
     ] {
         play(plan(), level, 3, async |cluster| {
             let mut sealed = config(3, "2s");
@@ -121,7 +121,7 @@ fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
             .await;
             assert_eq!(objects, 1);
 
-            let is_allowed = level >= Level::V5;
+            let is_allowed = level >= Level(5);
             approve(
                 cluster,
                 if is_allowed {
@@ -244,7 +244,7 @@ fn only_a_stream_with_archived_messages_needs_all_replicas_to_leave_the_archive(
 
 #[test]
 fn only_an_erasure_of_its_messages_shortens_the_grace_period_of_an_object() {
-    for level in [Level::NEWEST, Level::V3] {
+    for level in [Level::NEWEST, Level(3)] {
         play(plan(), level, 1, async |cluster| {
             let archive = cluster.world.archive.clone();
             let (mut stray, content) = archive.objects().pop_first().expect("there are some");

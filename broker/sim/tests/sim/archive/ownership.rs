@@ -73,7 +73,7 @@ impl Shape {
     }
 
     async fn until_archived(self, cluster: &Cluster) {
-        let place = if self.level < Level::V4 {
+        let place = if self.level < Level(4) {
             Place::OwnObject
         } else {
             Place::SharedObjects
@@ -99,8 +99,8 @@ fn in_every_shape(scenario: impl AsyncFn(&mut Cluster, Shape)) {
     for (brokers, level) in [
         (3, Level::NEWEST),
         (1, Level::NEWEST),
-        (3, Level::V3),
-        (1, Level::V4),
+        (3, Level(3)),
+        (1, Level(4)),
     ] {
         let shape = Shape { brokers, level };
         println!("{shape:?}");
@@ -320,7 +320,7 @@ fn an_emptied_archive_is_used_again_after_one_approval() {
 fn an_outdated_copy_does_not_claim_the_archive_of_an_older_release() {
     in_every_shape(async |original, shape| {
         // Own objects have no versions to compare.
-        if shape.level < Level::V4 {
+        if shape.level < Level(4) {
             return;
         }
         let mut copy = shape.copy(original, "production");
