@@ -1,4 +1,4 @@
-//! The meta group's replica on this server: the state of `replicas::meta` behind a log.
+//! The meta group's replica on this server: the state of `cluster_protocol::meta` behind a log.
 //!
 //! Its checkpoint is one small file with a checksum and two copies of everything, so that a flipped bit costs nothing.
 //! The previous checkpoint is kept too. If the log still reaches back to it, a lost file costs only a longer replay.

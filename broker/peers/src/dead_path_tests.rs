@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use bytes::BytesMut;
+use cluster_protocol::level::Level;
+use cluster_protocol::peer::frame;
 use consensus::GroupId;
-use engine::level::Level;
-use engine::peer::frame;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::task::JoinHandle;

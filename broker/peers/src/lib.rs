@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_protocol::level::Feature;
+use cluster_protocol::peer::frame::Kind;
+use cluster_protocol::peer::{Hello, UnsupportedRpc};
 use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
-use engine::level::Feature;
-use engine::peer::frame::Kind;
-use engine::peer::{Hello, UnsupportedRpc};
 use parking_lot::RwLock;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -281,7 +281,7 @@ impl Transport for Peers {
 #[cfg(test)]
 mod tests {
     use bytes::Buf as _;
-    use engine::level::{Level, LevelRange};
+    use cluster_protocol::level::{Level, LevelRange};
 
     use parking_lot::Mutex;
 
@@ -310,7 +310,7 @@ mod tests {
         fn handle(&self, from: NodeId, request: Bytes) -> Reply {
             Box::pin(async move {
                 if request[1] == b'{' {
-                    engine::peer::Request::decode(request.slice(1..))?;
+                    cluster_protocol::peer::Request::decode(request.slice(1..))?;
                 }
                 Ok(Bytes::from(format!("{} {:?}", from.0, &request[..])))
             })

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use engine::peer::frame::{self, Kind};
+use cluster_protocol::peer::frame::{self, Kind};
 use parking_lot::Mutex;
 use task_cpu::{chain, when_woken};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

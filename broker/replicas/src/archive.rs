@@ -5,7 +5,6 @@
 mod folder;
 mod objects;
 pub mod ownership;
-pub mod record;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +15,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use cluster_protocol::archive_record as record;
 pub use folder::{Folder, Owners};
 use folder::{record_folder, record_path};
 use futures::{FutureExt, StreamExt, TryStreamExt};

@@ -8,6 +8,8 @@ use budget::Ticket;
 use bytes::Bytes;
 use serde_json::Value;
 
+use crate::peer::Forwarded;
+
 /// Identifies a subscription from [`Bus::subscribe`], to be passed to [`Bus::unsubscribe`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SubscriptionId(pub u64);
@@ -33,6 +35,29 @@ pub struct Incoming<'a> {
     pub connection: u64,
     /// Present if the message is traced.
     pub trace: Option<&'a dyn Trace>,
+}
+
+impl<'a> Incoming<'a> {
+    pub fn to_forwarded(self) -> Forwarded {
+        Forwarded {
+            subject: self.subject.to_vec(),
+            reply: self.reply.map(<[u8]>::to_vec),
+            headers: self.headers.to_vec(),
+            payload: self.payload.to_vec(),
+        }
+    }
+
+    pub fn from_forwarded(copy: &'a Forwarded, account: &'a str) -> Incoming<'a> {
+        Incoming {
+            account,
+            subject: &copy.subject,
+            reply: copy.reply.as_deref(),
+            headers: &copy.headers,
+            payload: &copy.payload,
+            connection: 0,
+            trace: None,
+        }
+    }
 }
 
 /// Records what happens to a message, for the client that requested a trace.

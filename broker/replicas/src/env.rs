@@ -3,10 +3,8 @@
 use std::path::PathBuf;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use bytes::Bytes;
-use consensus::{BoxFuture, Consensus, NodeId};
+use consensus::{Consensus, NodeId};
 use jetstream::config::Storage;
 use parking_lot::RwLock;
 use storage::fs::FileSystem;
@@ -18,10 +16,10 @@ use crate::bus::Bus;
 use crate::clock::SteadyClock;
 use crate::disk::Disk;
 use crate::executions::Executions;
-use crate::foreign::ForeignStore;
 use crate::latency::Latencies;
 use crate::level::{ActiveLevel, Level};
 use crate::memory::Memory;
+use crate::peer::PeerCalls;
 use crate::random::Random;
 use crate::turns::Contention;
 
@@ -113,36 +111,6 @@ impl Default for Ceilings {
             max_feature_level: Level::NEWEST,
             mqtt: mqtt::limits::Limits::default(),
         }
-    }
-}
-
-/// The transport of peer RPCs.
-pub trait PeerCalls: Send + Sync {
-    fn call(
-        &self,
-        to: NodeId,
-        request: Bytes,
-        timeout: Duration,
-    ) -> BoxFuture<'static, Option<Bytes>>;
-    /// Whether the server is connected now. This server always is.
-    fn is_online(&self, node: NodeId) -> bool;
-
-    /// The other servers that are connected now.
-    fn online(&self) -> Vec<NodeId>;
-
-    /// Whether a connected server's release knows the requests of this feature level, even if the level is not active.
-    fn supports(&self, _node: NodeId, _level: Level) -> bool {
-        true
-    }
-
-    /// The expected size of a new cluster, not counting servers without JetStream; `None` if no such server is known.
-    fn expected_servers(&self) -> Option<usize> {
-        None
-    }
-
-    /// The servers with a store of another cluster that are connected, or were a moment ago.
-    fn foreign_stores(&self) -> Vec<ForeignStore> {
-        Vec::new()
     }
 }
 

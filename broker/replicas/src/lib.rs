@@ -1,7 +1,6 @@
 //! One stream at run time, and what all of JetStream shares.
 //!
-//! - [`mod@env`] and [`bus`] are the outside world, [`meta`] has the types of the cluster's metadata, and [`peer`] the RPCs
-//!   between servers.
+//! - [`mod@env`] and [`bus`] are the outside world.
 //! - [`replica`] is a stream's state, log, checkpoints and snapshots.
 //! - [`leader`] proposes what clients publish, and delivers to consumers.
 //!
@@ -18,18 +17,17 @@ pub mod disk;
 pub mod encrypt;
 pub mod env;
 pub mod executions;
-pub mod foreign;
 pub mod format;
+pub mod holders;
 pub mod latency;
 pub mod leader;
-pub mod level;
 pub mod listening;
 pub mod memory;
-pub mod meta;
-pub mod peer;
 pub mod random;
 pub mod replica;
 pub mod tasks;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod turns;
+
+pub use cluster_protocol::{foreign, level, meta, peer};

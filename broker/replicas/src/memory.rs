@@ -12,6 +12,8 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
+use crate::peer::PressureReport;
+
 /// The limit on concurrent segment reads that wait for the disk. Each takes a buffer and a thread.
 const DISK_READS_MAX: usize = 128;
 /// The limit on streams that write a short backlog concurrently. Each takes a thread.
@@ -37,9 +39,6 @@ const TRANSFER_UNITS: u64 = 64;
 const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
 pub const REPORT_LIFETIME: Duration = Duration::from_secs(5);
-
-/// The accounts of one server whose pressure is [`Pressure::Exhausted`] or higher.
-pub type PressureReport = BTreeMap<String, Pressure>;
 
 pub struct Memory {
     pub pool: Arc<Pool>,

@@ -22,8 +22,9 @@ use crate::batches::Batches;
 use crate::bus::{Bus, Handler, Outgoing, SubscriptionId};
 use crate::clock::SteadyClock;
 use crate::disk::Disk;
-use crate::env::{Ceilings, Env, Offer, Options, PeerCalls};
+use crate::env::{Ceilings, Env, Offer, Options};
 use crate::meta::Assignment;
+use crate::peer::PeerCalls;
 use crate::random::Random;
 use crate::replica::Replica;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::{BoxFuture, Consensus, Lane, NodeId, Transport, TransportError};
 use engine::Engine;
-use engine::env::PeerCalls;
+use engine::peer::PeerCalls;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;

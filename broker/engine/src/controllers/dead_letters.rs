@@ -17,8 +17,9 @@ use jetstream::StreamMachine;
 use jetstream::command::{DeadLetterBatch, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use jetstream::consumer::State;
 use jetstream::dead_letter::Failure;
+use replicas::holders;
 use replicas::leader::{Leadership, LocalStream};
-use replicas::peer::{DeadLetterReceipt, holders, rpc};
+use replicas::peer::{DeadLetterReceipt, rpc};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replicas::env::Env;
-use replicas::memory::{PressureReport, REPORT_LIFETIME};
-use replicas::peer::rpc;
+use replicas::memory::REPORT_LIFETIME;
+use replicas::peer::{PressureReport, rpc};
 use tokio::time::{Instant, sleep};
 
 /// Short, so that a follower's report arrives before it has applied much more.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use cluster::{Registry, Servers, leader_transfer};
 use consensus::NodeId;
 use parking_lot::RwLock;
-use replicas::env::{Env, PeerCalls};
-use replicas::peer::rpc;
+use replicas::env::Env;
+use replicas::peer::{PeerCalls, rpc};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of leaderships transferred in one round.

@@ -10,7 +10,7 @@ use jetstream::json::{self, Unknown};
 use replicas::bus::Incoming;
 use replicas::executions::RequestId;
 use replicas::meta::{Audit, ReplyTo};
-use replicas::peer::{Forwarded, ForwardedRequest, RequestKey};
+use replicas::peer::{ForwardedRequest, RequestKey};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -216,14 +216,14 @@ impl Job {
         };
         ForwardedRequest {
             account: self.account.clone(),
-            request: Forwarded::copy(&request),
+            request: request.to_forwarded(),
             patience: timeout,
             hops: self.routing.hops,
         }
     }
 
     pub(crate) fn from_forwarded(forwarded: &ForwardedRequest) -> Option<Job> {
-        let request = forwarded.request.as_incoming(&forwarded.account);
+        let request = Incoming::from_forwarded(&forwarded.request, &forwarded.account);
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
         Some(Job {
             account: forwarded.account.clone(),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jetstream::ApiError;
 use jetstream::fast::Place;
+use replicas::bus::Incoming;
 use replicas::leader::LocalStream;
 use replicas::peer::{BatchId, Forwarded, rpc};
 use replicas::replica::Replica;
@@ -77,7 +78,7 @@ pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) 
         .enumerate()
         .filter(|(_, message)| !may_end_batch(message))
     {
-        let message = message.as_incoming(&account);
+        let message = Incoming::from_forwarded(message, &account);
         match leadership
             .order
             .hand_over(&message, || leadership.inbox.publish(&message))

@@ -252,7 +252,7 @@ async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
 
 fn refusal(request: Forwarded) -> Option<Outgoing> {
     let account = String::new();
-    let message = request.as_incoming(&account);
+    let message = Incoming::from_forwarded(&request, &account);
     let reply = Bytes::copy_from_slice(message.reply?);
     Some(nobody_listens(message.subject, reply))
 }
@@ -269,7 +269,11 @@ pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> boo
             &leadership,
             kind_of(&request.subject),
         );
-        reply::take(router, &handler, &request.as_incoming(&account));
+        reply::take(
+            router,
+            &handler,
+            &Incoming::from_forwarded(request, &account),
+        );
     }
     true
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replicas::bus::{Bus, Handler, Incoming};
-use replicas::peer::Forwarded;
 use tokio::time::{Instant, sleep};
 
 use super::Router;
@@ -29,10 +28,10 @@ pub fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>)
     let Some(place) = place else {
         return handler.deliver(message);
     };
-    let request = Forwarded::copy(message);
+    let request = message.to_forwarded();
     let (bus, handler, account) = (bus.clone(), handler.clone(), message.account.to_owned());
     tokio::spawn(async move {
-        let request = request.as_incoming(&account);
+        let request = Incoming::from_forwarded(&request, &account);
         if let Some(reply) = reply(&request) {
             until_awaited(&*bus, &account, reply).await;
         }

@@ -22,7 +22,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
     (
         "runtime",
         "base support state",
-        "consensus replicas cluster federation mqtt-runtime engine peers",
+        "consensus cluster-protocol replicas cluster federation mqtt-runtime engine peers",
     ),
     (
         "services",

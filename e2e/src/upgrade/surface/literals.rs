@@ -11,8 +11,9 @@ const OPERATOR: [&str; 3] = [
     "operator/reconcile/src",
 ];
 /// The sources that name message headers, or keys in the metadata of streams and consumers.
-const MESSAGING: [&str; 12] = [
+const MESSAGING: [&str; 13] = [
     "broker/cluster/src",
+    "broker/cluster-protocol/src",
     "broker/engine/src",
     "broker/federation/src",
     "broker/mqtt-runtime/src",

@@ -138,7 +138,7 @@ pub(super) fn enqueue(
 ) -> Result<(), Reason> {
     let get = Get {
         charge: local.gets.lanes.charge(message)?,
-        request: Forwarded::copy(message),
+        request: message.to_forwarded(),
         ticket: local.gets.barrier.ticket(),
         unsettled,
         arrived: Instant::now(),
@@ -201,7 +201,7 @@ async fn serve(
     mut get: Get,
     is_first: bool,
 ) -> (Get, Option<Vec<Outgoing>>) {
-    let message = get.request.as_incoming(account);
+    let message = Incoming::from_forwarded(&get.request, account);
     let replies = replies(local, &get, &message).await;
     let replies =
         replies.unwrap_or_else(|status| vec![refusal(message.reply.unwrap_or_default(), status)]);

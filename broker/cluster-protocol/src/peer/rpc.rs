@@ -18,12 +18,11 @@ use serde_json::Value;
 
 use super::{
     AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
-    GroupReports, ImportPage, ImportTopic, LogEnd, MessageCopy, RequestKey, Space, WaitingPulls,
+    GroupReports, ImportPage, ImportTopic, LogEnd, MessageCopy, PeerCalls, PressureReport,
+    RequestKey, Space, WaitingPulls,
 };
-use crate::archive::record::{History, PeerClaim};
-use crate::env::PeerCalls;
+use crate::archive_record::{History, PeerClaim};
 use crate::level::Level;
-use crate::memory::PressureReport;
 use crate::meta::ServerFacts;
 use crate::meta::allowance::TierUsage;
 

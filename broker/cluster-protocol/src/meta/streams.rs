@@ -239,18 +239,28 @@ impl Serialize for Streams {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing;
+
+    const ACCOUNT: &str = "A";
 
     fn stream(name: &str, subject: &str, replicas: &[u64]) -> Assignment {
         Assignment {
             replicas: replicas.iter().copied().map(NodeId).collect(),
-            ..testing::assignment(StreamConfig {
+            account: ACCOUNT.into(),
+            config: StreamConfig {
                 name: name.to_owned(),
                 subjects: vec![subject.to_owned()],
                 num_replicas: replicas.len() as i64,
                 max_bytes: 10,
                 ..StreamConfig::default()
-            })
+            },
+            group: 16,
+            version: 0,
+            founders: vec![NodeId(1)],
+            created_ns: 0,
+            moving: None,
+            is_restored: false,
+            changed_from: None,
+            ownership: None,
         }
     }
 
@@ -269,15 +279,15 @@ mod tests {
             replicated,
         };
         assert_eq!(streams.load(NodeId(2)), load(2, 1));
-        assert_eq!(streams.overlapping(testing::ACCOUNT, "*.x"), ["S", "T"]);
+        assert_eq!(streams.overlapping(ACCOUNT, "*.x"), ["S", "T"]);
         let tiers = Promises::from([(1, promised(1)), (2, promised(1))]);
-        assert_eq!(streams.promises(testing::ACCOUNT), tiers);
+        assert_eq!(streams.promises(ACCOUNT), tiers);
 
         streams.insert(stream("S", "c", &[1]));
         assert_eq!(streams.load(NodeId(2)), load(1, 0));
-        assert_eq!(streams.overlapping(testing::ACCOUNT, "*.x"), ["T"]);
+        assert_eq!(streams.overlapping(ACCOUNT, "*.x"), ["T"]);
         let tiers = Promises::from([(1, promised(2))]);
-        assert_eq!(streams.promises(testing::ACCOUNT), tiers);
+        assert_eq!(streams.promises(ACCOUNT), tiers);
 
         let text = serde_json::to_string(&streams).expect("plain data");
         assert_eq!(
@@ -286,7 +296,7 @@ mod tests {
         );
 
         for name in ["S", "T"] {
-            assert!(streams.remove(testing::ACCOUNT, name).is_some());
+            assert!(streams.remove(ACCOUNT, name).is_some());
         }
         assert_eq!(streams, Streams::default());
     }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use budget::Pressure;
 use consensus::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -116,3 +117,6 @@ pub struct ImportPage {
     /// The length of the whole document, in bytes.
     pub length: usize,
 }
+
+/// The accounts of one server whose pressure is [`Pressure::Exhausted`] or higher.
+pub type PressureReport = BTreeMap<String, Pressure>;

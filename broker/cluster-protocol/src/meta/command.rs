@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::directory::DirectoryChange;
 use super::{Assignment, Ownership, ServerFacts, StreamKey};
-use crate::executions::RequestId;
+use crate::RequestId;
 use crate::level::Level;
 
 /// Where to send the answer of an API request once its command is applied.

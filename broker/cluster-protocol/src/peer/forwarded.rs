@@ -5,8 +5,6 @@ use std::time::Duration;
 use jetstream::consumer::{PullSnapshot, RateSnapshot};
 use serde::{Deserialize, Serialize};
 
-use crate::bus::Incoming;
-
 /// Identifies a forwarded batch of one stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchId {
@@ -22,29 +20,6 @@ pub struct Forwarded {
     pub reply: Option<Vec<u8>>,
     pub headers: Vec<u8>,
     pub payload: Vec<u8>,
-}
-
-impl Forwarded {
-    pub fn copy(message: &Incoming<'_>) -> Forwarded {
-        Forwarded {
-            subject: message.subject.to_vec(),
-            reply: message.reply.map(<[u8]>::to_vec),
-            headers: message.headers.to_vec(),
-            payload: message.payload.to_vec(),
-        }
-    }
-
-    pub fn as_incoming<'a>(&'a self, account: &'a str) -> Incoming<'a> {
-        Incoming {
-            account,
-            subject: &self.subject,
-            reply: self.reply.as_deref(),
-            headers: &self.headers,
-            payload: &self.payload,
-            connection: 0,
-            trace: None,
-        }
-    }
 }
 
 /// A request on its way to the next leader.
@@ -89,7 +64,7 @@ impl WaitingPulls {
     }
 
     /// The number of pull requests and tenants.
-    pub(crate) fn entry_count(&self) -> usize {
+    pub fn entry_count(&self) -> usize {
         let entries = |it: &PullReport| {
             it.pulls.pull_count() + it.rates.as_ref().map_or(0, RateSnapshot::tenant_count)
         };
@@ -103,7 +78,7 @@ pub struct PullReport {
     /// The leader's term and a serial number, which order the reports of one stream.
     pub version: (u64, u64),
     /// The leader has suspended its deliveries for a transfer. The reports of this version replace all earlier ones.
-    pub(crate) is_final: bool,
+    pub is_final: bool,
     pub pulls: PullSnapshot,
     /// In a final report: the buckets of the consumer's delivery rates. Releases before 0.4.0 ignore them.
     #[serde(default, skip_serializing_if = "Option::is_none")]

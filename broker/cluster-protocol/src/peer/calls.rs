@@ -1,0 +1,39 @@
+//! How RPCs reach other servers.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::{BoxFuture, NodeId};
+
+use crate::foreign::ForeignStore;
+use crate::level::Level;
+
+/// The transport of peer RPCs.
+pub trait PeerCalls: Send + Sync {
+    fn call(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Option<Bytes>>;
+    /// Whether the server is connected now. This server always is.
+    fn is_online(&self, node: NodeId) -> bool;
+
+    /// The other servers that are connected now.
+    fn online(&self) -> Vec<NodeId>;
+
+    /// Whether a connected server's release knows the requests of this feature level, even if the level is not active.
+    fn supports(&self, _node: NodeId, _level: Level) -> bool {
+        true
+    }
+
+    /// The expected size of a new cluster, not counting servers without JetStream; `None` if no such server is known.
+    fn expected_servers(&self) -> Option<usize> {
+        None
+    }
+
+    /// The servers with a store of another cluster that are connected, or were a moment ago.
+    fn foreign_stores(&self) -> Vec<ForeignStore> {
+        Vec::new()
+    }
+}
