@@ -37,7 +37,7 @@ macro_rules! features {
 
         impl Feature {
             /// The level that introduced it.
-            pub fn level(self) -> Level {
+            pub const fn level(self) -> Level {
                 match self {
                     $($(Feature::$name)|* => Level($level),)*
                 }
@@ -106,8 +106,6 @@ features! {
     4 => {
         /// Archived objects that belong to their stream.
         SharedArchives,
-        /// Servers report the faults of their disks.
-        DiskReports,
         /// A leader that uses no lease waives it, so that its successor need not wait.
         WaivedLeases,
         /// Delivery rates, and the leases of keys.

@@ -451,7 +451,7 @@ impl PeerCalls for RpcClient {
 
     fn supports(&self, node: NodeId, level: Level) -> bool {
         let table = self.links.table.read();
-        (table.connected.get(&node)).is_some_and(|peer| peer.levels.max >= level)
+        (table.connected.get(&node)).is_none_or(|peer| peer.levels.max >= level)
     }
 
     fn expected_servers(&self) -> Option<usize> {

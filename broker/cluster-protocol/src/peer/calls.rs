@@ -22,7 +22,7 @@ pub trait PeerCalls: Send + Sync {
     /// The other servers that are connected now.
     fn online(&self) -> Vec<NodeId>;
 
-    /// Whether a connected server's release knows the requests of this feature level, even if the level is not active.
+    /// False if the server has announced a release without this feature level. The level need not be active.
     fn supports(&self, _node: NodeId, _level: Level) -> bool {
         true
     }

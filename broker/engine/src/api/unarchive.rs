@@ -39,12 +39,7 @@ impl Preparation {
         let (peers, group) = (&*env.peers, self.group);
         let ask = async |node| match node == env.node() {
             true => Some(capacity(env, registry, group)),
-            false
-                if !peers.is_online(node)
-                    || !peers.supports(node, Feature::ArchiveCoordination.level()) =>
-            {
-                None
-            }
+            false if !peers.is_online(node) => None,
             false => rpc::call(peers, node, &rpc::StreamCapacity { group }, RPC_TIMEOUT).await,
         };
         let replies = join_all(self.nodes.clone().into_iter().map(ask)).await;

@@ -3,12 +3,10 @@
 //! The peers start the elections, as they do for a dead server, because a server with a hung disk may be unable to
 //! transfer its leaderships.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use consensus::NodeId;
 use replicas::blocking;
 use replicas::disk::{
     Delays, Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working,
@@ -22,7 +20,6 @@ use tokio::time::{Instant, sleep};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-const REFUSAL_PAUSE: Duration = Duration::from_secs(15);
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 /// A disk counts as slow for this long after it was last found to be, because it has less to do once it leads nothing.
 const SLOW_HOLD: Duration = Duration::from_secs(60);
@@ -75,7 +72,7 @@ async fn measure_space(env: &Env) {
 }
 
 async fn check(env: &Env, is_slow: &AtomicBool) {
-    let (mut diagnosis, mut reporter) = (Diagnosis::default(), Reporter::default());
+    let (mut diagnosis, mut reports) = (Diagnosis::default(), JoinSet::new());
     let mut stuck_at = None;
     loop {
         let (now, symptoms) = (Instant::now(), env.disk.watch.symptoms());
@@ -87,7 +84,11 @@ async fn check(env: &Env, is_slow: &AtomicBool) {
             _ => env.disk.delays.lock().record(&symptoms),
         }
         if record(env, problem) || fault.is_some() {
-            reporter.send(env, fault);
+            while reports.try_join_next().is_some() {}
+            let report = rpc::ReportDisk { fault };
+            for peer in env.peers.online() {
+                reports.spawn(rpc::call(&*env.peers, peer, &report, REPORT_TIMEOUT));
+            }
         }
         let (faulty, expired) = env.disk.faulty_peers();
         for peer in expired {
@@ -122,41 +123,6 @@ fn record(env: &Env, problem: Option<DiskProblem>) -> bool {
         }
     }
     has_changed
-}
-
-#[derive(Default)]
-struct Reporter {
-    /// The running reports. Each returns its peer's ID if the peer did not reply.
-    calls: JoinSet<Option<NodeId>>,
-    /// When each peer that may run an earlier release last failed to reply. Reports to it pause, because such a release
-    /// logs every report that it refuses.
-    refused_at: BTreeMap<NodeId, Instant>,
-}
-
-impl Reporter {
-    fn send(&mut self, env: &Env, fault: Option<DiskFault>) {
-        while let Some(outcome) = self.calls.try_join_next() {
-            let peer = outcome
-                .ok()
-                .flatten()
-                .filter(|_| !env.level.has(Feature::DiskReports));
-            self.refused_at
-                .extend(peer.map(|peer| (peer, Instant::now())));
-        }
-        self.refused_at.retain(|_, at| at.elapsed() < REFUSAL_PAUSE);
-        for peer in env.peers.online() {
-            if !self.refused_at.contains_key(&peer) {
-                let call = rpc::call(
-                    &*env.peers,
-                    peer,
-                    &rpc::ReportDisk { fault },
-                    REPORT_TIMEOUT,
-                );
-                self.calls
-                    .spawn(async move { call.await.is_none().then_some(peer) });
-            }
-        }
-    }
 }
 
 /// Writes to an idle disk to test it. A standalone server has no leadership to lose, so it probes only to detect a recovery.

@@ -13,7 +13,6 @@ use replicas::archive::ownership::Obstacle;
 use replicas::archive::record::{Claim, History, Location, Record, approval};
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::format::json_version;
-use replicas::level::Feature;
 use replicas::meta::MetaState;
 use replicas::peer::rpc;
 use replicas::replica::archive::survey;
@@ -400,10 +399,6 @@ impl<'a> Prover<'a> {
         let request = rpc::ArchiveClaim { history };
         let calls = others
             .iter()
-            .filter(|node| {
-                env.peers
-                    .supports(**node, Feature::ArchiveCoordination.level())
-            })
             .map(|node| rpc::call(&*env.peers, *node, &request, claim::EXCHANGE_TIMEOUT));
         let replies = Vec::from_iter(join_all(calls).await.into_iter().flatten().flatten());
         let learn = |claim: &mut Claim| {
