@@ -49,7 +49,7 @@ use jetstream::ApiError;
 use jetstream::api::{self, ApiRequest, Verb};
 use mqtt_runtime::Stores;
 use replicas::bus::{Handler, Outgoing, SubscriptionId};
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::leader::{ConsumerLock, LocalStream};
 use replicas::meta::ReplyTo;
 use replicas::replica::{Replica, Undecided};
@@ -83,15 +83,25 @@ pub struct Api {
 }
 
 impl Api {
-    pub fn new(cluster: Arc<Cluster>) -> Arc<Api> {
+    pub fn new(storage: &Arc<StorageEnv>, cluster: Arc<Cluster>) -> Arc<Api> {
         let (accounts, losses) = (Arc::<Accounts>::default(), Arc::<Losses>::default());
         let infos = Arc::new(Infos::new(&cluster));
         let membership = Arc::new(MembershipChanges::new(&cluster));
         Arc::new(Api {
-            changes: changes::StreamChanges::new(&cluster, accounts.clone(), infos.clone()),
+            changes: changes::StreamChanges::new(
+                storage,
+                &cluster,
+                accounts.clone(),
+                infos.clone(),
+            ),
             consumers: consumers::ConsumerRequests::new(&cluster, accounts.clone(), infos.clone()),
             moves: moves::Moves::new(&cluster, accounts.clone(), infos.clone()),
-            servers: servers::ServerRequests::new(&cluster, membership.clone(), losses.clone()),
+            servers: servers::ServerRequests::new(
+                storage,
+                &cluster,
+                membership.clone(),
+                losses.clone(),
+            ),
             router: Router::new(cluster.clone()),
             federation: Federation::new(&cluster),
             membership,
@@ -274,7 +284,7 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
     let mut refuse = |error: &ApiError| {
         is_refused = true;
         let env = &api.cluster.env;
-        if let Some(reason) = admission::limit_behind(error, env.wal.is_full()) {
+        if let Some(reason) = admission::limit_behind(error, env.disk.is_wal_full()) {
             env.memory.pool.share(&job.account).refuse(reason, 1);
         }
         (Vec::new(), api::refuse(verb.response_name(), error))

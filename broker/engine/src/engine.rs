@@ -25,7 +25,7 @@ pub use import::ImportReadError;
 pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
 pub use leaving::ShutdownGuard;
 use mqtt_runtime::Capture;
-use replicas::env::{Env, Offer};
+use replicas::env::{Offer, StorageEnv};
 use replicas::meta::{META_GROUP, ServerFacts};
 use replicas::peer::Lineage;
 pub use running::Running;
@@ -55,6 +55,7 @@ pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()>
 /// JetStream on this server. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine {
+    env: Arc<StorageEnv>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) api: Arc<Api>,
     pub(crate) quotas: Arc<usage::Quotas>,
@@ -67,17 +68,18 @@ pub struct Engine {
 
 impl Engine {
     /// Prepares JetStream; nothing runs yet.
-    pub fn new(env: Env) -> std::io::Result<(Engine, Start)> {
+    pub fn new(env: StorageEnv) -> std::io::Result<(Engine, Start)> {
         let env = Arc::new(env);
         clocks::resume(&env);
         let dir = env.options.store_dir.join(META_DIR);
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
-        let cluster = Cluster::new(env, meta);
-        upgrade::activate(&cluster.env, &cluster.meta);
-        let api = Api::new(cluster.clone());
+        let cluster = Cluster::new(env.common.clone(), meta);
+        upgrade::activate(&env, &cluster.meta);
+        let api = Api::new(&env, cluster.clone());
         let engine = Engine {
             mqtt_capture: Arc::new(Capture::new(&cluster)),
             quotas: usage::Quotas::new(&cluster, api.accounts.clone(), api.federation.clone()),
+            env,
             cluster,
             api,
             uplinks: Arc::default(),
@@ -89,23 +91,20 @@ impl Engine {
 
     fn begin_serving(&self) {
         api::serve_requests(&self.api);
-        let env = self.cluster.env.clone();
+        let env = self.env.clone();
         self.cluster.tasks.spawn(disk_health::run(env));
     }
 
     /// Starts JetStream on a standalone server.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
         self.begin_serving();
-        standalone::convert_group(&self.cluster.env, META_GROUP, self.cluster.meta.clone()).await?;
+        standalone::convert_group(&self.env, META_GROUP, self.cluster.meta.clone()).await?;
         let group = self
-            .cluster
             .env
             .consensus
             .local(META_GROUP, self.cluster.meta.clone())
             .await?;
-        self.cluster
-            .meta
-            .attach(group, &self.cluster.env.executions);
+        self.cluster.meta.attach(group, &self.env.executions);
         self.run_meta(start.changes).await;
         self.cluster.tasks.spawn(standalone::remove_other_servers(
             self.meta().clone(),
@@ -210,10 +209,11 @@ impl Engine {
         let (cluster, api, tasks) = (&*self.cluster, &self.api, &self.cluster.tasks);
         let (quotas, changed) = (|| self.quotas.clone(), || self.streams_changed.clone());
         cluster.member.announce_fenced_stores();
-        let clocks = clocks::ClockMonitor::new(cluster);
+        let clocks = clocks::ClockMonitor::new(&self.env, cluster);
         let votes = clocks.compare().await;
         exclusion::check(&cluster.member).await;
-        let reconciler = Reconciler::start(api.clone(), quotas(), changed(), changes).await;
+        let reconciler =
+            Reconciler::start(self.env.clone(), api.clone(), quotas(), changed(), changes).await;
         usage::settle_offer(&cluster.env, &cluster.registry);
         cluster.member.ready.send_replace(true);
         tasks.spawn(reconciler.run());
@@ -222,7 +222,7 @@ impl Engine {
         let engine = self.clone();
         tasks.spawn(async move { engine.announce_leadership().await });
         self.spawn_after_import(relocation::Relocator::new(cluster, self.uplinks.clone()).run());
-        tasks.spawn(ReplicaRecovery::new(cluster).run());
+        tasks.spawn(ReplicaRecovery::new(&self.env, cluster).run());
         tasks.spawn(repacking::run(cluster.registry.clone()));
         if self.env().is_clustered() {
             tasks.spawn(api.membership.clone().run());
@@ -231,12 +231,12 @@ impl Engine {
             tasks.spawn(waiting_pulls::run(api.router.clone()));
             tasks.spawn(QuorumRecovery::new(cluster, api.losses.clone()).run());
         }
-        tasks.spawn(archiving::Archiver::new(cluster).run());
+        tasks.spawn(archiving::Archiver::new(&self.env, cluster).run());
         let copies =
             copied::CopyConsumers::new(cluster, api.accounts.clone(), api.federation.clone());
         self.spawn_after_import(copies.run(changed()));
-        tasks.spawn(checkpoints::Checkpointer::new(cluster).run());
-        tasks.spawn(upgrade::LevelRaiser::new(cluster).run());
+        tasks.spawn(checkpoints::Checkpointer::new(&self.env, cluster).run());
+        tasks.spawn(upgrade::LevelRaiser::new(&self.env, cluster).run());
     }
 }
 
@@ -248,7 +248,7 @@ pub struct Start {
 impl Engine {
     /// This server's record in the meta state.
     fn facts(&self) -> ServerFacts {
-        let (options, offer) = (&self.cluster.env.options, self.cluster.env.offer());
+        let (options, offer) = (&self.env.options, self.env.offer());
         ServerFacts {
             name: options.server_name.clone(),
             tags: self.cluster.servers.tags(),

@@ -12,6 +12,7 @@ use consensus::NodeId;
 pub use delays::Delays;
 use parking_lot::Mutex;
 use storage::fs::{DiskWatch, Space, Symptoms};
+use storage::wal::Wal;
 use tokio::time::Instant;
 
 /// A disk is hung when one operation has taken this long.
@@ -94,7 +95,7 @@ impl Diagnosis {
     }
 }
 
-pub fn is_full(symptoms: &Symptoms, is_wal_full: bool) -> bool {
+fn is_full(symptoms: &Symptoms, is_wal_full: bool) -> bool {
     is_wal_full || symptoms.full.is_some_and(|age| age < PROBE_INTERVAL)
 }
 
@@ -122,20 +123,30 @@ pub struct Disk {
     /// report it.
     pub space: Mutex<Option<Space>>,
     pub delays: Mutex<Delays>,
+    wal: Wal,
     problem: Mutex<Option<DiskProblem>>,
     /// The faults of peers, and when each was last reported.
     reports: Mutex<BTreeMap<NodeId, (DiskFault, Instant)>>,
 }
 
 impl Disk {
-    pub fn new(watch: Arc<DiskWatch>) -> Disk {
+    pub fn new(watch: Arc<DiskWatch>, wal: Wal) -> Disk {
         Disk {
             watch,
+            wal,
             space: Mutex::default(),
             delays: Mutex::default(),
             problem: Mutex::default(),
             reports: Mutex::default(),
         }
+    }
+
+    pub fn is_full(&self) -> bool {
+        is_full(&self.watch.symptoms(), self.is_wal_full())
+    }
+
+    pub fn is_wal_full(&self) -> bool {
+        self.wal.is_full()
     }
 
     pub fn problem(&self) -> Option<DiskProblem> {
@@ -223,7 +234,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_times_out_only_on_a_hung_disk() {
         let start = Instant::now();
-        let disk = Disk::new(DiskWatch::new(Arc::new(move || start.elapsed())));
+        let disk = Disk::new(
+            DiskWatch::new(Arc::new(move || start.elapsed())),
+            crate::testing::env().wal.clone(),
+        );
         let operations = async |count, each| {
             for _ in 0..count {
                 let _running = disk.watch.begin();

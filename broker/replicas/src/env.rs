@@ -114,15 +114,13 @@ impl Default for Ceilings {
     }
 }
 
-/// The server's configuration and its external dependencies.
+/// The server's configuration and its external dependencies, except those of [`StorageEnv`].
 pub struct Env {
     pub options: Options,
     pub offer: RwLock<Offer>,
     pub bus: Arc<dyn Bus>,
     pub clock: SteadyClock,
-    pub fs: Arc<dyn FileSystem>,
     pub disk: Disk,
-    pub wal: Wal,
     pub consensus: Consensus,
     pub peers: Arc<dyn PeerCalls>,
     pub batches: Batches,
@@ -130,8 +128,6 @@ pub struct Env {
     pub contention: Contention,
     pub executions: Executions,
     pub latencies: Latencies,
-    /// The archive for old segments, if one is configured.
-    pub archive: Option<Arc<Archive>>,
     /// The source of random names and IDs.
     pub random: Random,
     /// Which formats and commands may be written; maintained by the engine.
@@ -158,6 +154,33 @@ impl Env {
         *self.offer.read()
     }
 
+    pub fn node(&self) -> NodeId {
+        self.consensus.node()
+    }
+
+    pub fn is_clustered(&self) -> bool {
+        self.options.cluster.is_some()
+    }
+}
+
+/// An [`Env`] with access to the store. Only code that reads or writes stored data gets one, and no `Env` leads to it.
+pub struct StorageEnv {
+    pub fs: Arc<dyn FileSystem>,
+    pub wal: Wal,
+    /// The archive for old segments, if one is configured.
+    pub archive: Option<Arc<Archive>>,
+    pub common: Arc<Env>,
+}
+
+impl std::ops::Deref for StorageEnv {
+    type Target = Env;
+
+    fn deref(&self) -> &Env {
+        &self.common
+    }
+}
+
+impl StorageEnv {
     /// The free space of the store's volume; unlimited if that is not known.
     pub fn free_bytes(&self) -> u64 {
         let space = self.fs.space(&self.options.store_dir).ok();
@@ -173,17 +196,5 @@ impl Env {
         let give_up = move || wal.give_up_spare().map_err(consensus::MachineError::new);
         let request = self.disk.request(self.consensus.blocking(give_up));
         matches!(request.await, Ok(Ok(true)))
-    }
-
-    pub fn is_disk_full(&self) -> bool {
-        crate::disk::is_full(&self.disk.watch.symptoms(), self.wal.is_full())
-    }
-
-    pub fn node(&self) -> NodeId {
-        self.consensus.node()
-    }
-
-    pub fn is_clustered(&self) -> bool {
-        self.options.cluster.is_some()
     }
 }

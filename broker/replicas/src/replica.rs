@@ -58,7 +58,7 @@ use role::RoleState;
 use tokio::sync::watch;
 
 use crate::activity::Activity;
-use crate::env::Env;
+use crate::env::{Env, StorageEnv};
 use crate::meta::allowance::{TierUsage, Usage, replicas_of};
 use crate::meta::{Assignment, StreamKey};
 pub use crate::replica::proposals::Undecided;
@@ -73,6 +73,7 @@ pub use crate::replica::proposals::Undecided;
 /// 3. all others, which are held briefly.
 pub struct Replica {
     pub env: Arc<Env>,
+    storage: Arc<StorageEnv>,
     this: Weak<Replica>,
     pub assignment: Assigned,
     owner: Owner,
@@ -99,7 +100,7 @@ pub struct Reopening {
 
 impl Replica {
     /// Opens what is stored for the assignment, or an empty stream. It is inactive until it has a group.
-    pub fn open(env: Arc<Env>, assignment: Assignment) -> Result<Arc<Replica>, OpenError> {
+    pub fn open(env: Arc<StorageEnv>, assignment: Assignment) -> Result<Arc<Replica>, OpenError> {
         if let Some(reason) = assignment.unsupported() {
             return Err(OpenError::Unsupported(reason));
         }
@@ -118,7 +119,8 @@ impl Replica {
             files: Files::new(directory),
             reopening: Mutex::default(),
             ended: watch::Sender::new(false),
-            env,
+            env: env.common.clone(),
+            storage: env,
         });
         replica
             .admission
@@ -360,7 +362,7 @@ impl Replica {
 
     /// Whether new publishes must be refused because the disk is full, or for a [`Replica::write_error`].
     pub fn is_full(&self) -> bool {
-        self.env.wal.is_full() || self.read(|machine| machine.store().is_full())
+        self.storage.wal.is_full() || self.read(|machine| machine.store().is_full())
     }
 
     /// Stops its group gracefully, and keeps its files.

@@ -22,7 +22,7 @@ use crate::batches::Batches;
 use crate::bus::{Bus, Handler, Outgoing, SubscriptionId};
 use crate::clock::SteadyClock;
 use crate::disk::Disk;
-use crate::env::{Ceilings, Env, Offer, Options};
+use crate::env::{Ceilings, Env, Offer, Options, StorageEnv};
 use crate::meta::Assignment;
 use crate::peer::PeerCalls;
 use crate::random::Random;
@@ -33,22 +33,22 @@ const NODE: NodeId = NodeId(1);
 const OFFERED_BYTES: u64 = 1 << 30;
 
 /// A server without clients. No thread writes its log.
-pub fn env() -> Arc<Env> {
+pub fn env() -> Arc<StorageEnv> {
     env_with_disk(&SimFs::new(1))
 }
 
 /// The same, with this bus.
-pub fn env_with_bus(bus: Arc<dyn Bus>) -> Arc<Env> {
+pub fn env_with_bus(bus: Arc<dyn Bus>) -> Arc<StorageEnv> {
     Arc::new(custom_env(bus, SimFs::new(1), None))
 }
 
 /// The same, with its files on this disk.
-pub fn env_with_disk(disk: &SimFs) -> Arc<Env> {
+pub fn env_with_disk(disk: &SimFs) -> Arc<StorageEnv> {
     Arc::new(custom_env(Arc::new(Unconnected), disk.clone(), None))
 }
 
 /// The same, with an archive that takes every finished segment.
-pub fn env_with_archive() -> Arc<Env> {
+pub fn env_with_archive() -> Arc<StorageEnv> {
     let rules = archive::Rules {
         after: Duration::ZERO,
         max_cache_bytes: u64::MAX,
@@ -64,7 +64,7 @@ pub fn env_with_archive() -> Arc<Env> {
     ))
 }
 
-pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>) -> Env {
+pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>) -> StorageEnv {
     let fs = Arc::new(disk);
     let options = wal::Options::new(wal::monotonic_clock());
     let wal = Wal::open(fs.clone(), Path::new("/store/wal"), options).expect("the log opens");
@@ -77,43 +77,45 @@ pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>)
         blocking: Blocking::Inline,
         seed: 1,
     });
-    Env {
-        options: Options {
-            server_name: "alone".into(),
-            server_id: "N1".into(),
-            cluster: None,
-            domain: String::new(),
-            tags: Vec::new(),
-            unique_tag: None,
-            store_dir: "/store".into(),
-            offers_free_space: false,
-            tolerates_unknown_fields: false,
-            has_scoped_acks: false,
-            files: messages::FileOptions::default(),
-            start_id: 1,
-        },
-        offer: RwLock::new(Offer {
-            max_file_bytes: OFFERED_BYTES,
-            max_memory_bytes: OFFERED_BYTES,
-            ceilings: Ceilings::default(),
+    StorageEnv {
+        common: Arc::new(Env {
+            options: Options {
+                server_name: "alone".into(),
+                server_id: "N1".into(),
+                cluster: None,
+                domain: String::new(),
+                tags: Vec::new(),
+                unique_tag: None,
+                store_dir: "/store".into(),
+                offers_free_space: false,
+                tolerates_unknown_fields: false,
+                has_scoped_acks: false,
+                files: messages::FileOptions::default(),
+                start_id: 1,
+            },
+            offer: RwLock::new(Offer {
+                max_file_bytes: OFFERED_BYTES,
+                max_memory_bytes: OFFERED_BYTES,
+                ceilings: Ceilings::default(),
+            }),
+            bus,
+            clock: SteadyClock::of_system(),
+            disk: Disk::new(DiskWatch::new(wal::monotonic_clock()), wal.clone()),
+            consensus,
+            peers: Arc::new(Unconnected),
+            batches: Batches::default(),
+            memory: Default::default(),
+            contention: Default::default(),
+            latencies: Default::default(),
+            executions: Default::default(),
+            opened_ns: 0.into(),
+            random: Random::new(1),
+            level: Default::default(),
+            system: Default::default(),
         }),
-        bus,
-        clock: SteadyClock::of_system(),
         fs,
-        disk: Disk::new(DiskWatch::new(wal::monotonic_clock())),
         wal,
-        consensus,
-        peers: Arc::new(Unconnected),
-        batches: Batches::default(),
         archive,
-        memory: Default::default(),
-        contention: Default::default(),
-        latencies: Default::default(),
-        executions: Default::default(),
-        opened_ns: 0.into(),
-        random: Random::new(1),
-        level: Default::default(),
-        system: Default::default(),
     }
 }
 

@@ -11,7 +11,7 @@ use consensus::{Blocking, Consensus, Timing};
 use engine::batches::{BatchLimits, Batches};
 use engine::clock::SteadyClock;
 use engine::disk::Disk;
-use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions};
+use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions, StorageEnv};
 use engine::level::{ActiveLevel, Level};
 use engine::peer::Lineage;
 use engine::random::Random;
@@ -120,30 +120,32 @@ impl JetStream {
         });
         let archive = options.jetstream.archive.as_ref();
         let archive = archive.map(|it| archive::open(it, &options.cluster.routes));
-        let env = Env {
-            options: engine_options(options, hub, store_dir.clone()),
-            offer: RwLock::new(first_offer(options, &*fs, &store_dir)),
-            bus: Arc::new(HubBus::new(hub.clone())),
-            clock: SteadyClock::of_system(),
-            fs,
-            disk: Disk::new(watch),
-            wal: log.wal.clone(),
-            consensus,
-            peers: Arc::new(RpcClient {
-                links: links.clone(),
-                peers: peers.clone(),
+        let env = StorageEnv {
+            common: Arc::new(Env {
+                options: engine_options(options, hub, store_dir.clone()),
+                offer: RwLock::new(first_offer(options, &*fs, &store_dir)),
+                bus: Arc::new(HubBus::new(hub.clone())),
+                clock: SteadyClock::of_system(),
+                disk: Disk::new(watch, log.wal.clone()),
+                consensus,
+                peers: Arc::new(RpcClient {
+                    links: links.clone(),
+                    peers: peers.clone(),
+                }),
+                batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
+                memory: sizing.engine(hub.router.memory().clone()),
+                contention: Default::default(),
+                latencies: Default::default(),
+                executions: Default::default(),
+                opened_ns: if is_importing { i64::MAX } else { 0 }.into(),
+                random: Random::new(rand::random()),
+                level,
+                // The system account must be known before any stream has a leader, because session stores and the targets
+                // of moves subscribe in it.
+                system: system_account::name(options).into(),
             }),
-            batches: Batches::new(batch_limits(&options.jetstream.limits.batch)),
-            memory: sizing.engine(hub.router.memory().clone()),
-            contention: Default::default(),
-            latencies: Default::default(),
-            executions: Default::default(),
-            opened_ns: if is_importing { i64::MAX } else { 0 }.into(),
-            random: Random::new(rand::random()),
-            level,
-            // The system account must be known before any stream has a leader, because session stores and the targets
-            // of moves subscribe in it.
-            system: system_account::name(options).into(),
+            fs,
+            wal: log.wal.clone(),
             archive: archive.transpose().context("jetstream archive")?,
         };
         let (engine, start) = Engine::new(env)?;

@@ -14,7 +14,7 @@ use engine::archive::{Archive, Rules};
 use engine::batches::Batches;
 use engine::clock::SteadyClock;
 use engine::disk::Disk;
-use engine::env::{Ceilings, Env, Offer, Options};
+use engine::env::{Ceilings, Env, Offer, Options, StorageEnv};
 use engine::level::Level;
 use engine::random::Random;
 use engine::{Engine, Founding, Start};
@@ -285,33 +285,35 @@ impl Broker {
             blocking: Blocking::InlineUnless(self.pace.is_work_hung),
             seed: self.dice("elections").draw(),
         });
-        let (engine, start) = Engine::new(Env {
-            options: self.engine_options(cluster),
-            offer: RwLock::new(Offer {
-                max_file_bytes: OFFERED_BYTES,
-                max_memory_bytes: OFFERED_BYTES,
-                ceilings: Ceilings {
-                    max_replicated_streams: self.setup.max_ha_assets,
-                    max_feature_level: self.max_feature_level,
-                    ..Ceilings::default()
-                },
+        let (engine, start) = Engine::new(StorageEnv {
+            common: Arc::new(Env {
+                options: self.engine_options(cluster),
+                offer: RwLock::new(Offer {
+                    max_file_bytes: OFFERED_BYTES,
+                    max_memory_bytes: OFFERED_BYTES,
+                    ceilings: Ceilings {
+                        max_replicated_streams: self.setup.max_ha_assets,
+                        max_feature_level: self.max_feature_level,
+                        ..Ceilings::default()
+                    },
+                }),
+                bus: self.world.bus.plug(node),
+                clock: SteadyClock::new(self.clock.clone()),
+                disk: Disk::new(watch.clone(), wal.clone()),
+                consensus: consensus.clone(),
+                peers: port,
+                batches: Batches::default(),
+                memory: Default::default(),
+                contention: Default::default(),
+                latencies: Default::default(),
+                executions: Default::default(),
+                opened_ns: 0.into(),
+                random: Random::new(self.dice("names").draw()),
+                level: Default::default(),
+                system: Default::default(),
             }),
-            bus: self.world.bus.plug(node),
-            clock: SteadyClock::new(self.clock.clone()),
             fs,
-            disk: Disk::new(watch.clone()),
             wal: wal.clone(),
-            consensus: consensus.clone(),
-            peers: port,
-            batches: Batches::default(),
-            memory: Default::default(),
-            contention: Default::default(),
-            latencies: Default::default(),
-            executions: Default::default(),
-            opened_ns: 0.into(),
-            random: Random::new(self.dice("names").draw()),
-            level: Default::default(),
-            system: Default::default(),
             archive: self.archive(),
         })?;
         self.world.network.plug(consensus, engine.clone());

@@ -19,7 +19,7 @@ use jetstream::config::{
 use jetstream::consumer::config::check_consumers;
 use jetstream::{ApiError, StreamConfig, level};
 use replicas::archive::{check_after, reads_content};
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::rpc;
@@ -42,6 +42,8 @@ const RESTORING_MAX_NS: i64 = 4_500_000_000;
 /// Handles the requests that create, update and restore streams.
 pub(super) struct StreamChanges {
     pub(super) env: Arc<Env>,
+    /// Only to check the space for a stream that leaves the archive.
+    storage: Arc<StorageEnv>,
     pub(super) meta: Arc<MetaGroup>,
     pub(super) servers: Arc<Servers>,
     pub(super) registry: Arc<Registry>,
@@ -51,12 +53,14 @@ pub(super) struct StreamChanges {
 
 impl StreamChanges {
     pub(super) fn new(
+        storage: &Arc<StorageEnv>,
         cluster: &Cluster,
         accounts: Arc<Accounts>,
         infos: Arc<Infos>,
     ) -> StreamChanges {
         StreamChanges {
             env: cluster.env.clone(),
+            storage: storage.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
@@ -183,7 +187,7 @@ impl StreamChanges {
                     checked = Some(limits);
                 }
                 Ok(Update::LeavesArchive(work)) => {
-                    match work.run(&self.env, &self.registry).await {
+                    match work.run(&self.storage, &self.registry).await {
                         Ok(()) => prepared = Some(work),
                         Err(refusal) => return refusal.into(),
                     }
@@ -268,7 +272,7 @@ impl StreamChanges {
             },
         };
         assignment::check_growth(&self.servers, &plan, &old, &config, &replicas)?;
-        if self.env.archive.is_some() && unarchive::is_needed(&old.config, &config) {
+        if self.storage.archive.is_some() && unarchive::is_needed(&old.config, &config) {
             let work = Preparation {
                 group: old.group,
                 nodes: old.holders().chain(replicas.iter().copied()).collect(),

@@ -12,7 +12,7 @@ use jetstream::ApiError;
 use jetstream::api::{
     EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,
 };
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand};
 
@@ -23,6 +23,8 @@ use crate::recovery::streams::Losses;
 /// Handles the requests about whole servers.
 pub(super) struct ServerRequests {
     env: Arc<Env>,
+    /// Only to record the permit of a rescue.
+    storage: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     membership: Arc<MembershipChanges>,
@@ -31,12 +33,14 @@ pub(super) struct ServerRequests {
 
 impl ServerRequests {
     pub(super) fn new(
+        storage: &Arc<StorageEnv>,
         cluster: &Cluster,
         membership: Arc<MembershipChanges>,
         losses: Arc<Losses>,
     ) -> ServerRequests {
         ServerRequests {
             env: cluster.env.clone(),
+            storage: storage.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             membership,
@@ -92,7 +96,7 @@ impl ServerRequests {
         };
         let error = match job.read(jetstream::json::parse) {
             _ if jetstream::json::says_nothing(&job.payload) => ApiError::BAD_REQUEST,
-            Ok(request) => rescue::handle(&self.env, &self.servers, &group, request).await,
+            Ok(request) => rescue::handle(&self.storage, &self.servers, &group, request).await,
             Err(error) => error,
         };
         let response = RescueResponse {

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 use replicas::archive::{AFTER_KEY, may_archive, reads_content};
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::level::Feature;
 use replicas::peer::rpc;
 use replicas::replica::archive::{self, recall};
@@ -35,7 +35,7 @@ pub(super) fn is_needed(old: &StreamConfig, new: &StreamConfig) -> bool {
 
 impl Preparation {
     /// Checks that every server has space for the stream, and recalls the segments if the update depends on them.
-    pub async fn run(&self, env: &Env, registry: &Registry) -> Result<(), ApiError> {
+    pub async fn run(&self, env: &StorageEnv, registry: &Registry) -> Result<(), ApiError> {
         let (peers, group) = (&*env.peers, self.group);
         let ask = async |node| match node == env.node() {
             true => Some(capacity(env, registry, group)),
@@ -108,7 +108,7 @@ fn explain(obstacle: &str) -> String {
 }
 
 /// Answers [`rpc::StreamCapacity`].
-pub fn capacity(env: &Env, registry: &Registry, group: u64) -> rpc::Capacity {
+pub fn capacity(env: &StorageEnv, registry: &Registry, group: u64) -> rpc::Capacity {
     let (local, all) = (registry.of_group(group), registry.all());
     let others = all
         .iter()

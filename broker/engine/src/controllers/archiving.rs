@@ -13,7 +13,7 @@ use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, LocalMember, Registry, Servers};
 use futures::{FutureExt, StreamExt};
 use replicas::archive::{Archive, ArchiveError, Owners};
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::replica::{Replica, archive};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -54,7 +54,7 @@ impl Retry {
 
 /// Runs the archive passes of this server's replicas.
 pub(crate) struct Archiver {
-    env: Arc<Env>,
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     member: Arc<LocalMember>,
@@ -63,14 +63,14 @@ pub(crate) struct Archiver {
 }
 
 impl Archiver {
-    pub(crate) fn new(cluster: &Cluster) -> Archiver {
+    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> Archiver {
         Archiver {
-            env: cluster.env.clone(),
+            env: env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             member: cluster.member.clone(),
             registry: cluster.registry.clone(),
-            cleanup: cleanup::Cleanup::new(cluster),
+            cleanup: cleanup::Cleanup::new(env, cluster),
         }
     }
 
@@ -83,6 +83,7 @@ impl Archiver {
         tokio::join!(
             proof::Prover::new(&self, &archive, owners).run(),
             self.watch_space(&archive),
+            self.trim_cache(&archive),
             self.run_passes(&archive, owners),
             self.cleanup.run(&archive, owners)
         );
@@ -104,6 +105,16 @@ impl Archiver {
         Owners {
             current: id.0,
             founder: founder.copied(),
+        }
+    }
+
+    /// Gives the space of downloaded segments to a full WAL.
+    async fn trim_cache(&self, archive: &Archive) {
+        loop {
+            sleep(INTERVAL_MIN).await;
+            if self.env.wal.is_full() {
+                archive.trim_cache(0, self.env.free_bytes());
+            }
         }
     }
 

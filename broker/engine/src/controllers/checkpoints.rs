@@ -13,7 +13,7 @@ use consensus::{GroupId, MachineError};
 use futures::StreamExt;
 use quiet::Quiet;
 use replicas::activity::Duty;
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
 use replicas::level::{Feature, Level};
 use replicas::meta::META_GROUP;
@@ -60,15 +60,15 @@ const FREED_PER_GROUP_BYTES: u64 = 256 << 10;
 
 /// Writes the checkpoints that are due.
 pub(crate) struct Checkpointer {
-    env: Arc<Env>,
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     registry: Arc<Registry>,
 }
 
 impl Checkpointer {
-    pub(crate) fn new(cluster: &Cluster) -> Checkpointer {
+    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> Checkpointer {
         Checkpointer {
-            env: cluster.env.clone(),
+            env: env.clone(),
             meta: cluster.meta.clone(),
             registry: cluster.registry.clone(),
         }
@@ -288,7 +288,7 @@ async fn collect_garbage(replica: &Replica) {
     }
 }
 
-async fn trim(env: &Env) {
+async fn trim(env: &StorageEnv) {
     loop {
         tokio::time::sleep(TRIM_INTERVAL).await;
         let wal = env.wal.clone();
@@ -301,7 +301,7 @@ async fn trim(env: &Env) {
     }
 }
 
-async fn sync_purges(env: &Arc<Env>) {
+async fn sync_purges(env: &Arc<StorageEnv>) {
     let wal = env.wal.clone();
     env.consensus
         .blocking(move || {
@@ -320,7 +320,7 @@ fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {
 
 /// Moves a group's entries out of the oldest WAL segment when the group cannot write a checkpoint, so that it does not
 /// pin the log that all groups share.
-async fn make_way(env: &Arc<Env>, group: GroupId) {
+async fn make_way(env: &Arc<StorageEnv>, group: GroupId) {
     let wal = env.wal.clone();
     let moved = move || wal.move_entries(group).map_err(MachineError::new);
     if let Err(error) = env.consensus.blocking(moved).await {

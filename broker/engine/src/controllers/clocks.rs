@@ -12,7 +12,7 @@ use consensus::{MachineError, NodeId};
 use futures::future::{join, join_all};
 use replicas::activity::Duty;
 use replicas::clock::Reading;
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::format::json_version;
 use replicas::level::{Feature, Level};
 use replicas::peer::rpc;
@@ -48,7 +48,7 @@ pub(crate) fn check_format(fs: &dyn FileSystem, store_dir: &Path) -> Result<(), 
 }
 
 /// Compares the clock with the time at which this broker last ran.
-pub(crate) fn resume(env: &Env) {
+pub(crate) fn resume(env: &StorageEnv) {
     let setback_ns = read_ns(env, SETBACK_FILE).unwrap_or(0);
     if let Some(recorded_ns) = read_ns(env, FILE)
         && !env.clock.resume(recorded_ns, setback_ns)
@@ -63,16 +63,16 @@ pub(crate) fn resume(env: &Env) {
 
 /// Compares this broker's clock with those of its peers, and corrects the streams that it leads.
 pub(crate) struct ClockMonitor {
-    env: Arc<Env>,
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     registry: Arc<Registry>,
 }
 
 impl ClockMonitor {
-    pub(crate) fn new(cluster: &Cluster) -> ClockMonitor {
+    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> ClockMonitor {
         ClockMonitor {
-            env: cluster.env.clone(),
+            env: env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
@@ -302,13 +302,13 @@ impl Report {
 }
 
 /// Reads the number in a clock file. If it is missing or unreadable, the caller trusts the clock.
-fn read_ns(env: &Env, file: &str) -> Option<i64> {
+fn read_ns(env: &StorageEnv, file: &str) -> Option<i64> {
     let path = env.options.store_dir.join(file);
     let text = read_either_copy(&*env.fs, &path, FILE_BYTES_MAX).ok()?;
     std::str::from_utf8(&text).ok()?.parse().ok()
 }
 
-async fn write_ns(env: &Arc<Env>, file: &str, ns: i64) {
+async fn write_ns(env: &Arc<StorageEnv>, file: &str, ns: i64) {
     let path = env.options.store_dir.join(file);
     let (env, consensus) = (env.clone(), env.consensus.clone());
     let write = move || {

@@ -11,7 +11,7 @@ use replicas::blocking;
 use replicas::disk::{
     Delays, Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working,
 };
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::level::Feature;
 use replicas::peer::rpc;
 use storage::fs::OpenMode;
@@ -26,7 +26,7 @@ const SLOW_HOLD: Duration = Duration::from_secs(60);
 /// The file in the store directory that the probe writes. Its content is irrelevant.
 const PROBE_FILE: &str = "disk-probe";
 
-pub(crate) async fn run(env: Arc<Env>) {
+pub(crate) async fn run(env: Arc<StorageEnv>) {
     let is_slow = AtomicBool::new(false);
     futures::join!(
         check(&env, &is_slow),
@@ -62,7 +62,7 @@ async fn compare(env: &Env, is_slow: &AtomicBool) {
     }
 }
 
-async fn measure_space(env: &Env) {
+async fn measure_space(env: &StorageEnv) {
     loop {
         let (fs, dir) = (env.fs.clone(), env.options.store_dir.clone());
         let space = blocking::spawn(move || fs.space(&dir)).await;
@@ -76,7 +76,7 @@ async fn check(env: &Env, is_slow: &AtomicBool) {
     let mut stuck_at = None;
     loop {
         let (now, symptoms) = (Instant::now(), env.disk.watch.symptoms());
-        let problem = diagnosis.update(now, &symptoms, env.wal.is_full());
+        let problem = diagnosis.update(now, &symptoms, env.disk.is_wal_full());
         let problem = problem.or(is_slow.load(Ordering::Relaxed).then_some(DiskProblem::SLOW));
         let fault = problem.as_ref().map(|it| it.fault);
         match fault {
@@ -126,7 +126,7 @@ fn record(env: &Env, problem: Option<DiskProblem>) -> bool {
 }
 
 /// Writes to an idle disk to test it. A standalone server has no leadership to lose, so it probes only to detect a recovery.
-async fn probe(env: &Env) {
+async fn probe(env: &StorageEnv) {
     loop {
         let synced = env.disk.watch.symptoms().synced;
         let left = synced.and_then(|(age, _)| PROBE_INTERVAL.checked_sub(age));

@@ -46,11 +46,6 @@ impl Housekeeping {
             }
             if tick.is_multiple_of(TICKS_PER_SECOND) {
                 self.stalls.check();
-                if let Some(archive) = &self.env.archive
-                    && self.env.wal.is_full()
-                {
-                    archive.trim_cache(0, self.env.free_bytes());
-                }
                 for local in self.registry.due(Duty::CountMemory) {
                     local.replica.update_memory();
                 }

@@ -21,6 +21,7 @@ use consensus::{GroupId, Start};
 use operations::{Bound, Operations};
 use replicas::activity::Duty;
 use replicas::blocking;
+use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, MetaEvent, ReplyTo, StreamKey, replaced_key, staged_key};
 use replicas::replica::{Replica, advisory};
@@ -38,6 +39,7 @@ use crate::recovery::replica::ReplicaRecovery;
 const TICK: Duration = Duration::from_millis(500);
 
 pub(crate) struct Reconciler {
+    env: Arc<StorageEnv>,
     cluster: Arc<Cluster>,
     /// Used by the replicas' supervisors, and to send responses.
     api: Arc<Api>,
@@ -84,6 +86,7 @@ enum Meta {
 impl Reconciler {
     /// Opens the replicas that the meta state assigns to this server.
     pub(crate) async fn start(
+        env: Arc<StorageEnv>,
         api: Arc<Api>,
         quotas: Arc<Quotas>,
         streams_changed: Arc<Notify>,
@@ -92,6 +95,7 @@ impl Reconciler {
         // Discard the changes that were replayed from the log, because no client waits for their responses.
         while changes.try_recv().is_ok() {}
         let mut reconciler = Reconciler {
+            env,
             cluster: api.cluster.clone(),
             api,
             quotas,
@@ -240,12 +244,12 @@ impl Reconciler {
             self.reconcile(&key, Meta::MayLag).await;
             tokio::task::consume_budget().await;
         }
-        let has_disk_fault = self.cluster.env.disk.problem().is_some();
+        let has_disk_fault = self.env.disk.problem().is_some();
         if std::mem::replace(&mut self.had_disk_fault, has_disk_fault) && !has_disk_fault {
             // Deletions may have failed meanwhile.
             self.has_deleted_orphans = false;
         }
-        if !self.has_deleted_orphans || !self.cluster.env.wal.damaged().is_empty() {
+        if !self.has_deleted_orphans || !self.env.wal.damaged().is_empty() {
             self.confirm_meta();
         }
     }
@@ -311,17 +315,12 @@ impl Reconciler {
             MetaEvent::Added { group, .. } => {
                 let reply = self.creations.remove(group);
                 if let Some((stream, _)) = self.removals.get(group) {
-                    responses::deleted_before_led(
-                        &self.cluster.env,
-                        &self.cluster.meta,
-                        stream,
-                        reply,
-                    );
+                    responses::deleted_before_led(&self.env, &self.cluster.meta, stream, reply);
                 }
             }
             MetaEvent::Removed { stream, .. } => {
                 self.removals.remove(&stream.group);
-                orphans::delete_tombstone(&self.cluster.env, stream.group_id());
+                orphans::delete_tombstone(&self.env, stream.group_id());
                 self.streams_changed.notify_one();
             }
             MetaEvent::Updated { .. } | MetaEvent::DirectoryChanged => {
@@ -351,7 +350,13 @@ impl Reconciler {
         let (key, group, cluster) = (stream.key(), stream.group, self.cluster.clone());
         let creation = self.creations.remove(&group);
         let bound = creation.as_ref().map_or(Bound::Disk, |_| Bound::Cpu);
-        let open = opening::open(self.api.clone(), self.quotas.clone(), stream, creation);
+        let open = opening::open(
+            self.env.clone(),
+            self.api.clone(),
+            self.quotas.clone(),
+            stream,
+            creation,
+        );
         // Mark the replica as offline after a failure, or it would be opened again at once.
         let on_failure = move |key: &StreamKey| {
             cluster
@@ -389,7 +394,7 @@ impl Reconciler {
         let Some(local) = registry.of_group(group) else {
             // A replica that is being recovered is deleted when its recovery ends.
             if !self.recovering.contains(&group) {
-                let env = self.cluster.env.clone();
+                let env = self.env.clone();
                 self.clean_up(key, async move {
                     orphans::delete(&env, GroupId(group), stream_remains).await
                 });
@@ -403,12 +408,7 @@ impl Reconciler {
                 }
                 if !local.replica.has_followed() {
                     let reply = local.replica.role.take_creations().pop();
-                    responses::deleted_before_led(
-                        &self.cluster.env,
-                        &self.cluster.meta,
-                        &stream,
-                        reply,
-                    );
+                    responses::deleted_before_led(&self.env, &self.cluster.meta, &stream, reply);
                 }
                 local
                     .replica
@@ -451,8 +451,9 @@ impl Reconciler {
 
     /// Reopens an offline replica in another task, because that may wait for peers.
     fn recover(&mut self, stream: Assignment) {
-        let (cluster, finished) = (self.cluster.clone(), self.finished.0.clone());
-        let failed = cluster.registry.remove(&stream.key());
+        let recovery = ReplicaRecovery::new(&self.env, &self.cluster);
+        let finished = self.finished.0.clone();
+        let failed = self.cluster.registry.remove(&stream.key());
         self.recovering.insert(stream.group);
         self.cluster.tasks.spawn(async move {
             let (mut missing, mut start) = (None, None);
@@ -464,7 +465,6 @@ impl Reconciler {
                 );
                 failed.replica.close().await;
             }
-            let recovery = ReplicaRecovery::new(&cluster);
             let reopened = recovery.reopen(stream.clone(), missing, start);
             let outcome =
                 Finished::Recovery(Box::new(stream), blocking::off_worker(reopened).await);
@@ -500,14 +500,10 @@ impl Reconciler {
                 if self.operations.is_idle()
                     && !std::mem::replace(&mut self.has_deleted_orphans, true)
                 {
-                    orphans::delete_all(
-                        &self.cluster.env,
-                        &self.cluster.meta,
-                        &self.cluster.registry,
-                    )
-                    .await;
+                    orphans::delete_all(&self.env, &self.cluster.meta, &self.cluster.registry)
+                        .await;
                 }
-                ReplicaRecovery::new(&self.cluster).clear_wal_corruption();
+                ReplicaRecovery::new(&self.env, &self.cluster).clear_wal_corruption();
             }
         }
     }
@@ -520,7 +516,7 @@ impl Reconciler {
         match outcome {
             Ok(replica) if is_removed => replica.remove(stream_remains).await,
             Err(_) if is_removed => {
-                orphans::delete(&self.cluster.env, stream.group_id(), stream_remains).await
+                orphans::delete(&self.env, stream.group_id(), stream_remains).await
             }
             Ok(replica) => {
                 let local = LocalStream::new(replica);

@@ -76,7 +76,7 @@ impl Stalls {
 
     fn check_space(&mut self) {
         let full = self.registry.due_while(Duty::ReportFull, Replica::is_full);
-        let is_full = self.env.wal.is_full() && self.env.disk.error().is_none()
+        let is_full = self.env.disk.is_wal_full() && self.env.disk.error().is_none()
             || full.iter().any(|it| it.replica.write_error().is_none());
         if is_full && !self.is_full {
             let full = self

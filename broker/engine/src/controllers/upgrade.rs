@@ -12,7 +12,7 @@ use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use futures::future::join_all;
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::level::{Feature, Level};
 use replicas::meta::{MetaCommand, MetaState};
 use replicas::peer::rpc;
@@ -27,7 +27,7 @@ pub(crate) fn accepted(env: &Env) -> Level {
 }
 
 /// Activates the level that the store allows.
-pub(crate) fn activate(env: &Env, meta: &MetaGroup) {
+pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
     let stored = meta.stored_level();
     env.level.set(match env.is_clustered() {
         true => stored,
@@ -45,15 +45,15 @@ pub(crate) fn activate(env: &Env, meta: &MetaGroup) {
 
 /// Proposes and records higher feature levels.
 pub(crate) struct LevelRaiser {
-    env: Arc<Env>,
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
 }
 
 impl LevelRaiser {
-    pub(crate) fn new(cluster: &Cluster) -> LevelRaiser {
+    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> LevelRaiser {
         LevelRaiser {
-            env: cluster.env.clone(),
+            env: env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
         }

@@ -85,7 +85,7 @@ pub(super) async fn run(
         ..
     } = founding;
     let identity = migration::migrate_store(
-        &engine.cluster.env,
+        &engine.env,
         &engine.cluster.meta,
         settings.cluster,
         identity,
@@ -239,7 +239,9 @@ impl Driver {
                 true => GroupStart::Founding(membership.founders),
                 false => GroupStart::Join,
             };
-            ReplicaRecovery::new(&engine.cluster).open_meta(start).await;
+            ReplicaRecovery::new(&engine.env, &engine.cluster)
+                .open_meta(start)
+                .await;
             engine.run_meta(changes).await;
         });
     }

@@ -44,7 +44,7 @@ impl Engine {
             // A pending archive operation must not touch the files of the next start.
             local.replica.end();
         }
-        crate::controllers::checkpoints::Checkpointer::new(&self.cluster)
+        crate::controllers::checkpoints::Checkpointer::new(&self.env, &self.cluster)
             .before_stop()
             .await;
         self.cluster.env.consensus.shutdown().await;
@@ -64,7 +64,7 @@ impl Engine {
     /// A guard that shows when this engine has released its store.
     pub fn remains(&self) -> ShutdownGuard {
         ShutdownGuard {
-            env: Arc::downgrade(self.env()),
+            env: Arc::downgrade(&self.env.common),
             meta: Arc::downgrade(self.meta()),
         }
     }

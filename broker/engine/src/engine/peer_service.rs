@@ -18,7 +18,7 @@ impl Engine {
     pub async fn handle_peer(&self, from: NodeId, request: Bytes) -> Result<Bytes, UnsupportedRpc> {
         let api = &self.api;
         let cluster = &self.cluster.clone();
-        let env = &cluster.env;
+        let env = &self.env;
         let local = |group| cluster.registry.of_group(group);
         Ok(match &Request::decode(request)? {
             Request::Formation(rpc) => {
@@ -70,7 +70,7 @@ impl Engine {
             }
             Request::DiskDelay(rpc) => rpc.reply(env.disk.delays.lock().peak()),
             Request::ReportSpace(rpc) => {
-                rpc.reply(usage::space(&cluster.env, &cluster.registry, &rpc.groups))
+                rpc.reply(usage::space(env, &cluster.registry, &rpc.groups))
             }
             Request::ReportShortage(rpc) => {
                 if let Some(local) = local(rpc.group) {
@@ -79,7 +79,7 @@ impl Engine {
                 rpc.reply(())
             }
             Request::StreamCapacity(rpc) => {
-                rpc.reply(api::capacity(&cluster.env, &cluster.registry, rpc.group))
+                rpc.reply(api::capacity(env, &cluster.registry, rpc.group))
             }
             Request::RecallSegments(rpc) => {
                 rpc.reply(api::recall_segments(&cluster.registry, rpc.group).await)
@@ -129,7 +129,7 @@ impl Engine {
                 rpc.reply(())
             }
             Request::DescribeRequester(rpc) => rpc.reply(api::audit::client_here(
-                &api.cluster.env,
+                env,
                 &api.router,
                 &rpc.reply,
                 &rpc.request,
@@ -146,7 +146,7 @@ impl Engine {
             }
 
             Request::ReleaseReplica(rpc) => rpc.reply(
-                ReplicaRecovery::new(cluster)
+                ReplicaRecovery::new(env, cluster)
                     .release(GroupId(rpc.group), from)
                     .await,
             ),

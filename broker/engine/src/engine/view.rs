@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster::meta_group::MetaGroup;
 use cluster::offline::OfflineReplica;
 use consensus::{Group, NodeId};
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::foreign::StoreState;
 use replicas::leader::LocalStream;
 use replicas::meta::StreamKey;
@@ -19,8 +19,8 @@ use crate::health::zones::{self, ZoneReport};
 use crate::health::{self, ReplicaProblem};
 
 impl Engine {
-    pub fn env(&self) -> &Arc<Env> {
-        &self.cluster.env
+    pub fn env(&self) -> &Arc<StorageEnv> {
+        &self.env
     }
 
     pub fn meta(&self) -> &Arc<MetaGroup> {

@@ -85,7 +85,7 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
             replicas,
             leaders: replicas,
             unreplicated: replicas,
-            full: cluster.env.is_disk_full(),
+            full: cluster.env.disk.is_full(),
             ..StopSafety::unconstrained(cluster.servers.server_name(node))
         });
     }
@@ -169,7 +169,7 @@ async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, Gro
 /// Handles [`rpc::ReportGroups`].
 pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupReports {
     let mut reports = GroupReports {
-        is_full: cluster.env.is_disk_full(),
+        is_full: cluster.env.disk.is_full(),
         ..GroupReports::default()
     };
     let mut led: Vec<Group> = cluster.meta.group().into_iter().collect();

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use cluster::meta_group::MetaGroup;
 use consensus::formation::{ClusterId, Identity, Membership};
 use consensus::{Machine, OpenError};
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, META_GROUP, Streams};
 use replicas::peer::Lineage;
 use replicas::replica::Replica;
@@ -22,7 +22,7 @@ pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 /// Makes this store the only member of the new cluster `id`, which fences the former one and those in `fenced`.
 /// Follow it with [`finish`].
 pub(crate) fn begin(
-    env: &Env,
+    env: &StorageEnv,
     meta: &MetaGroup,
     identity: &mut Identity,
     id: ClusterId,
@@ -41,7 +41,7 @@ pub(crate) fn begin(
 
 /// Does nothing unless a recovery has begun. Call it before the engine is started.
 pub(crate) async fn finish(
-    env: &Arc<Env>,
+    env: &Arc<StorageEnv>,
     meta: &Arc<MetaGroup>,
     identity: &mut Identity,
 ) -> Result<(), Failure> {
@@ -103,7 +103,7 @@ fn report_shared_subjects(streams: &Streams) {
 }
 
 /// The assignment with the configuration in the stream's log, if that is newer: the survivor's meta log may have lagged.
-fn as_logged(env: &Arc<Env>, stream: &Assignment) -> Assignment {
+fn as_logged(env: &Arc<StorageEnv>, stream: &Assignment) -> Assignment {
     let replica = Replica::open(env.clone(), stream.clone()).ok();
     let logged = replica.map(|it| it.read(|it| (it.assignment_version(), it.config().clone())));
     match logged.filter(|(version, _)| *version > stream.version) {
@@ -120,7 +120,7 @@ fn as_logged(env: &Arc<Env>, stream: &Assignment) -> Assignment {
 
 /// Converts a stream's group to a local one; opening the stream makes it replicated again. Returns false if this server
 /// has none of its data.
-async fn detach(env: &Arc<Env>, stream: &Assignment) -> Result<bool, Failure> {
+async fn detach(env: &Arc<StorageEnv>, stream: &Assignment) -> Result<bool, Failure> {
     let group = stream.group_id();
     if !stream.is_held_by(env.node()) {
         return Ok(false);

@@ -11,7 +11,7 @@ use cluster::offline::Reason;
 use consensus::Group;
 use consensus::formation::{ClusterId, Identity, Membership};
 use jetstream::config::Storage;
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, META_GROUP, MetaCommand};
 use replicas::peer::Lineage;
 use replicas::replica::{Replica, is_volatile};
@@ -24,7 +24,7 @@ const APPLY_POLL: Duration = Duration::from_millis(5);
 
 /// Migrates the store if it is a standalone one, and returns the server's identity. `id` names the cluster that results.
 pub(crate) async fn migrate_store(
-    env: &Env,
+    env: &StorageEnv,
     meta: &Arc<MetaGroup>,
     id: ClusterId,
     identity: Identity,
@@ -42,7 +42,7 @@ pub(crate) async fn migrate_store(
 }
 
 async fn try_migrate(
-    env: &Env,
+    env: &StorageEnv,
     meta: &Arc<MetaGroup>,
     id: ClusterId,
     mut identity: Identity,
@@ -125,7 +125,10 @@ async fn recreate_restored_memory_streams(meta: &MetaGroup, group: &Group) -> Re
 }
 
 /// Converts the local group of a closed stream replica to a replicated one, if this server is clustered now.
-pub(crate) async fn convert_stream(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
+pub(crate) async fn convert_stream(
+    env: &Arc<StorageEnv>,
+    assignment: &Assignment,
+) -> Result<(), Reason> {
     let group = assignment.group_id();
     if !env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_local(group) {
         return Ok(());

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use cluster::Registry;
 use cluster::meta_group::MetaGroup;
 use consensus::GroupId;
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::replica::{Replica, groups_with_files};
 
 /// Deletes all orphaned files and logs. The meta state must be current.
-pub(crate) async fn delete_all(env: &Arc<Env>, meta: &MetaGroup, registry: &Registry) {
+pub(crate) async fn delete_all(env: &Arc<StorageEnv>, meta: &MetaGroup, registry: &Registry) {
     let remaining: BTreeSet<u64> =
         meta.read(|meta| meta.streams().iter().map(|stream| stream.group).collect());
     // Skip the tombstones of existing streams, which are kept as long as the stream exists.
@@ -39,14 +39,14 @@ pub(crate) async fn delete_all(env: &Arc<Env>, meta: &MetaGroup, registry: &Regi
 
 /// Deletes the tombstone of a stream that was deleted after it had moved off this server. If that fails, the next start
 /// deletes it.
-pub(crate) fn delete_tombstone(env: &Env, group: GroupId) {
+pub(crate) fn delete_tombstone(env: &StorageEnv, group: GroupId) {
     if env.consensus.is_retired(group) {
         env.consensus.remove(group).ok();
     }
 }
 
 /// Deletes the files and the log of a replica that is not open.
-pub(crate) async fn delete(env: &Arc<Env>, group: GroupId, stream_remains: bool) {
+pub(crate) async fn delete(env: &Arc<StorageEnv>, group: GroupId, stream_remains: bool) {
     let files = Replica::discard_group(env, group).await;
     let log = Replica::discard_log(env, group, stream_remains).map_err(|error| error.to_string());
     if let Err(error) = files.map_err(|error| error.to_string()).and(log) {

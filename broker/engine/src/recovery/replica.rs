@@ -9,7 +9,7 @@ use cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
 use cluster::{Cluster, Registry, Servers};
 use consensus::{GroupId, NodeId, OpenError, Release, Start};
 use replicas::activity::Duty;
-use replicas::env::Env;
+use replicas::env::{Env, StorageEnv};
 use replicas::meta::{Assignment, META_GROUP, StreamKey};
 use replicas::peer::rpc;
 use replicas::replica::{self, Replica, repair};
@@ -25,7 +25,7 @@ const CHECKS_PER_REPAIR: u32 = 8;
 
 /// Reopens and repairs this server's replicas.
 pub(crate) struct ReplicaRecovery {
-    env: Arc<Env>,
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     registry: Arc<Registry>,
@@ -33,9 +33,9 @@ pub(crate) struct ReplicaRecovery {
 }
 
 impl ReplicaRecovery {
-    pub(crate) fn new(cluster: &Cluster) -> ReplicaRecovery {
+    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> ReplicaRecovery {
         ReplicaRecovery {
-            env: cluster.env.clone(),
+            env: env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
@@ -268,7 +268,10 @@ impl ReplicaRecovery {
 }
 
 /// Converts a closed replica's group between local and replicated, to match how this server runs now.
-pub(crate) async fn convert_group(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
+pub(crate) async fn convert_group(
+    env: &Arc<StorageEnv>,
+    assignment: &Assignment,
+) -> Result<(), Reason> {
     standalone::convert_stream(env, assignment).await?;
     migration::convert_stream(env, assignment).await
 }

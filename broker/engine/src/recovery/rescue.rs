@@ -7,14 +7,14 @@ use cluster::Servers;
 use consensus::{Group, NodeId};
 use jetstream::ApiError;
 use jetstream::api::RescueRequest;
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 
 use super::standalone;
 
 /// Handles `META.RESCUE`, which always responds with an error. If the quorum is lost, it permits a standalone start,
 /// and the error explains the steps.
 pub(crate) async fn handle(
-    env: &Arc<Env>,
+    env: &Arc<StorageEnv>,
     servers: &Servers,
     group: &Group,
     request: RescueRequest,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster::meta_group::MetaGroup;
 use cluster::offline::Reason;
 use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, MetaCommand};
 use replicas::replica::{Replica, is_volatile};
 use storage::fs::write_file_atomic;
@@ -22,7 +22,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 const PERMIT_FILE: &str = "others-are-lost";
 
 /// Records the administrator's confirmation that the other members are lost.
-pub(super) async fn permit(env: &Arc<Env>) -> Result<(), MachineError> {
+pub(super) async fn permit(env: &Arc<StorageEnv>) -> Result<(), MachineError> {
     let files = env.clone();
     let write =
         move || write_file_atomic(&*files.fs, &permit_file(&files), b"").map_err(MachineError::new);
@@ -30,16 +30,16 @@ pub(super) async fn permit(env: &Arc<Env>) -> Result<(), MachineError> {
 }
 
 /// Whether this standalone server was a cluster member.
-pub(crate) fn is_rescued(env: &Env) -> bool {
+pub(crate) fn is_rescued(env: &StorageEnv) -> bool {
     env.fs.exists(&permit_file(env)).unwrap_or(true)
 }
 
-fn permit_file(env: &Env) -> PathBuf {
+fn permit_file(env: &StorageEnv) -> PathBuf {
     env.options.store_dir.join(PERMIT_FILE)
 }
 
 /// A start as a cluster member withdraws the confirmation.
-pub(crate) fn revoke_permit(env: &Env) {
+pub(crate) fn revoke_permit(env: &StorageEnv) {
     let is_permitted = env.fs.exists(&permit_file(env)).unwrap_or(false);
     if is_permitted && let Err(error) = env.fs.remove_file(&permit_file(env)) {
         tracing::warn!(%error, "cannot revoke the forced recovery permit; this server can still be started standalone");
@@ -51,7 +51,7 @@ pub(crate) fn revoke_permit(env: &Env) {
 /// # Errors
 /// Fails if the conversion fails, or if there is no [`permit`].
 pub(crate) async fn convert_group(
-    env: &Env,
+    env: &StorageEnv,
     group: GroupId,
     machine: Arc<dyn Machine>,
 ) -> Result<(), OpenError> {
@@ -71,7 +71,10 @@ pub(crate) async fn convert_group(
 }
 
 /// Converts the group of a closed stream replica, if this server is standalone now.
-pub(crate) async fn convert_stream(env: &Arc<Env>, assignment: &Assignment) -> Result<(), Reason> {
+pub(crate) async fn convert_stream(
+    env: &Arc<StorageEnv>,
+    assignment: &Assignment,
+) -> Result<(), Reason> {
     let group = assignment.group_id();
     if env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_replica(group) {
         return Ok(());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use consensus::{Blocking, BoxFuture, Consensus, Lane, Limits, NodeId, Timing, TransportError};
 use e2e::Connection;
 use engine::bus::{Bus, Incoming, Outgoing};
-use engine::env::Env;
+use engine::env::{Env, StorageEnv};
 use engine::peer::PeerCalls;
 use engine::{Engine, Running};
 use futures::FutureExt;
@@ -164,42 +164,47 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
         blocking: Blocking::Threads,
         seed: 1,
     });
-    let env = Env {
-        options: engine::env::Options {
-            server_name: "n1".to_owned(),
-            server_id: "NTEST".to_owned(),
-            cluster: None,
-            domain: String::new(),
-            tags: Vec::new(),
-            unique_tag: None,
-            store_dir: PathBuf::from("jetstream"),
-            offers_free_space: false,
-            tolerates_unknown_fields: false,
-            has_scoped_acks: false,
-            files: Default::default(),
-            start_id: 1,
-        },
-        offer: RwLock::new(engine::env::Offer {
-            max_file_bytes: 1 << 30,
-            max_memory_bytes: 1 << 20,
-            ceilings: engine::env::Ceilings::default(),
+    let env = StorageEnv {
+        common: Arc::new(Env {
+            options: engine::env::Options {
+                server_name: "n1".to_owned(),
+                server_id: "NTEST".to_owned(),
+                cluster: None,
+                domain: String::new(),
+                tags: Vec::new(),
+                unique_tag: None,
+                store_dir: PathBuf::from("jetstream"),
+                offers_free_space: false,
+                tolerates_unknown_fields: false,
+                has_scoped_acks: false,
+                files: Default::default(),
+                start_id: 1,
+            },
+            offer: RwLock::new(engine::env::Offer {
+                max_file_bytes: 1 << 30,
+                max_memory_bytes: 1 << 20,
+                ceilings: engine::env::Ceilings::default(),
+            }),
+            bus: Arc::new(HubBus(hub.clone())),
+            clock: engine::clock::SteadyClock::of_system(),
+            disk: engine::disk::Disk::new(
+                storage::fs::DiskWatch::new(storage::wal::monotonic_clock()),
+                wal.clone(),
+            ),
+            consensus,
+            peers: Arc::new(Alone),
+            batches: engine::batches::Batches::default(),
+            memory: Default::default(),
+            contention: Default::default(),
+            latencies: Default::default(),
+            executions: Default::default(),
+            opened_ns: 0.into(),
+            random: engine::random::Random::new(1),
+            level: Default::default(),
+            system: Default::default(),
         }),
-        bus: Arc::new(HubBus(hub.clone())),
-        clock: engine::clock::SteadyClock::of_system(),
         fs,
-        disk: engine::disk::Disk::new(storage::fs::DiskWatch::new(storage::wal::monotonic_clock())),
         wal,
-        consensus,
-        peers: Arc::new(Alone),
-        batches: engine::batches::Batches::default(),
-        memory: Default::default(),
-        contention: Default::default(),
-        latencies: Default::default(),
-        executions: Default::default(),
-        opened_ns: 0.into(),
-        random: engine::random::Random::new(1),
-        level: Default::default(),
-        system: Default::default(),
         archive: None,
     };
     let (engine, start) = Engine::new(env).unwrap();

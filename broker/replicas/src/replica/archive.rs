@@ -114,7 +114,11 @@ struct Pass<'a> {
 /// # Errors
 /// The archive, the disk or the log does not work. Nothing is lost, and the next pass continues.
 pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, ArchiveError> {
-    let archive = replica.env.archive.as_deref().ok_or(ArchiveError::None)?;
+    let archive = replica
+        .storage
+        .archive
+        .as_deref()
+        .ok_or(ArchiveError::None)?;
     if replica.failure().is_some() || replica.is_merging() {
         return Ok(false);
     }
@@ -172,7 +176,7 @@ pub fn inherited_objects(replica: &Replica) -> u64 {
 
 /// Schedules a check of the folders of a replica that was deleted or replaced.
 pub(super) fn note_leftovers(replica: &Replica) {
-    if let Some(archive) = &replica.env.archive {
+    if let Some(archive) = &replica.storage.archive {
         archive.check_later(own_folder(replica));
     }
 }
@@ -239,7 +243,7 @@ impl Pass<'_> {
     async fn return_segments(&mut self) -> Result<(), ArchiveError> {
         let replica = self.replica;
         for _ in 0..SEGMENTS_PER_STAGE {
-            let wants_all = self.keeps_all() && spare_bytes(&replica.env) > 0;
+            let wants_all = self.keeps_all() && spare_bytes(&replica.storage) > 0;
             let work = replica.read(|machine| machine.store().next_return(wants_all));
             let Some(work) = work.filter(|_| !replica.is_full()) else {
                 return Ok(());

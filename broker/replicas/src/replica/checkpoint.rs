@@ -54,7 +54,7 @@ impl Replica {
             .await;
         let mut done = group.checkpoint().await;
         let is_store_full = || self.read(|machine| machine.store().is_full());
-        if done.is_err() && is_store_full() && self.env.release_log_spare().await {
+        if done.is_err() && is_store_full() && self.storage.release_log_spare().await {
             done = group.checkpoint().await;
         }
         if let Err(error) = &done {
@@ -89,7 +89,7 @@ impl Replica {
     }
 
     pub(super) fn capture(&self, seal: Bytes) -> Result<Captured, MachineError> {
-        let mut pages = self.files.directory.pages.open(&*self.env.fs);
+        let mut pages = self.files.directory.pages.open(&*self.storage.fs);
         let (checkpoint, memory_bytes) = self.owner.begin_checkpoint(|machine| {
             let is_paged =
                 self.env.level.has(Feature::PagedState) || self.files.directory.pages.count() > 0;
@@ -117,7 +117,7 @@ impl Replica {
     }
 
     pub(super) fn write_checkpoint(&self, captured: Captured) -> Result<(), MachineError> {
-        let (fs, directory) = (&*self.env.fs, &self.files.directory);
+        let (fs, directory) = (&*self.storage.fs, &self.files.directory);
         let placed = directory.make_durable(fs);
         let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {
             Ok(()) => captured.store.run(),

@@ -21,7 +21,7 @@ use storage::wal::GroupId;
 
 use super::OpenError;
 use super::pages::Pages;
-use crate::env::Env;
+use crate::env::{Env, StorageEnv};
 use crate::format::json_version;
 use crate::meta::Assignment;
 
@@ -102,7 +102,7 @@ impl Directory {
     pub(super) fn load(
         &self,
         fs: &dyn FileSystem,
-        env: &Env,
+        env: &StorageEnv,
         assignment: &Assignment,
     ) -> Result<StreamMachine, OpenError> {
         let generation = self.read_current(fs)?;
@@ -141,7 +141,7 @@ impl Directory {
     /// [delete](Directory::give_up) that generation.
     pub(super) fn next_store(
         &self,
-        env: &Env,
+        env: &StorageEnv,
         assignment: &Assignment,
     ) -> Result<(u64, Box<dyn MessageStore>), OpenError> {
         let generation = self.begin_generation(&*env.fs)?;
@@ -233,7 +233,7 @@ impl Directory {
 
     fn open_store(
         &self,
-        env: &Env,
+        env: &StorageEnv,
         assignment: &Assignment,
         generation: u64,
     ) -> Result<OpenedStore, OpenError> {
@@ -289,20 +289,20 @@ impl Directory {
 }
 
 /// Whether there are files of a replica, open or not.
-pub fn has_files(env: &Env, group: u64) -> bool {
+pub fn has_files(env: &StorageEnv, group: u64) -> bool {
     let dir = Directory::new(&env.options.store_dir, GroupId(group)).dir;
     env.fs.exists(&dir).unwrap_or(true)
 }
 
 /// Estimates the memory that reading a replica's checkpoint takes.
-pub fn opening_bytes(env: &Env, group: GroupId) -> u64 {
+pub fn opening_bytes(env: &StorageEnv, group: GroupId) -> u64 {
     let directory = Directory::new(&env.options.store_dir, group);
     let generation = directory.read_current(&*env.fs).unwrap_or(0);
     FileStore::opening_bytes(&*env.fs, &directory.generation_dir(generation))
 }
 
 /// The groups of which there are files, open or not.
-pub fn groups_with_files(env: &Env) -> Vec<u64> {
+pub fn groups_with_files(env: &StorageEnv) -> Vec<u64> {
     let dir = env.options.store_dir.join("streams");
     let entries = env.fs.read_dir(&dir).unwrap_or_default().into_iter();
     entries

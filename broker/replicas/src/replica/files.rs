@@ -11,7 +11,7 @@ use super::directory::Directory;
 use super::{Replica, snapshot};
 use crate::archive::Folder;
 use crate::blocking;
-use crate::env::Env;
+use crate::env::StorageEnv;
 use crate::level::Feature;
 use crate::meta::Assignment;
 
@@ -106,10 +106,10 @@ impl Replica {
         self.admission.count_stored(bytes, 0, self.is_leader());
         if let Some(group) = self.group() {
             group.halt().await;
-            Self::discard_log(&self.env, group.id(), stream_remains).ok();
+            Self::discard_log(&self.storage, group.id(), stream_remains).ok();
         }
         let assignment = self.assignment.read().clone();
-        if let Err(error) = Self::discard(&self.env, &assignment).await {
+        if let Err(error) = Self::discard(&self.storage, &assignment).await {
             let (account, stream) = self.key();
             tracing::warn!(account, stream, %error, "cannot delete all stream files");
         }
@@ -117,7 +117,7 @@ impl Replica {
 
     /// Deletes the log of a replica that is not open. A stream that remains may move back, so a tombstone is kept for it.
     pub fn discard_log(
-        env: &Env,
+        env: &StorageEnv,
         group: GroupId,
         stream_remains: bool,
     ) -> Result<(), consensus::OpenError> {
@@ -128,12 +128,15 @@ impl Replica {
     }
 
     /// Deletes the files of a replica that is not open.
-    pub async fn discard(env: &Arc<Env>, assignment: &Assignment) -> Result<(), MachineError> {
+    pub async fn discard(
+        env: &Arc<StorageEnv>,
+        assignment: &Assignment,
+    ) -> Result<(), MachineError> {
         Self::discard_group(env, assignment.group_id()).await
     }
 
     /// Discards the files of a stream that may no longer exist.
-    pub async fn discard_group(env: &Arc<Env>, group: GroupId) -> Result<(), MachineError> {
+    pub async fn discard_group(env: &Arc<StorageEnv>, group: GroupId) -> Result<(), MachineError> {
         let files = env.clone();
         // Delete on a blocking thread, because a large stream has thousands of files.
         let delete = move || {

@@ -116,7 +116,7 @@ impl Observer for Outcome<'_> {
                 format!("command at index {index}: {error}")
             }
             Failure::Apply(ref error @ ApplyError::Store(ref cause)) => {
-                match (cause, &replica.env.archive) {
+                match (cause, &replica.storage.archive) {
                     // The replica is reopened with this message on the local disk.
                     (messages::Error::Archived { seq }, Some(archive)) => {
                         archive.note_needed(replica.assignment.read().group, *seq);
@@ -139,7 +139,7 @@ impl Observer for Outcome<'_> {
     /// Updates the values that must change under the same lock as the state.
     fn end(&mut self, machine: &StreamMachine) {
         let (replica, before, after) = (self.replica, self.before, Sizes::of(machine));
-        super::archive::note_growth(&replica.env, before.bytes, after.bytes);
+        super::archive::note_growth(&replica.storage, before.bytes, after.bytes);
         self.has_backlog = machine.store().backlog().is_some();
         let now = replica.env.clock.read();
         replica.role.clock.lock().applied(machine.timeline(), now);

@@ -130,7 +130,7 @@ impl Replica {
         if self.group().is_none() || !LogGate::applies_to(action) {
             return false;
         }
-        let is_log_ahead = self.env.wal.is_ahead_of_checkpoints();
+        let is_log_ahead = self.storage.wal.is_ahead_of_checkpoints();
         let waited = self.log.gate.lock().hold(is_log_ahead);
         waited
             .inspect(|it| self.memory_share().add_paused(*it))
@@ -156,7 +156,7 @@ impl Replica {
         let outcome = match self.log.sink.get() {
             Some(Sink::Group(group)) => {
                 let bytes = command.encode();
-                if self.env.wal.is_ahead_of_checkpoints() {
+                if self.storage.wal.is_ahead_of_checkpoints() {
                     self.log.gate.lock().spend(bytes.len());
                 }
                 propose(group, bytes)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{bail, ensure};
 use consensus::NodeId;
 use engine::Engine;
-use engine::env::Env;
+use engine::env::StorageEnv;
 use engine::level::Level;
 use jetstream::ApiError;
 use nats_store::{Inventory, Note, Plan};
@@ -45,7 +45,7 @@ impl Survey {
         inventory: Inventory,
         store_id: u32,
         options: &JetStream,
-        env: &Env,
+        env: &StorageEnv,
     ) -> Survey {
         let dir = &env.options.store_dir;
         let space = env.fs.space(dir).ok().filter(|it| it.total > 0);

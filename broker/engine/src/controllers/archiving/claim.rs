@@ -7,7 +7,7 @@ use replicas::archive::Archive;
 use replicas::archive::ownership::StoredClaim;
 use replicas::archive::record::{Claim, History, Location, PeerClaim};
 use replicas::blocking;
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::format::json_version;
 use storage::format::Format;
 use storage::fs::{read_either_copy, write_file_twice};
@@ -20,7 +20,11 @@ pub(super) const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads the claim, and returns whether it was made at another location. Such a claim proves nothing, so its history is
 /// dropped. The file keeps it until the claim changes, so that the store can still move back.
-pub(super) async fn load(env: &Env, archive: &Archive, location: Location) -> io::Result<bool> {
+pub(super) async fn load(
+    env: &StorageEnv,
+    archive: &Archive,
+    location: Location,
+) -> io::Result<bool> {
     let found = blocking::run(true, || read(env))?;
     let has_moved = found
         .as_ref()
@@ -34,7 +38,7 @@ pub(super) async fn load(env: &Env, archive: &Archive, location: Location) -> io
     Ok(has_moved)
 }
 
-fn read(env: &Env) -> io::Result<Option<Claim>> {
+fn read(env: &StorageEnv) -> io::Result<Option<Claim>> {
     let file = env.options.store_dir.join(FILE);
     let bytes = match read_either_copy(&*env.fs, &file, BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -49,7 +53,7 @@ fn read(env: &Env) -> io::Result<Option<Claim>> {
 
 /// Changes the claim, and returns it with whether it is on the disk. `None` until it is loaded.
 pub(super) async fn update(
-    env: &Env,
+    env: &StorageEnv,
     archive: &Archive,
     change: impl FnOnce(&mut Claim),
 ) -> Option<(Claim, bool)> {
@@ -71,7 +75,7 @@ pub(super) async fn update(
 }
 
 /// Learns a peer's renewals, and returns this server's.
-pub(crate) async fn exchange(env: &Env, history: &History) -> Option<PeerClaim> {
+pub(crate) async fn exchange(env: &StorageEnv, history: &History) -> Option<PeerClaim> {
     let archive = env.archive.as_deref()?;
     let updated = update(env, archive, |it| it.history.merge(history));
     let (claim, is_durable) = tokio::time::timeout(EXCHANGE_TIMEOUT, updated)

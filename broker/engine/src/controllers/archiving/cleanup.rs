@@ -13,7 +13,7 @@ use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, LocalMember, Registry, Servers, read_index};
 use consensus::NodeId;
 use replicas::archive::{Archive, ArchiveError, Folder, Owners};
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::meta::MetaState;
 use replicas::replica::archive::find_strays;
 use replicas::replica::has_files;
@@ -78,7 +78,7 @@ fn fingerprint(meta: &MetaState) -> (u64, BTreeSet<NodeId>, Vec<usize>) {
 
 /// Deletes the objects that no replica needs.
 pub(super) struct Cleanup {
-    env: Arc<Env>,
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     member: Arc<LocalMember>,
@@ -86,9 +86,9 @@ pub(super) struct Cleanup {
 }
 
 impl Cleanup {
-    pub(super) fn new(cluster: &Cluster) -> Cleanup {
+    pub(super) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> Cleanup {
         Cleanup {
-            env: cluster.env.clone(),
+            env: env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             member: cluster.member.clone(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster::Registry;
 use cluster::offline::Reason;
-use replicas::env::Env;
+use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, ReplyTo};
 use replicas::replica::{Replica, is_volatile, opening_bytes};
@@ -22,6 +22,7 @@ const CREATION_PAUSE: Duration = Duration::from_millis(1);
 
 /// Registers the replica, or marks it as offline. `creation` is the request that its first leader answers.
 pub(super) async fn open(
+    env: Arc<StorageEnv>,
     api: Arc<Api>,
     quotas: Arc<Quotas>,
     stream: Assignment,
@@ -32,20 +33,20 @@ pub(super) async fn open(
     if cluster.member.exclusion().is_some() {
         return;
     }
-    match register(&cluster.env, &cluster.registry, &stream).await {
+    match register(&env, &cluster.registry, &stream).await {
         Ok(local) => {
             let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
                 local.replica.role.add_creation(reply);
             }
             serve(&api, &quotas, local);
-            if is_new && (cluster.env.contention).affects(&stream.account, Instant::now()) {
+            if is_new && env.contention.affects(&stream.account, Instant::now()) {
                 share.add_paused(CREATION_PAUSE);
                 tokio::time::sleep(CREATION_PAUSE).await;
             }
         }
         Err(reason) => {
-            responses::failed_to_open(&cluster.env, &stream, creation, &reason.text);
+            responses::failed_to_open(&env, &stream, creation, &reason.text);
             cluster
                 .registry
                 .offline
@@ -60,7 +61,7 @@ pub(super) fn serve(api: &Arc<Api>, quotas: &Quotas, local: Arc<LocalStream>) {
 }
 
 async fn register(
-    env: &Arc<Env>,
+    env: &Arc<StorageEnv>,
     registry: &Registry,
     stream: &Assignment,
 ) -> Result<Arc<LocalStream>, Reason> {

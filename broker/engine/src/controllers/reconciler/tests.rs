@@ -30,7 +30,14 @@ fn remove(name: &str) -> MetaCommand {
 async fn started() -> (Engine, Reconciler) {
     let (engine, start) = testing::lone_server();
     let (api, quotas) = (engine.api.clone(), engine.quotas.clone());
-    let reconciler = Reconciler::start(api, quotas, Arc::default(), start.changes).await;
+    let reconciler = Reconciler::start(
+        engine.env().clone(),
+        api,
+        quotas,
+        Arc::default(),
+        start.changes,
+    )
+    .await;
     (engine, reconciler)
 }
 

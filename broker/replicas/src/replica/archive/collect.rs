@@ -36,7 +36,7 @@ pub(super) struct Settling {
 
 /// The table version up to which this replica needs none of the retired objects.
 pub fn settled_version(replica: &Replica) -> u64 {
-    match replica.env.archive {
+    match replica.storage.archive {
         Some(_) => replica
             .files
             .archiving

@@ -47,7 +47,7 @@ impl Replica {
     /// other segments as fit. The oldest come first, because they expire next.
     pub async fn come_home(&self) -> Result<(), ArchiveError> {
         let group = self.assignment.read().group;
-        if let Some(archive) = self.env.archive.as_deref()
+        if let Some(archive) = self.storage.archive.as_deref()
             && let Some(needed) = archive.needed(group)
         {
             for seq in needed {
@@ -55,7 +55,7 @@ impl Replica {
                     restore(self, archive, work).await?;
                 }
             }
-            while super::spare_bytes(&self.env) > 0
+            while super::spare_bytes(&self.storage) > 0
                 && let Some(work) = self.read(|machine| machine.store().next_return(true))
             {
                 // The replica can continue without these. Its passes try them again, and report the error.
@@ -147,7 +147,7 @@ pub fn request(replica: &Replica, seq: u64) {
 
 /// Keeps the downloads ahead of a reader that has reached `seq`, so that it does not wait at the end of each batch of them.
 pub fn read_ahead(replica: &Replica, seq: u64) {
-    if replica.env.archive.is_some() {
+    if replica.storage.archive.is_some() {
         download_from(replica, seq, false);
     }
 }
@@ -163,7 +163,7 @@ fn download_from(replica: &Replica, seq: u64, is_missing: bool) {
         } else if replica.read(|it| it.store().archived_segment(seq).is_none()) {
             return;
         }
-        let env = &replica.env;
+        let env = &replica.storage;
         let cache_bytes = env
             .archive
             .as_ref()
@@ -207,7 +207,7 @@ fn start(replica: &Arc<Replica>, seq: u64, requested_max: usize) {
 /// Downloads a copy of a message's segment, unless the message is readable. A download that has begun continues if the
 /// caller gives up, so that a retry succeeds even if the archive is slow.
 async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
-    let archive = replica.env.archive.clone().ok_or(ArchiveError::None)?;
+    let archive = replica.storage.archive.clone().ok_or(ArchiveError::None)?;
     let Some(segment) = replica.read(|machine| machine.store().archived_segment(seq)) else {
         return Ok(());
     };
@@ -242,7 +242,7 @@ async fn download_copy(replica: &Replica, archive: &Archive, seq: u64) -> Result
             Box::new(move || work.copy(&content))
         };
     let _caching = archive.caching.lock().await;
-    archive.trim_cache(needed_bytes, replica.env.free_bytes());
+    archive.trim_cache(needed_bytes, replica.storage.free_bytes());
     let copy = with_files(replica, write).await?;
     let size_bytes = copy.size_bytes();
     replica.read(|machine| machine.store().keep_copy(copy))?;

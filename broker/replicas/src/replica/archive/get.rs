@@ -139,7 +139,7 @@ impl ArchivedGet {
 
 /// `None` if the whole segment has to be downloaded.
 async fn read_excerpt(replica: &Replica, seq: u64) -> Option<StoredMessage> {
-    let archive = replica.env.archive.as_deref()?;
+    let archive = replica.storage.archive.as_deref()?;
     let (segment, name) = replica.read(|machine| {
         let object = machine.archive().live(seq..=seq).next()?;
         let segment = machine.store().archived_segment(seq)?;

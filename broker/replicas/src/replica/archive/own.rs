@@ -45,8 +45,8 @@ impl Pass<'_> {
         let uploaded = async {
             let stored = self.archive.put(folder, &object, work.content()).await?;
             // The segment's index has to be written before its file can be deleted.
-            if replica.env.free_bytes() < stored.len() as u64 / INDEX_PARTS {
-                replica.env.release_log_spare().await;
+            if replica.storage.free_bytes() < stored.len() as u64 / INDEX_PARTS {
+                replica.storage.release_log_spare().await;
             }
             let done = with_files(replica, move || work.confirm(&stored)).await?;
             Ok(self.note_archived(done.ok_or_else(|| ArchiveError::Damaged(object.clone()))?))

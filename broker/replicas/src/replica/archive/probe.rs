@@ -15,7 +15,7 @@ pub(in crate::replica) enum Sharing {
 impl Sharing {
     /// The probe's result so far. If there is none, starts a search for one of the objects with these paths.
     pub(in crate::replica) fn probe(replica: &Replica, paths: Vec<String>) -> Sharing {
-        let (Some(archive), Some(this)) = (replica.env.archive.clone(), replica.this()) else {
+        let (Some(archive), Some(this)) = (replica.storage.archive.clone(), replica.this()) else {
             return Sharing::Separate;
         };
         let mut sharing = replica.files.archiving.sharing.lock();

@@ -26,7 +26,7 @@ pub async fn request(replica: &Replica) -> bool {
     if !replica.read(space::uses_archive) {
         return true;
     }
-    if let Some(archive) = &replica.env.archive {
+    if let Some(archive) = &replica.storage.archive {
         archive.request_pass(replica.assignment.read().group);
     }
     let returned = async {
@@ -44,7 +44,8 @@ pub(super) fn is_active(replica: &Replica) -> bool {
     let mut recalled_at = replica.files.archiving.recalled_at.lock();
     recalled_at.take_if(|at| {
         let age = at.elapsed();
-        age > LIFETIME || age > SHORT_LIFETIME && (is_assigned || spare_bytes(&replica.env) == 0)
+        age > LIFETIME
+            || age > SHORT_LIFETIME && (is_assigned || spare_bytes(&replica.storage) == 0)
     });
     is_assigned || recalled_at.is_some()
 }

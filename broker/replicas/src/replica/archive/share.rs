@@ -168,7 +168,7 @@ impl Pass<'_> {
         let new_key = self.table(|table| {
             let key = Key(self
                 .replica
-                .env
+                .storage
                 .fs
                 .keys()?
                 .derive_shared(purpose.as_bytes())

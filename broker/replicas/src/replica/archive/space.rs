@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{SEGMENTS_PER_STAGE, recall};
 use crate::archive::may_archive;
-use crate::env::Env;
+use crate::env::StorageEnv;
 use crate::level::Feature;
 use crate::peer::rpc;
 use crate::replica::Replica;
@@ -42,7 +42,7 @@ pub(super) struct Shortage {
 }
 
 /// The free space beyond the headroom; unlimited if the volume's size is not known.
-pub fn spare_bytes(env: &Env) -> u64 {
+pub fn spare_bytes(env: &StorageEnv) -> u64 {
     let space = env.fs.space(&env.options.store_dir).ok();
     space.filter(|it| it.total > 0).map_or(u64::MAX, |it| {
         let headroom = HEADROOM_BYTES_MAX.min(it.total / VOLUME_PER_HEADROOM);
@@ -61,7 +61,7 @@ pub(super) fn uses_archive(machine: &StreamMachine) -> bool {
 /// This server's space for a stream, of which it may have a `replica`. The `others` that are returning from the
 /// archive come first.
 pub fn capacity<'a>(
-    env: &Env,
+    env: &StorageEnv,
     replica: Option<&Replica>,
     others: impl Iterator<Item = &'a Replica>,
 ) -> rpc::Capacity {
@@ -81,7 +81,7 @@ pub fn capacity<'a>(
 }
 
 /// Has the free space checked after each half of a segment, because a fast copy outruns the periodic check.
-pub(in crate::replica) fn note_growth(env: &Env, before_bytes: u64, after_bytes: u64) {
+pub(in crate::replica) fn note_growth(env: &StorageEnv, before_bytes: u64, after_bytes: u64) {
     let step_bytes = u64::from(env.options.files.segment_size_bytes).div_ceil(2);
     if let Some(archive) = &env.archive
         && after_bytes / step_bytes > before_bytes / step_bytes
@@ -105,7 +105,7 @@ fn can_free_space(replica: &Replica) -> bool {
 pub(super) fn is_urgent(replica: &Replica) -> bool {
     let reported_at = replica.files.archiving.shortage.lock().reported_at;
     reported_at.is_some_and(|at| at.elapsed() < REPORT_LIFETIME)
-        || spare_bytes(&replica.env) == 0 && can_free_space(replica)
+        || spare_bytes(&replica.storage) == 0 && can_free_space(replica)
 }
 
 /// Whether a stage that has moved this many segments must end.
@@ -119,7 +119,7 @@ pub(super) fn end_pass(replica: &Replica, has_failed: bool) {
 
 /// On a server without spare space: requests a pass if that would help, here and from the leader, which uploads.
 pub async fn report_shortage(replica: &Replica) {
-    let (env, group) = (&replica.env, replica.assignment.read().group);
+    let (env, group) = (&replica.storage, replica.assignment.read().group);
     let Some(archive) = env.archive.as_ref().filter(|_| can_free_space(replica)) else {
         return;
     };
@@ -136,7 +136,7 @@ pub async fn report_shortage(replica: &Replica) {
 }
 
 pub fn note_follower_shortage(replica: &Replica) {
-    if let Some(archive) = &replica.env.archive {
+    if let Some(archive) = &replica.storage.archive {
         replica.files.archiving.shortage.lock().reported_at = Some(Instant::now());
         archive.request_pass(replica.assignment.read().group);
     }
@@ -146,7 +146,7 @@ impl Replica {
     /// Whether the next batch from a backup or another stream, of at most `bytes`, must wait for the archive. The wait
     /// counts as the account's backpressure.
     pub(crate) fn delays_copying(&self, bytes: usize) -> bool {
-        let is_urgent = self.env.archive.is_some() && is_urgent(self);
+        let is_urgent = self.storage.archive.is_some() && is_urgent(self);
         let mut shortage = self.files.archiving.shortage.lock();
         if is_urgent {
             if let Some(left) = shortage.quota_bytes.checked_sub(bytes) {

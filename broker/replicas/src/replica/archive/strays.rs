@@ -63,7 +63,7 @@ impl Erasures {
 
 /// Records that the removed messages among `seqs` may have been erased.
 pub(in crate::replica) fn note_erasure(replica: &Replica, seqs: RangeInclusive<u64>) {
-    if replica.env.archive.is_some() {
+    if replica.storage.archive.is_some() {
         replica.files.archiving.erasures.lock().insert(seqs);
     }
 }

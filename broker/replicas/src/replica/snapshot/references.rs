@@ -22,7 +22,8 @@ pub(super) fn newest_objects(replica: &Replica, table: &ObjectTable) -> Vec<Stri
 }
 
 pub(super) fn are_accepted(replica: &Replica) -> bool {
-    replica.env.archive.is_some() && *replica.files.archiving.sharing.lock() != Sharing::Separate
+    replica.storage.archive.is_some()
+        && *replica.files.archiving.sharing.lock() != Sharing::Separate
 }
 
 pub(super) fn append(

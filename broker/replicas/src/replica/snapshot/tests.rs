@@ -13,7 +13,7 @@ use crate::testing;
 const PRECIOUS: &[u8] = b"precious";
 
 /// A replica with one precious message, in a segment that is finished.
-fn replica(env: &Arc<crate::env::Env>) -> Arc<Replica> {
+fn replica(env: &Arc<crate::env::StorageEnv>) -> Arc<Replica> {
     let publish = |payload: &[u8]| Publish {
         subject: "a".into(),
         payload: Bytes::copy_from_slice(payload),
@@ -33,13 +33,13 @@ fn replica(env: &Arc<crate::env::Env>) -> Arc<Replica> {
     replica
 }
 
-fn open(env: &Arc<crate::env::Env>) -> Arc<Replica> {
+fn open(env: &Arc<crate::env::StorageEnv>) -> Arc<Replica> {
     let assignment = testing::assignment(StreamConfig::default());
     Replica::open(env.clone(), assignment).expect("it opens")
 }
 
 /// A replica that has lost its precious message.
-fn broken(env: &Arc<crate::env::Env>) -> Arc<Replica> {
+fn broken(env: &Arc<crate::env::StorageEnv>) -> Arc<Replica> {
     drop(replica(env));
     let streams = env.options.store_dir.join("streams");
     assert!(testing::corrupt(&*env.fs, &streams, PRECIOUS));

@@ -106,7 +106,7 @@ impl Staging {
             replica
                 .files
                 .directory
-                .give_up(&*replica.env.fs, generation);
+                .give_up(&*replica.storage.fs, generation);
         }
     }
 
@@ -130,7 +130,7 @@ impl Staging {
         let (generation, store) = replica
             .files
             .directory
-            .next_store(&replica.env, &assignment)
+            .next_store(&replica.storage, &assignment)
             .map_err(MachineError::new)?;
         self.staged = Some(Staged {
             generation,
@@ -393,7 +393,7 @@ impl Complete {
         let switched = replica
             .files
             .directory
-            .switch_to(&*replica.env.fs, *generation, adopt);
+            .switch_to(&*replica.storage.fs, *generation, adopt);
         switched.map_err(store_error)
     }
 
@@ -423,7 +423,7 @@ impl Complete {
         replica
             .files
             .directory
-            .give_up(&*replica.env.fs, self.staged.generation);
+            .give_up(&*replica.storage.fs, self.staged.generation);
         Machine::checkpoint(replica, seal)
     }
 
