@@ -56,12 +56,10 @@ pub fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
         let assigned = stream.filter(|it| it.is_held_by(cluster.env.node()));
         let is_outdated = local
             .as_ref()
-            .is_some_and(|local| assigned != Some(&*local.replica.assignment.read()));
+            .is_some_and(|local| assigned != Some(&*local.replica.assignment()));
         (assigned.map(|it| it.group), is_outdated)
     });
-    let open = local
-        .as_ref()
-        .map(|local| local.replica.assignment.read().group);
+    let open = local.as_ref().map(|local| local.replica.id());
     let mut present = open.into_iter().chain(offline.as_ref().map(|it| it.0));
     if let Some(group) = present.find(|group| Some(*group) != assigned) {
         return Some(Drift::Unassigned { group });
@@ -92,13 +90,13 @@ pub fn has_assigned_config(replica: &Replica) -> bool {
 }
 
 fn is_assigned(replica: &Replica, machine: &StreamMachine) -> bool {
-    let assignment = replica.assignment.read();
+    let assignment = replica.assignment();
     machine.assignment_version() == assignment.version && *machine.config() == assignment.config
 }
 
 pub fn has_assigned_members(replica: &Replica) -> bool {
     let (desired, is_moving): (BTreeSet<NodeId>, _) = {
-        let assignment = replica.assignment.read();
+        let assignment = replica.assignment();
         let desired = assignment.replicas.iter().copied().collect();
         (desired, assignment.moving.is_some())
     };

@@ -23,7 +23,7 @@ fn is_quorum_online(servers: &Servers, group: &Group) -> bool {
 /// The servers behind a stream; `None` on a standalone server.
 pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInfo> {
     let name = servers.cluster_name()?;
-    let assignment = local.replica.assignment.read().clone();
+    let assignment = local.replica.assignment().clone();
     // An idle leader steps down only when its next command is refused.
     let has_quorum = local
         .replica

@@ -97,7 +97,7 @@ impl Registry {
         let mut due = self.due(duty);
         due.retain(|local| has_work(&local.replica));
         for local in &due {
-            local.replica.activity.revisit(duty);
+            local.replica.revisit(duty);
         }
         due
     }
@@ -112,7 +112,7 @@ impl Registry {
         subject::work::add(groups.len());
         let dequeue = |group| {
             let local = open.by_group.get(&group)?;
-            local.replica.activity.dequeue(duty);
+            local.replica.begin_visit(duty);
             Some(local.clone())
         };
         groups
@@ -142,18 +142,18 @@ impl Registry {
     }
 
     pub fn insert(&self, local: &Arc<LocalStream>) {
-        let (key, group) = (local.replica.key(), local.replica.assignment.read().group);
+        let (key, group) = (local.replica.key(), local.replica.id());
         self.remove(&key);
         let mut open = self.open.write();
         open.by_key.insert(key, local.clone());
         open.by_group.insert(group, local.clone());
-        local.replica.activity.register(&self.queues, group);
+        local.replica.register(&self.queues);
     }
 
     pub fn remove(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
         let mut open = self.open.write();
         let local = open.by_key.remove(key)?;
-        let group = local.replica.assignment.read().group;
+        let group = local.replica.id();
         open.by_group.remove(&group);
         self.queues.push_all(group);
         Some(local)

@@ -549,7 +549,7 @@ async fn dispatch_to_stream(
         ConsumerList => api.consumers.list(local, job),
         ConsumerInfo => api.consumers.info(local, job, request),
         ConsumerDelete => consumers::delete(local, job, request).await,
-        ConsumerPause => consumers::pause(local, job, request).await,
+        ConsumerPause => consumers::pause(&api.cluster.env, local, job, request).await,
         ConsumerReset => api.consumers.reset(local, job, request).await,
         ConsumerRelease => scheduling::release(local, job, request),
         ConsumerUnpin => consumers::unpin(local, job, request),
@@ -568,7 +568,7 @@ fn suspension(replica: &Replica, verb: Verb) -> Option<String> {
         let is_frozen = verb != Verb::StreamInfo && replica.read(|machine| machine.is_frozen());
         return is_frozen.then(|| MOVING.to_owned());
     }
-    let suspension = replica.assignment.read().suspension();
+    let suspension = replica.assignment().suspension();
     suspension.or_else(|| {
         replica
             .read(|machine| machine.is_frozen())

@@ -73,7 +73,7 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
     };
     if let Some(group) = local.replica.group() {
         let (here, lag) = (cluster.env.node(), group.commit_lag());
-        let is_leaving = !local.replica.assignment.read().replicas.contains(&here);
+        let is_leaving = !local.replica.assignment().replicas.contains(&here);
         if !cluster.servers.has_leader(group) {
             return Some(ReplicaProblem::NoLeader);
         } else if !group.members().voters.contains(&here) && !is_leaving {
@@ -85,8 +85,8 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
     // A follower's log may also differ because it is ahead of the meta state. Only the assignment version distinguishes
     // the two cases.
     let logged = local.replica.read(|machine| machine.assignment_version());
-    let is_behind = local.replica.is_leader() || logged < local.replica.assignment.read().version;
-    let is_overdue = local.replica.assignment.since().elapsed() >= GRACE;
+    let is_behind = local.replica.is_leader() || logged < local.replica.assignment().version;
+    let is_overdue = local.replica.assigned_at().elapsed() >= GRACE;
     let differs = drift == Some(Drift::Config) && !drift::has_assigned_config(&local.replica);
     (differs && is_behind && is_overdue).then_some(ReplicaProblem::StaleConfig)
 }

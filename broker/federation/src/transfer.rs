@@ -23,7 +23,7 @@ use crate::Federation;
 const RETRY: Duration = Duration::from_millis(200);
 
 fn ownership(replica: &Replica) -> Option<Ownership> {
-    replica.assignment.read().ownership.clone()
+    replica.assignment().ownership.clone()
 }
 
 fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
@@ -35,7 +35,7 @@ fn copying(ownership: &Option<Ownership>) -> Option<&Departure> {
 
 /// Returns once the ownership differs from `known`.
 async fn changed(replica: &Replica, known: &Option<Ownership>) {
-    let mut changes = replica.assignment.changes();
+    let mut changes = replica.assignment_changes();
     while ownership(replica) == *known {
         // The sender lives as long as the replica.
         changes.changed().await.ok();
@@ -113,7 +113,7 @@ async fn thaw(federation: &Federation, replica: &Replica) {
     while !read_index::catch_up(&federation.servers).await {
         tokio::time::sleep(RETRY).await;
     }
-    let group = replica.assignment.read().group;
+    let group = replica.id();
     let stays = federation
         .meta
         .assignment(&replica.key())

@@ -265,7 +265,7 @@ fn stats(engine: &Engine) -> JetStreamStats {
     let (reserved_memory, reserved_storage) = engine.reserved_bytes();
     let replicated = assets
         .iter()
-        .filter(|asset| asset.replica.assignment.read().replicas.len() > 1);
+        .filter(|asset| asset.replica.assignment().replicas.len() > 1);
     let (total, errors) = engine.accounts().api_counts();
     JetStreamStats {
         memory,

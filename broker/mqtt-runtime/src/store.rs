@@ -18,6 +18,7 @@ use mqtt::session::Filter;
 use mqtt::store::{Listing, RetainedUpdate, Round};
 use parking_lot::Mutex;
 use replicas::bus::{Handler, Outgoing, SubscriptionId};
+use replicas::env::Env;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot};
@@ -72,7 +73,13 @@ impl Drop for Registration<'_> {
 
 impl Stores {
     /// Runs the store of a stream for one leadership, and never returns. Does nothing for other streams.
-    pub async fn run(&self, tasks: &Tasks, replica: &Arc<Replica>, role_count: u64) {
+    pub async fn run(
+        &self,
+        env: &Arc<Env>,
+        tasks: &Tasks,
+        replica: &Arc<Replica>,
+        role_count: u64,
+    ) {
         let (account, stream) = replica.key();
         // A mirror or a user's own stream that happens to have this name is not a session store.
         let is_journal = || replica.config().subjects.iter().any(|it| it == STATE);
@@ -82,7 +89,7 @@ impl Stores {
         let mut pause = RESTART_PAUSE;
         loop {
             // Boxed, so that the supervisors of other streams need no space for it.
-            let Err(error) = Box::pin(self.serve(tasks, replica, role_count)).await;
+            let Err(error) = Box::pin(self.serve(env, tasks, replica, role_count)).await;
             sleep(pause).await;
             // Log only after the pause. If the error came from losing the leadership, this task is cancelled before then.
             tracing::error!(account, %error, "MQTT session store failed; restarting it");
@@ -116,7 +123,7 @@ impl Stores {
         replica: &Replica,
         listings: mpsc::Sender<ListingRequest>,
     ) -> Registration<'_> {
-        let group = replica.assignment.read().group;
+        let group = replica.id();
         let handle = Arc::new(Handle {
             account: replica.account(),
             stats: Mutex::default(),
@@ -132,17 +139,21 @@ impl Stores {
 
     async fn serve(
         &self,
+        env: &Arc<Env>,
         tasks: &Tasks,
         replica: &Arc<Replica>,
         role_count: u64,
     ) -> Result<Infallible, Failure> {
         let (mut journal, state) = Journal::open(replica, role_count).await?;
-        let id = replica.assignment.read().created_ns as u64;
+        let id = replica.assignment().created_ns as u64;
         let inbox = Arc::new(Inbox::new(replica.memory_share()));
         let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);
-        let mut rounds = Rounds::new(replica, id, state, inbox.clone(), listings).spawn(tasks);
+        let mut rounds = Rounds::new(env, replica, id, state, inbox.clone(), listings).spawn(tasks);
         let registration = self.register(replica, requests);
-        let (mut port, mut warner) = (Port::open(replica, id, inbox), Warner::default());
+        let (mut port, mut warner) = (
+            Port::open(env, replica.account(), id, inbox),
+            Warner::default(),
+        );
         while let Some(computed) = rounds.recv().await {
             let Computed {
                 mut round,
@@ -219,7 +230,7 @@ impl Warner {
 
 /// A store's subscriptions on the bus, which end when this is dropped.
 struct Port<'a> {
-    replica: &'a Replica,
+    env: &'a Env,
     account: String,
     /// The reply subject of the store's frames. No client can use it.
     sender: Bytes,
@@ -231,8 +242,7 @@ struct Port<'a> {
 }
 
 impl<'a> Port<'a> {
-    fn open(replica: &'a Replica, id: u64, inbox: Arc<Inbox>) -> Port<'a> {
-        let (env, account) = (&replica.env, replica.account());
+    fn open(env: &'a Env, account: String, id: u64, inbox: Arc<Inbox>) -> Port<'a> {
         let queue = StoreQueue::new(id);
         let domain = &env.options.domain;
         let in_account = frame::account_subject(domain);
@@ -252,7 +262,7 @@ impl<'a> Port<'a> {
             Arc::new(Retained(inbox.clone())),
         ));
         Port {
-            replica,
+            env,
             account,
             sender: in_account.into(),
             messages: Arc::new(Messages {
@@ -268,7 +278,7 @@ impl<'a> Port<'a> {
 
     /// Sends a round's output. Returns the edges that are congested.
     fn send(&mut self, round: Round) -> Vec<u64> {
-        let env = &self.replica.env;
+        let env = self.env;
         for (filter, is_subscribed) in round.interest {
             self.set_interest(filter, is_subscribed);
         }
@@ -316,7 +326,7 @@ impl<'a> Port<'a> {
     }
 
     fn share_retained(&self, updates: &[RetainedUpdate]) {
-        let (bus, account) = (&self.replica.env.bus, &self.account);
+        let (bus, account) = (&self.env.bus, &self.account);
         if updates.is_empty() || !bus.backlog(account, &format!("{RETAINED}_")).is_remote {
             return;
         }
@@ -332,7 +342,7 @@ impl<'a> Port<'a> {
     }
 
     fn set_interest(&mut self, filter: Arc<Filter>, is_subscribed: bool) {
-        let bus = &self.replica.env.bus;
+        let bus = &self.env.bus;
         if !is_subscribed {
             let ids = self.interest.remove(&filter).into_iter().flatten();
             return ids.for_each(|id| bus.unsubscribe(id));
@@ -349,7 +359,7 @@ impl<'a> Port<'a> {
 impl Drop for Port<'_> {
     fn drop(&mut self) {
         for id in self.interest.values().flatten().chain(&self.listening) {
-            self.replica.env.bus.unsubscribe(*id);
+            self.env.bus.unsubscribe(*id);
         }
     }
 }

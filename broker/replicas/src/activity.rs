@@ -81,12 +81,10 @@ impl Activity {
         queues.push_all(group);
     }
 
-    /// Called before a visit, so that a change during it queues the replica again.
     pub fn dequeue(&self, duty: Duty) {
         self.queued.fetch_and(!duty.bit(), Ordering::SeqCst);
     }
 
-    /// Queues the replica again, for a duty that has more work on it.
     pub fn revisit(&self, duty: Duty) {
         self.queue(duty.bit());
     }

@@ -39,7 +39,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use assigned::Assigned;
-use consensus::{Group, Lease, NodeId, Role};
+use consensus::{Group, Lease, NodeId, Role, Start};
 use directory::Directory;
 pub use directory::{groups_with_files, has_files, is_volatile, opening_bytes};
 pub use error::OpenError;
@@ -57,7 +57,8 @@ use parking_lot::Mutex;
 use role::RoleState;
 use tokio::sync::watch;
 
-use crate::activity::Activity;
+use crate::activity::{Activity, Duty, Queues};
+use crate::bus::Outgoing;
 use crate::env::{Env, StorageEnv};
 use crate::meta::allowance::{TierUsage, Usage, replicas_of};
 use crate::meta::{Assignment, StreamKey};
@@ -72,30 +73,30 @@ pub use crate::replica::proposals::Undecided;
 /// 2. the lock of the `owner`;
 /// 3. all others, which are held briefly.
 pub struct Replica {
-    pub env: Arc<Env>,
+    pub(crate) env: Arc<Env>,
     storage: Arc<StorageEnv>,
     this: Weak<Replica>,
-    pub assignment: Assigned,
+    pub(crate) assignment: Assigned,
     owner: Owner,
-    pub activity: Arc<Activity>,
-    pub role: RoleState,
-    pub log: Log,
-    pub files: Files,
-    pub admission: Admission,
-    pub reopening: Mutex<Reopening>,
+    pub(crate) activity: Arc<Activity>,
+    pub(crate) role: RoleState,
+    pub(crate) log: Log,
+    pub(crate) files: Files,
+    pub(crate) admission: Admission,
+    reopening: Mutex<Reopening>,
     /// Set when this replica stops permanently.
     ended: watch::Sender<bool>,
     /// Writes the acknowledgements of publishes.
-    pub acks: PubAckWriter,
+    pub(crate) acks: PubAckWriter,
 }
 
 /// The information that a stopped replica passes to the attempt to reopen it.
 #[derive(Default)]
-pub struct Reopening {
+struct Reopening {
     /// The corrupt message without which a command could not be applied.
-    pub missing_seq: Option<u64>,
+    missing_seq: Option<u64>,
     /// The replica's voter sets, if they have lost their quorum and it is to continue as the only voter.
-    pub lost_voters: Option<Vec<BTreeSet<NodeId>>>,
+    lost_voters: Option<Vec<BTreeSet<NodeId>>>,
 }
 
 impl Replica {
@@ -155,6 +156,11 @@ impl Replica {
         self.this.upgrade()
     }
 
+    /// The number of its group.
+    pub fn id(&self) -> u64 {
+        self.assignment().group
+    }
+
     pub fn key(&self) -> StreamKey {
         self.assignment.read().key()
     }
@@ -170,7 +176,7 @@ impl Replica {
 
     /// Returns once the stream is not staged.
     pub async fn unstaged(&self) {
-        let mut changes = self.assignment.changes();
+        let mut changes = self.assignment_changes();
         while self.is_staged() {
             // The sender lives as long as this replica.
             changes.changed().await.ok();
@@ -189,7 +195,7 @@ impl Replica {
             self.take_out_of_service(reason);
         }
         self.assignment.replaced.notify_one();
-        self.assignment.notify_changed();
+        self.request_convergence();
     }
 
     pub fn account(&self) -> String {
@@ -248,6 +254,11 @@ impl Replica {
             Role::Leader { .. } => Some(self.env.node()),
             Role::Follower { leader } => leader.or_else(|| self.group()?.leader()),
         }
+    }
+
+    /// The leader, if it is known and on another server.
+    pub fn remote_leader(&self) -> Option<NodeId> {
+        self.leader().filter(|leader| *leader != self.env.node())
     }
 
     /// Reads the replicated state.
@@ -370,6 +381,43 @@ impl Replica {
         if let Some(group) = self.group() {
             group.shutdown().await;
         }
+    }
+
+    /// Makes it the only voter when it is reopened, if it still has these voter sets.
+    pub fn continue_alone(&self, voter_sets: Vec<BTreeSet<NodeId>>) {
+        self.reopening.lock().lost_voters = Some(voter_sets);
+    }
+
+    /// Closes a failed replica. Returns the corrupt message that its successor needs, and how that must start.
+    pub async fn close_to_reopen(&self) -> (Option<u64>, Option<Start>) {
+        let next = std::mem::take(&mut *self.reopening.lock());
+        self.close().await;
+        (next.missing_seq, next.lost_voters.map(Start::Alone))
+    }
+
+    /// Joins the queues of periodic work.
+    pub fn register(&self, queues: &Arc<Queues>) {
+        self.activity.register(queues, self.id());
+    }
+
+    /// Called before a visit, so that a change during it queues the replica again.
+    pub fn begin_visit(&self, duty: Duty) {
+        self.activity.dequeue(duty);
+    }
+
+    /// Queues the replica again, for a duty that has more work on it.
+    pub fn revisit(&self, duty: Duty) {
+        self.activity.revisit(duty);
+    }
+
+    /// Runs the replica's task, whose every poll makes periodic work due.
+    pub fn track(&self, task: impl Future<Output = ()>) -> impl Future<Output = ()> {
+        self.activity.track(task)
+    }
+
+    /// Sends messages in the stream's account.
+    pub fn send(&self, messages: &[Outgoing]) {
+        self.env.bus.publish(&self.account(), messages);
     }
 
     /// Marks the replica as permanently stopped, which ends its tasks.

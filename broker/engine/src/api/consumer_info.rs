@@ -4,6 +4,7 @@ use jetstream::api::ClusterInfo;
 use jetstream::consumer::{AckPolicy, ConsumerInfo, Delivery};
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
+use replicas::env::Env;
 use replicas::leader::LocalStream;
 use replicas::replica::Replica;
 
@@ -16,9 +17,9 @@ impl Infos {
         let replica = &local.replica;
         let info = match local.leadership() {
             Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {
-                describe(replica, name, consumers.inspect(replica, name))
+                describe(&self.env, replica, name, consumers.inspect(replica, name))
             }),
-            None => describe(replica, name, None),
+            None => describe(&self.env, replica, name, None),
         }?;
         Some(self.complete(local, info))
     }
@@ -39,14 +40,19 @@ impl Infos {
 }
 
 /// The fields that the replica knows. Only a leader has the `delivery`.
-pub(super) fn describe(replica: &Replica, name: &str, delivery: Option<&Delivery>) -> Option<Info> {
-    let (now_ns, stream_ns) = (replica.env.now_ns(), replica.now_ns());
+pub(super) fn describe(
+    env: &Env,
+    replica: &Replica,
+    name: &str,
+    delivery: Option<&Delivery>,
+) -> Option<Info> {
+    let (now_ns, stream_ns) = (env.now_ns(), replica.now_ns());
     replica.read(|machine| {
         let consumer = machine.consumers().get(name)?;
         // Prefer the running delivery's state, so that deliveries show before they are committed.
         let state = delivery.map_or(&consumer.state, Delivery::state);
         let mut live = delivery.map(Delivery::live_info).unwrap_or_default();
-        if replica.env.is_clustered() && state.delivered().consumer_seq > 0 {
+        if env.is_clustered() && state.delivered().consumer_seq > 0 {
             live.last_delivered_ns = live.last_delivered_ns.or(consumer.last_delivered_ns);
             live.last_acked_ns = live.last_acked_ns.or(consumer.last_acked_ns);
         }

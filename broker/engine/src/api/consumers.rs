@@ -70,7 +70,7 @@ impl ConsumerRequests {
         if readers::is_local(&self.env, &self.meta, &local.replica, job, &body.config) {
             body.config.set_local_reader();
         }
-        if let Err(error) = dead_letters::check_config(local, &body.config).await {
+        if let Err(error) = dead_letters::check_config(&self.env, local, &body.config).await {
             return error.into();
         }
         let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
@@ -213,6 +213,7 @@ impl ConsumerRequests {
             let started = consumers.reset(&local.replica, name, body.seq)?;
             // Describe the consumer under the same lock, so that the response shows no delivery after the reset.
             let info = describe(
+                &self.env,
                 &local.replica,
                 name,
                 consumers.inspect(&local.replica, name),
@@ -369,8 +370,7 @@ fn prepare(
             && machine.config().consumer_limits.inactive_threshold_ns == 0;
         // A wildcard subscriber counts here too, although it does not bind the consumer for deliveries.
         let (account, deliver_subject) = (replica.account(), &existing.config.deliver_subject);
-        let bound =
-            existing.config.is_push() && replica.env.bus.has_interest(&account, deliver_subject);
+        let bound = existing.config.is_push() && env.bus.has_interest(&account, deliver_subject);
         let updated =
             rules::validate_update(&existing.config, config.clone(), &facts, &limits, bound);
         let shown = existing.config.clone().with_replicas_of(machine.config());
@@ -499,7 +499,12 @@ pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_
     }
 }
 
-pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn pause(
+    env: &Env,
+    local: &Arc<LocalStream>,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Outcome {
     let body: PauseRequest = match job.read_if_any() {
         Ok(body) => body,
         Err(error) => return error.into(),
@@ -517,7 +522,7 @@ pub async fn pause(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>
     let Some(mut config) = config else {
         return ApiError::CONSUMER_NOT_FOUND.into();
     };
-    let now_ns = local.replica.env.now_ns();
+    let now_ns = env.now_ns();
     config.set_pause(body.pause_until);
     let until = body.pause_until.unwrap_or_default();
     match local
@@ -574,11 +579,7 @@ pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> O
     let known = leadership.with_settled_consumers(&local.replica, |consumers| {
         consumers.unpin(&local.replica, request.consumer, &body.group, &mut out)
     });
-    local
-        .replica
-        .env
-        .bus
-        .publish(&local.replica.account(), &out);
+    local.replica.send(&out);
     match known {
         Some(true) => Outcome::respond(request.verb, &serde_json::Map::new()),
         Some(false) => ApiError::CONSUMER_INVALID_PRIORITY_GROUP.into(),

@@ -7,6 +7,7 @@ use jetstream::ApiError;
 use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;
 use jetstream::dead_letter::refusal;
+use replicas::env::Env;
 use replicas::leader::LocalStream;
 use replicas::level::Feature;
 use replicas::replica::Replica;
@@ -18,13 +19,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Refuses a dead-letter stream that older brokers would ignore, and filters that would release pending dead letters.
 pub(super) async fn check_config(
+    env: &Env,
     local: &LocalStream,
     config: &ConsumerConfig,
 ) -> Result<(), ApiError> {
     if config.dead_letter_stream().is_none() {
         return Ok(());
     }
-    if !local.replica.env.level.allows(Feature::DeadLetters).await {
+    if !env.level.allows(Feature::DeadLetters).await {
         return Err(refusal(LEVEL_TOO_LOW));
     }
     let changes_filters = local.replica.read(|machine| {

@@ -230,7 +230,7 @@ pub fn remove_consumer_peer(
     if !replica.read(|machine| machine.consumers().contains_key(request.consumer)) {
         return ApiError::CONSUMER_NOT_FOUND.into();
     }
-    let stream = replica.assignment.read().clone();
+    let stream = replica.assignment().clone();
     match holder(servers, &stream, &peer) {
         None => ApiError::CLUSTER_PEER_NOT_MEMBER.into(),
         Some(_) => ApiError::PEER_REMAP.into(),

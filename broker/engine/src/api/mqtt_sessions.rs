@@ -40,7 +40,7 @@ pub async fn list(
     if local.leadership().is_none() {
         return Outcome::Leaderless;
     }
-    let group = local.replica.assignment.read().group;
+    let group = local.replica.id();
     let listing = stores.list(group, filter);
     let Ok(Some(listing)) = tokio::time::timeout(STORE_TIMEOUT, listing).await else {
         return ApiError::CLUSTER_NOT_AVAIL.into();

@@ -235,7 +235,7 @@ impl Infos {
 
     /// Answers the requests that created the stream, now that it has a leader.
     pub fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
-        let replies = local.replica.role.take_creations();
+        let replies = local.replica.take_creations();
         let (account, stream) = local.replica.key();
         cluster::advisory::leader_elected(&self.servers, local);
         // If anything has been applied, an earlier leader has already responded, because that is a leader's first action.

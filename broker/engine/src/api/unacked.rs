@@ -24,7 +24,7 @@ pub fn info(infos: &Infos, local: &LocalStream, job: &Job, name: &str) -> Outcom
                 Some(request.unacked.list(&machine.consumers().get(name)?.state))
             })?,
         };
-        Some((describe(replica, name, delivery)?, unacked))
+        Some((describe(&infos.env, replica, name, delivery)?, unacked))
     });
     let Some((info, unacked)) = found else {
         return ApiError::CONSUMER_NOT_FOUND.into();

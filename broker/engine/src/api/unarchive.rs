@@ -113,7 +113,7 @@ pub fn capacity(env: &StorageEnv, registry: &Registry, group: u64) -> rpc::Capac
     let others = all
         .iter()
         .map(|it| &*it.replica)
-        .filter(|it| it.assignment.read().group != group);
+        .filter(|it| it.id() != group);
     archive::capacity(env, local.as_ref().map(|it| &*it.replica), others)
 }
 

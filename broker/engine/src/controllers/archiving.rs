@@ -170,7 +170,7 @@ impl Archiver {
             }
             let mut due = Vec::new();
             for local in locals {
-                let group = local.replica.assignment.read().group;
+                let group = local.replica.id();
                 if local.replica.is_attached()
                     && !backoffs.get(&group).is_some_and(Retry::is_running)
                 {

@@ -35,7 +35,7 @@ impl Leaders {
         let mut has_changed = false;
         for (group, local) in registry.changes(Duty::Balance) {
             let now = local.and_then(|local| {
-                let replicas = local.replica.assignment.read().replicas.clone();
+                let replicas = local.replica.assignment().replicas.clone();
                 Some((local.replica.leader()?, replicas))
             });
             has_changed |= self.by_group.remove(&group) != now;
@@ -76,7 +76,10 @@ impl Balancer {
         }
         let replicas = self.registry.all();
         let mut handed_over = 0;
-        for local in replicas.iter().filter(|local| is_at_rest(local)) {
+        for local in replicas
+            .iter()
+            .filter(|local| is_at_rest(local, self.env.now_ns()))
+        {
             let Some(group) = local.replica.group() else {
                 continue;
             };
@@ -95,7 +98,7 @@ impl Balancer {
                 .await
                 .is_ok()
             {
-                let replicas = local.replica.assignment.read().replicas.clone();
+                let replicas = local.replica.assignment().replicas.clone();
                 for (node, (own, theirs)) in &mut led {
                     *own = own.saturating_sub(usize::from(replicas.contains(node)));
                     *theirs += usize::from(*node == next);
@@ -126,11 +129,10 @@ impl Balancer {
 }
 
 /// Whether the leadership may move. A new stream is probably in use, so its leadership stays.
-fn is_at_rest(local: &Arc<LocalStream>) -> bool {
-    let now_ns = local.replica.env.now_ns();
+fn is_at_rest(local: &LocalStream, now_ns: i64) -> bool {
     let is_settled =
         |leadership: Arc<Leadership>| (now_ns - leadership.since_ns).abs() >= SETTLED_NS;
-    local.leadership().is_some_and(is_settled) && local.replica.assignment.read().moving.is_none()
+    local.leadership().is_some_and(is_settled) && local.replica.assignment().moving.is_none()
 }
 
 /// For each other server: among the groups that both servers are in, how many this server leads and how many the other does.

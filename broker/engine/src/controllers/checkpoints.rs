@@ -131,7 +131,7 @@ impl Checkpointer {
                     .registry
                     .due_while(Duty::RetryFull, is_full)
                     .into_iter();
-                due.extend(full.map(|local| local.replica.assignment.read().group_id()));
+                due.extend(full.map(|local| local.replica.assignment().group_id()));
             }
             let firsts: BTreeMap<GroupId, u64> = due
                 .into_iter()
@@ -193,8 +193,7 @@ impl Checkpointer {
         due.extend(wal.groups_above(LOCAL_LOG_BYTES_MAX));
         due.retain(|group| {
             serving(&self.registry, *group).is_some_and(|local| {
-                wal.log(*group).size_bytes()
-                    >= LOG_PER_STATE * local.replica.files.checkpoint_bytes()
+                wal.log(*group).size_bytes() >= LOG_PER_STATE * local.replica.checkpoint_bytes()
             })
         });
         let oldest = wal.groups_in_oldest_segment(LOCAL_SEGMENTS_BYTES_MAX);
@@ -269,7 +268,7 @@ impl Checkpointer {
 /// The bytes that checkpoints would free, if that is worth their cost.
 fn garbage_bytes(replica: &Replica) -> Option<u64> {
     let bytes = replica.reclaimable_bytes();
-    (bytes > IDLE_BYTES_MAX.max(replica.files.checkpoint_bytes())).then_some(bytes)
+    (bytes > IDLE_BYTES_MAX.max(replica.checkpoint_bytes())).then_some(bytes)
 }
 
 /// Writes checkpoints until a replica's garbage stops shrinking. Each checkpoint rewrites a bounded amount, and the

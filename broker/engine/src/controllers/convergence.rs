@@ -82,7 +82,7 @@ impl Convergence {
     }
 
     async fn converge_config(&self, local: &LocalStream) {
-        let mut changes = local.replica.assignment.changes();
+        let mut changes = local.replica.assignment_changes();
         if drift::has_assigned_config(&local.replica) {
             // An earlier leader has written these updates and responded to them.
             local.updates.take();
@@ -106,7 +106,7 @@ impl Convergence {
         if drift::has_assigned_config(replica) {
             return true;
         }
-        let assignment = replica.assignment.read().clone();
+        let assignment = replica.assignment().clone();
         if !self.claim(replica, &assignment).await {
             return false;
         }
@@ -154,18 +154,18 @@ impl Convergence {
         let Some(group) = replica.group().filter(|_| self.env.is_clustered()) else {
             return;
         };
-        let mut changes = replica.assignment.changes();
+        let mut changes = replica.assignment_changes();
         loop {
             changes.mark_unchanged();
             if drift::has_assigned_members(replica) {
                 changes.changed().await.ok();
                 continue;
             }
-            let assignment = replica.assignment.read().clone();
+            let assignment = replica.assignment().clone();
             // Waiting for a replica to catch up is pointless once it is not assigned any more.
             let superseded = async {
-                let mut changes = replica.assignment.changes();
-                while replica.assignment.read().replicas == assignment.replicas {
+                let mut changes = replica.assignment_changes();
+                while replica.assignment().replicas == assignment.replicas {
                     changes.changed().await.ok();
                 }
             };

@@ -17,6 +17,7 @@ use jetstream::StreamMachine;
 use jetstream::command::{DeadLetterBatch, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use jetstream::consumer::State;
 use jetstream::dead_letter::Failure;
+use replicas::env::Env;
 use replicas::holders;
 use replicas::leader::{Leadership, LocalStream};
 use replicas::peer::{DeadLetterReceipt, rpc};
@@ -31,6 +32,7 @@ const RETRY_MAX: Duration = Duration::from_secs(2);
 
 /// Runs as long as the leadership, and does nothing until a consumer has a dead letter.
 pub(crate) async fn run(
+    env: &Env,
     meta: &MetaGroup,
     registry: &Registry,
     local: &LocalStream,
@@ -49,6 +51,7 @@ pub(crate) async fn run(
                 continue;
             }
             let copier = Copier {
+                env,
                 meta,
                 registry,
                 local,
@@ -72,6 +75,7 @@ pub(crate) async fn run(
 
 /// Copies the dead letters of one consumer.
 struct Copier<'a> {
+    env: &'a Env,
     meta: &'a MetaGroup,
     registry: &'a Registry,
     local: &'a LocalStream,
@@ -176,9 +180,8 @@ impl Copier<'_> {
         target: String,
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
-        let (env, origin) = (&self.local.replica.env, self.local.replica.key());
-        let mut holders =
-            cluster::dead_letters::route(&self.local.replica.env, self.meta, &origin, &target)?;
+        let (env, origin) = (self.env, self.local.replica.key());
+        let mut holders = cluster::dead_letters::route(env, self.meta, &origin, &target)?;
         let local = self.registry.get(&origin.0, &target);
         let likely = local
             .and_then(|local| local.replica.leader())
@@ -190,7 +193,7 @@ impl Copier<'_> {
             batch,
         };
         for node in holders {
-            let here = async { target::store(self.registry, request.clone()).await };
+            let here = async { target::store(env, self.registry, request.clone()).await };
             if let Some(receipt) = holders::offer(env, node, &request, here).await {
                 self.target_leader = Some(node);
                 return Ok(receipt);

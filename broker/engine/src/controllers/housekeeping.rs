@@ -64,7 +64,7 @@ fn release_buffers(registry: &Registry, used: &mut BTreeSet<u64>) {
     {
         local.updates.expire();
         if !local.replica.release_idle_buffers() || !local.updates.is_empty() {
-            local.replica.activity.revisit(Duty::ReleaseBuffers);
+            local.replica.revisit(Duty::ReleaseBuffers);
         }
     }
 }

@@ -17,7 +17,7 @@ use cluster::drift::{self, Drift};
 use cluster::meta_group::Change;
 use cluster::offline::Reason;
 use cluster::{Cluster, read_index};
-use consensus::{GroupId, Start};
+use consensus::GroupId;
 use operations::{Bound, Operations};
 use replicas::activity::Duty;
 use replicas::blocking;
@@ -164,7 +164,7 @@ impl Reconciler {
         {
             let local = registry.get(&key.0, &key.1);
             if let Some(local) = &local {
-                local.replica.activity.revisit(Duty::Reconcile);
+                local.replica.revisit(Duty::Reconcile);
             }
             let stream = cluster.meta.assignment(key);
             // The events that led to this meta state are in the channel by now, so receive them before acting on it.
@@ -191,7 +191,7 @@ impl Reconciler {
                     self.open_or_adopt(stream);
                 }
                 (Drift::Failed(reason), _, Some(local)) => {
-                    let group = local.replica.assignment.read().group;
+                    let group = local.replica.id();
                     registry.offline.note(key, group, reason);
                 }
                 (Drift::Offline { group, .. }, Some(stream), _) if stream.group == group => {
@@ -201,7 +201,7 @@ impl Reconciler {
                     return;
                 }
                 (Drift::Outdated, Some(stream), Some(local))
-                    if stream.group == local.replica.assignment.read().group =>
+                    if stream.group == local.replica.id() =>
                 {
                     if stream.unsupported().is_none() {
                         local.replica.reassign(stream);
@@ -212,7 +212,7 @@ impl Reconciler {
                     self.close(key, local);
                 }
                 (Drift::Config | Drift::Members, _, Some(local)) => {
-                    return local.replica.assignment.notify_changed();
+                    return local.replica.request_convergence();
                 }
                 // The meta state has changed since the comparison.
                 _ => yield_now().await,
@@ -407,13 +407,10 @@ impl Reconciler {
                     advisory::consumers_deleted(&local.replica);
                 }
                 if !local.replica.has_followed() {
-                    let reply = local.replica.role.take_creations().pop();
+                    let reply = local.replica.take_creations().pop();
                     responses::deleted_before_led(&self.env, &self.cluster.meta, &stream, reply);
                 }
-                local
-                    .replica
-                    .assignment
-                    .set_final_ownership(stream.ownership);
+                local.replica.set_final_ownership(stream.ownership);
             }
             None => tracing::info!(
                 account = key.0,
@@ -456,15 +453,10 @@ impl Reconciler {
         let failed = self.cluster.registry.remove(&stream.key());
         self.recovering.insert(stream.group);
         self.cluster.tasks.spawn(async move {
-            let (mut missing, mut start) = (None, None);
-            if let Some(failed) = failed {
-                let reopening = std::mem::take(&mut *failed.replica.reopening.lock());
-                (missing, start) = (
-                    reopening.missing_seq,
-                    reopening.lost_voters.map(Start::Alone),
-                );
-                failed.replica.close().await;
-            }
+            let (missing, start) = match failed {
+                Some(failed) => failed.replica.close_to_reopen().await,
+                None => (None, None),
+            };
             let reopened = recovery.reopen(stream.clone(), missing, start);
             let outcome =
                 Finished::Recovery(Box::new(stream), blocking::off_worker(reopened).await);

@@ -26,9 +26,9 @@ pub(crate) async fn run(registry: Arc<Registry>) {
         ticks.tick().await;
         resting.retain(|_, until| *until > Instant::now());
         for local in registry.due(Duty::Repack) {
-            let group = local.replica.assignment.read().group;
+            let group = local.replica.id();
             if resting.contains_key(&group) {
-                local.replica.activity.revisit(Duty::Repack);
+                local.replica.revisit(Duty::Repack);
                 continue;
             }
             match local.replica.repack().await {
@@ -38,7 +38,7 @@ pub(crate) async fn run(registry: Arc<Registry>) {
                     let (account, stream) = local.replica.key();
                     tracing::warn!(account, stream, %error, "cannot repack segment; will retry");
                     resting.insert(group, Instant::now() + REST);
-                    local.replica.activity.revisit(Duty::Repack);
+                    local.replica.revisit(Duty::Repack);
                 }
             }
             changed.insert(group, Arc::downgrade(&local));

@@ -72,7 +72,7 @@ pub(super) fn respond_to(cluster: &Cluster, router: &Router, event: MetaEvent) {
         MetaEvent::Updated { group, reply, .. } => {
             if let Some(local) = registry.of_group(group) {
                 local.updates.push(reply);
-                local.replica.assignment.notify_changed();
+                local.replica.request_convergence();
             }
         }
         MetaEvent::Removed { stream, reply }

@@ -50,7 +50,7 @@ impl Stalls {
         let mut stalled = BTreeMap::new();
         for local in self.registry.all() {
             let (group, replicas) = {
-                let assignment = local.replica.assignment.read();
+                let assignment = local.replica.assignment();
                 (assignment.group, assignment.replicas.clone())
             };
             let online: Vec<NodeId> = replicas

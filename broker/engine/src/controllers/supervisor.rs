@@ -34,13 +34,13 @@ pub(crate) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
                 () = when_woken(wake_on_changes(&replica)) => {}
             }
         };
-        replica.activity.track(watched).await;
+        replica.track(watched).await;
     });
 }
 
 /// Wakes the replica's task when its assignment or its group changes, which counts as activity. Never returns.
 async fn wake_on_changes(replica: &Replica) {
-    let mut assignments = replica.assignment.changes();
+    let mut assignments = replica.assignment_changes();
     // The sender lives as long as the replica.
     let assignments = async { while assignments.changed().await.is_ok() {} };
     let group = OptionFuture::from(replica.group().map(Group::watch));
@@ -89,7 +89,7 @@ async fn lead(
     let rare_work = async {
         tokio::select! {
             biased;
-            () = dead_letters::run(&api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
+            () = dead_letters::run(&api.cluster.env, &api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
             () = follow_origin(&api.cluster.meta, &local.replica, &leadership) => false,
             is_due = transfer::until_suspended(&api.federation, local) => is_due,
         }
@@ -97,7 +97,7 @@ async fn lead(
     tokio::select! {
         biased;
         () = leader.run() => false,
-        () = when_woken(api.mqtt_stores.run(&api.cluster.tasks, &local.replica, role_count)) => false,
+        () = when_woken(api.mqtt_stores.run(&api.cluster.env, &api.cluster.tasks, &local.replica, role_count)) => false,
         is_due = when_woken(rare_work) => is_due,
     }
 }
@@ -128,7 +128,7 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
     let mut is_cut_over_due = false;
     while !local.replica.has_ended() {
         let freezes = std::mem::take(&mut is_cut_over_due);
-        let role_count = local.replica.role.count();
+        let role_count = local.replica.role_count();
         let leads = matches!(*roles.borrow_and_update(), Role::Leader { .. });
         let mut leader = None;
         let work = async {
@@ -162,7 +162,7 @@ async fn converge(api: &Api, local: &LocalStream) {
 
 /// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.
 fn reason(meta: &MetaGroup, replica: &Replica) -> End {
-    let stream = replica.assignment.read().clone();
+    let stream = replica.assignment().clone();
     let (account, name) = stream.key();
     let exists = |meta: &MetaState| {
         let now = meta.stream(&account, &name);

@@ -86,7 +86,7 @@ impl Quotas {
         let account = replica.account();
         let (replicas, storage) =
             replica.read(|it| (replicas_of(it.config()), it.config().storage));
-        let credit_bytes = replica.assignment.read().credit_bytes();
+        let credit_bytes = replica.assignment().credit_bytes();
         let is_on_credit =
             credit_bytes > 0 && replica.read(|it| it.store().bytes()) <= credit_bytes;
         let mut all = self.of_accounts.lock();
@@ -98,7 +98,7 @@ impl Quotas {
         );
         let is_new = !quotas.contains_key(&key);
         let room = quotas.entry(key).or_default().clone();
-        replica.admission.set_storage(Share {
+        replica.set_quotas(Share {
             room: if is_on_credit { Arc::default() } else { room },
             server: self.of_server(storage).clone(),
             replicas,
@@ -436,7 +436,7 @@ mod tests {
                 ..AccountLimits::default()
             };
             engine.enable_account(testing::ACCOUNT, limits);
-            assert_eq!(replica.admission.storage().room.left(), Some(max_storage));
+            assert_eq!(replica.quotas().room.left(), Some(max_storage));
         }
     }
 }

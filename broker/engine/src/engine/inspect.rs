@@ -154,7 +154,7 @@ impl Engine {
     pub fn reserved_bytes(&self) -> (u64, u64) {
         let mut reserved = (0, 0);
         for local in self.cluster.registry.all() {
-            let config = &local.replica.assignment.read().config;
+            let config = &local.replica.assignment().config;
             let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
             match config.storage {
                 jetstream::config::Storage::Memory => reserved.0 += bytes,

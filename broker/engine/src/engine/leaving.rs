@@ -55,7 +55,7 @@ impl Engine {
         let replicas = self.cluster.registry.all();
         let mut paused = Vec::new();
         for local in &replicas {
-            paused.push(local.replica.files.pause_repacking().await);
+            paused.push(local.replica.pause_repacking().await);
         }
         let mut tasks = self.cluster.tasks.close();
         tasks.shutdown().await;

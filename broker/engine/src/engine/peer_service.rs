@@ -142,7 +142,7 @@ impl Engine {
                 rpc.reply(mqtt_runtime::store_captured(&cluster.registry, rpc).await)
             }
             Request::StoreDeadLetters(rpc) => {
-                rpc.reply(dead_letters::target::store(&cluster.registry, rpc.clone()).await)
+                rpc.reply(dead_letters::target::store(env, &cluster.registry, rpc.clone()).await)
             }
 
             Request::ReleaseReplica(rpc) => rpc.reply(

@@ -178,7 +178,7 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
         .broken
         .extend(offline.iter().map(|replica| replica.group));
     for local in cluster.registry.all() {
-        let id = local.replica.assignment.read().group;
+        let id = local.replica.id();
         match super::problem(cluster, &local.replica.key()) {
             Some(ReplicaProblem::Failed(reason) | ReplicaProblem::Offline(reason)) => {
                 reports.broken.push(id);

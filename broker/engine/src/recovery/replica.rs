@@ -58,7 +58,7 @@ impl ReplicaRecovery {
     /// Fetches known corrupt messages from other replicas, before a client needs them.
     fn repair_messages(&self) {
         let is_repairable = |replica: &Replica| {
-            let has_others = replica.assignment.read().replicas.len() > 1;
+            let has_others = replica.assignment().replicas.len() > 1;
             has_others && !repair::known(replica).is_empty()
         };
         for local in self.registry.due_while(Duty::Repair, is_repairable) {

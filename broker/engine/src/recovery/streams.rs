@@ -225,7 +225,7 @@ pub(crate) fn force_single_voter(registry: &Registry, groups: Vec<(u64, VoterSet
         if let Some(local) = registry.of_group(group)
             && !registry.offline.is_known(&local.replica.key())
         {
-            local.replica.reopening.lock().lost_voters = Some(voter_sets);
+            local.replica.continue_alone(voter_sets);
             registry
                 .offline
                 .note(&local.replica.key(), group, CONTINUING);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use replicas::env::Env;
 use replicas::leader::{DIRECT_GROUP, GetHandler, LocalStream};
 use replicas::replica::Replica;
 use tokio::task::AbortHandle;
@@ -25,33 +26,32 @@ impl Drop for FollowerGets {
 }
 
 impl FollowerGets {
-    pub fn start(replica: &Arc<LocalStream>) -> FollowerGets {
-        FollowerGets(task_cpu::spawn("follower", run(replica.clone())).abort_handle())
+    pub fn start(env: Arc<Env>, replica: &Arc<LocalStream>) -> FollowerGets {
+        FollowerGets(task_cpu::spawn("follower", run(env, replica.clone())).abort_handle())
     }
 }
 
-async fn run(stream: Arc<LocalStream>) {
+async fn run(env: Arc<Env>, stream: Arc<LocalStream>) {
     let replica = &stream.replica;
-    while !is_current(replica) {
+    while !is_current(replica, env.node()) {
         tokio::time::sleep(LOOK).await;
     }
     let handler = GetHandler::new(&stream);
     let mut listening = None;
     loop {
         let is_allowed = {
-            let assignment = replica.assignment.read();
+            let assignment = replica.assignment();
             assignment.config.allow_direct && assignment.suspension().is_none()
         };
         if is_allowed != listening.is_some() {
-            listening = is_allowed.then(|| listen(replica, &handler));
+            listening = is_allowed.then(|| listen(&env, replica, &handler));
         }
-        replica.assignment.replaced.notified().await;
+        replica.reassigned().await;
     }
 }
 
 /// Whether a replica has all that the group had committed at the last contact with its leader.
-fn is_current(replica: &Replica) -> bool {
-    let here = replica.env.node();
+fn is_current(replica: &Replica, here: consensus::NodeId) -> bool {
     replica.group().is_some_and(|group| {
         group.leader().is_some()
             && group.members().voters.contains(&here)
@@ -59,8 +59,8 @@ fn is_current(replica: &Replica) -> bool {
     })
 }
 
-fn listen(replica: &Replica, handler: &Arc<GetHandler>) -> Listening {
-    let bus = replica.env.bus.clone();
+fn listen(env: &Env, replica: &Replica, handler: &Arc<GetHandler>) -> Listening {
+    let bus = env.bus.clone();
     let (account, stream) = replica.key();
     let ids = ["", ".>"].map(|rest| {
         let subject = format!("$JS.API.DIRECT.GET.{stream}{rest}");

@@ -8,7 +8,6 @@ use cluster::{Cluster, Registry};
 use consensus::{Group, NodeId};
 use jetstream::api::{ApiRequest, Verb};
 use replicas::meta::StreamKey;
-use replicas::replica::Replica;
 use tokio::time::Instant;
 
 use super::Job;
@@ -17,14 +16,6 @@ use super::Job;
 const SKEW: Duration = Duration::from_secs(1);
 /// How much later a request may reach one server than another, over a congested route.
 const SKEW_MAX: Duration = Duration::from_secs(5);
-
-/// The leader of a stream. Returns `None` if it is unknown, or if the last known leader is this replica and it has
-/// stepped down.
-pub fn stream_leader(replica: &Replica) -> Option<NodeId> {
-    replica
-        .leader()
-        .filter(|leader| replica.is_leader() || *leader != replica.env.node())
-}
 
 /// The key of the queue for a request: the stream that it names if that exists, and otherwise its account with an empty
 /// name.
@@ -179,7 +170,7 @@ pub fn has_just_led(
     {
         true => registry
             .get(account, request.stream)
-            .and_then(|local| local.replica.role.leadership_ended()),
+            .and_then(|local| local.replica.leadership_ended()),
         false => meta.leadership_ended(),
     };
     ended.is_some_and(|ended| ended.elapsed() < SKEW)
@@ -206,5 +197,5 @@ pub fn recent_predecessors(
         return of(cluster.meta.leader_since()?, &cluster.meta.group()?);
     }
     let local = cluster.registry.get(account, request.stream)?;
-    of(local.replica.role.leader_since()?, local.replica.group()?)
+    of(local.replica.leader_since()?, local.replica.group()?)
 }

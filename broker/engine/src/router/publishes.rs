@@ -7,46 +7,40 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::NodeId;
 use jetstream::ApiError;
 use jetstream::fast::Place;
 use replicas::bus::Incoming;
+use replicas::env::Env;
 use replicas::leader::LocalStream;
 use replicas::peer::{BatchId, Forwarded, rpc};
 use replicas::replica::Replica;
 use tokio::time::Instant;
 
-use super::lookup::stream_leader;
 use super::{offer, retry};
 
 /// How long to wait for the next leader.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
-pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeId>) {
+pub async fn forward(env: &Env, local: &LocalStream, in_doubt: &mut Option<NodeId>) {
     let deadline = Instant::now() + WAIT_MAX;
-    while let Some((number, messages)) = local.replica.log.unproposed.front() {
-        let batch = Some(BatchId {
-            start: local.replica.env.options.start_id,
-            number,
-        });
-        let is_over = match stream_leader(&local.replica) {
+    while let Some((id, messages)) = local.replica.next_deferred() {
+        // The last known leader may be this replica, although it has stepped down.
+        let is_leading = |node: &NodeId| local.replica.is_leader() || *node != env.node();
+        let is_over = match local.replica.leader().filter(is_leading) {
             None => false,
             // A server that did not respond may have the batch, so no other may get it.
             Some(leader) if in_doubt.is_some_and(|asked| asked != leader) => true,
-            Some(leader) if leader == local.replica.env.node() => accept(local, None, &messages),
+            Some(leader) if leader == env.node() => accept(local, None, &messages),
             Some(leader) => {
-                let group = local.replica.assignment.read().group;
+                let request = rpc::ForwardPublishes {
+                    group: local.replica.id(),
+                    batch: Some(id),
+                    messages: messages.clone(),
+                };
                 let earlier = in_doubt.replace(leader);
-                let answer = offer(
-                    &local.replica.env,
-                    leader,
-                    rpc::ForwardPublishes {
-                        group,
-                        batch,
-                        messages: messages.clone(),
-                    },
-                )
-                .await;
+                let answer = offer(env, leader, request).await;
                 if answer.is_some() {
                     *in_doubt = earlier;
                 }
@@ -59,7 +53,7 @@ pub async fn forward(local: &LocalStream, in_doubt: &mut Option<consensus::NodeI
         if in_doubt.take().is_none() && !is_over {
             refuse(&local.replica, &messages, ApiError::CLUSTER_NOT_AVAIL);
         }
-        local.replica.log.unproposed.pop();
+        local.replica.pop_deferred();
     }
 }
 
@@ -69,7 +63,7 @@ pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) 
     let Some(leadership) = local.leadership() else {
         return false;
     };
-    if id.is_some_and(|id| !local.replica.log.unproposed.accept(id)) {
+    if id.is_some_and(|id| !local.replica.accept_forwarded(id)) {
         return true;
     }
     let account = local.replica.account();

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jetstream::consumer::AckVerb;
-use replicas::bus::{Handler, Incoming, Outgoing};
+use replicas::bus::{Bus, Handler, Incoming, Outgoing};
+use replicas::env::Env;
 use replicas::leader::inbox::{Request, RequestKind};
 use replicas::leader::{LocalStream, Requests, ack_subjects, nobody_listens};
 use replicas::meta::Phase;
@@ -19,7 +20,6 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::lookup::stream_leader;
 use super::{Listening, RETRY, Router, offer, reply};
 
 /// The maximum number of requests that wait for a leader. Further ones are dropped, and their clients repeat them.
@@ -73,7 +73,7 @@ impl PullBuffer {
             waiting,
             buffered: Arc::downgrade(&local.buffered),
         });
-        let bus = local.replica.env.bus.clone();
+        let bus = router.cluster.env.bus.clone();
         let id = bus.subscribe_in_group(&account, &pull_subject(&stream), PULL_GROUP, hold.clone());
         let listening = Listening { bus, ids: vec![id] };
         let task = task_cpu::spawn(
@@ -102,7 +102,7 @@ impl PullBuffer {
         if local.replica.read(|machine| machine.consumers().is_empty()) {
             return;
         }
-        let (bus, account) = (local.replica.env.bus.clone(), local.replica.account());
+        let (bus, account) = (router.cluster.env.bus.clone(), local.replica.account());
         let ids = ack_subjects(&local.replica)
             .map(|subject| bus.subscribe(&account, &subject, self.hold.clone()));
         let listening = Listening {
@@ -194,19 +194,19 @@ async fn run(
     while requests.recv_many(&mut parked, BATCH).await > 0 {
         place(&router, &local, &mut parked).await;
     }
-    send_after(&local.replica, parked).await;
+    send_after(&*router.cluster.env.bus, &local.replica, parked).await;
 }
 
 /// Whether the replica has ended because another cluster serves its stream now.
 fn has_moved(replica: &Replica) -> bool {
-    let assignment = replica.assignment.read();
+    let assignment = replica.assignment();
     let departure = assignment.departure();
     replica.has_ended() && departure.is_some_and(|departure| departure.phase == Phase::Committed)
 }
 
 /// Publishes requests again, for the cluster that the stream has moved to.
-async fn send_after(replica: &Replica, parked: Vec<Parked>) {
-    let (bus, account) = (&*replica.env.bus, replica.account());
+async fn send_after(bus: &dyn Bus, replica: &Replica, parked: Vec<Parked>) {
+    let account = replica.account();
     let Some(first) = parked.first() else { return };
     reply::until_awaited(
         bus,
@@ -233,7 +233,9 @@ async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
             .iter()
             .map(|parked| (*parked.request).clone())
             .collect();
-        if take(router, local, &requests) || pass_on(&local.replica, requests).await {
+        if take(router, local, &requests)
+            || pass_on(&router.cluster.env, &local.replica, requests).await
+        {
             return parked.clear();
         }
         let is_over =
@@ -241,11 +243,7 @@ async fn place(router: &Router, local: &LocalStream, parked: &mut Vec<Parked>) {
         let refused = parked.extract_if(.., is_over);
         let refusals = refused.filter_map(|parked| refusal(*parked.request));
         let refusals: Vec<Outgoing> = refusals.collect();
-        local
-            .replica
-            .env
-            .bus
-            .publish(&local.replica.account(), &refusals);
+        local.replica.send(&refusals);
         sleep(RETRY).await;
     }
 }
@@ -265,7 +263,7 @@ pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> boo
     let account = local.replica.account();
     for request in requests {
         let handler: Arc<dyn Handler> = Requests::new(
-            &local.replica.env.bus,
+            &router.cluster.env.bus,
             &leadership,
             kind_of(&request.subject),
         );
@@ -278,9 +276,9 @@ pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> boo
     true
 }
 
-async fn pass_on(replica: &Replica, requests: Vec<Forwarded>) -> bool {
-    let leader = stream_leader(replica).filter(|leader| *leader != replica.env.node());
+async fn pass_on(env: &Env, replica: &Replica, requests: Vec<Forwarded>) -> bool {
+    let leader = replica.remote_leader();
     let Some(leader) = leader else { return false };
-    let group = replica.assignment.read().group;
-    offer(&replica.env, leader, rpc::ForwardPulls { group, requests }).await == Some(true)
+    let group = replica.id();
+    offer(env, leader, rpc::ForwardPulls { group, requests }).await == Some(true)
 }

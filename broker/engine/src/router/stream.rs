@@ -39,8 +39,10 @@ impl StreamRoutes {
 
     /// Directs pull requests, relayed gets and deferred publishes to the leader on this server.
     pub async fn lead(&mut self, leadership: &Arc<Leadership>) {
-        let (bus, (account, stream)) =
-            (self.local.replica.env.bus.clone(), self.local.replica.key());
+        let (bus, (account, stream)) = (
+            self.router.cluster.env.bus.clone(),
+            self.local.replica.key(),
+        );
         let handler = |handler: Arc<dyn Handler>| {
             Arc::new(ToLeader {
                 router: self.router.clone(),
@@ -53,7 +55,7 @@ impl StreamRoutes {
             PULL_GROUP,
             handler(Requests::new(&bus, leadership, RequestKind::Pull)),
         )];
-        if self.local.replica.env.is_clustered() {
+        if self.router.cluster.env.is_clustered() {
             let subjects = ["", ".>"].map(|rest| format!("{TO_LEADER}DIRECT.GET.{stream}{rest}"));
             ids.extend(subjects.map(|subject| {
                 bus.subscribe(&account, &subject, handler(GetHandler::new(&self.local)))
@@ -61,7 +63,7 @@ impl StreamRoutes {
             waiting_pulls::resume(&self.router, &self.local, leadership);
         }
         self.to_leader = Some(Listening { bus, ids });
-        publishes::forward(&self.local, &mut self.in_doubt).await;
+        publishes::forward(&self.router.cluster.env, &self.local, &mut self.in_doubt).await;
     }
 
     /// Ends a leadership, and buffers its unhandled requests for the next leader.
@@ -72,7 +74,7 @@ impl StreamRoutes {
             self.buffer_pulls();
         }
         let is_handed_over = leader.leadership().is_handed_over();
-        let forwards_acks = self.local.replica.env.level.has(Feature::PullHandover);
+        let forwards_acks = self.router.cluster.env.level.has(Feature::PullHandover);
         let buffer = self.pulls.as_ref().filter(|_| has_successor);
         if let Some(buffer) = buffer.filter(|_| is_handed_over) {
             buffer.hold_late_acks(&self.router);
@@ -97,18 +99,19 @@ impl StreamRoutes {
 
     /// Directs everything to the leader on another server, once there is one. Never ends.
     pub async fn follow(&mut self) {
-        self.gets
-            .get_or_insert_with(|| FollowerGets::start(&self.local));
+        self.gets.get_or_insert_with(|| {
+            FollowerGets::start(self.router.cluster.env.clone(), &self.local)
+        });
         self.buffer_pulls();
         loop {
-            publishes::forward(&self.local, &mut self.in_doubt).await;
-            self.local.replica.log.unproposed.arrived.notified().await;
+            publishes::forward(&self.router.cluster.env, &self.local, &mut self.in_doubt).await;
+            self.local.replica.deferred().await;
         }
     }
 
     fn buffer_pulls(&mut self) {
         // While a stream is arriving, its messages are handled by the source cluster.
-        if self.local.replica.assignment.read().is_arriving() {
+        if self.local.replica.assignment().is_arriving() {
             return;
         }
         self.pulls = Some(PullBuffer::start(

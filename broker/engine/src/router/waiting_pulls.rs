@@ -87,7 +87,7 @@ fn send(env: &Env, tasks: &Tasks, node: NodeId, request: impl Rpc<Reply = ()> + 
 /// does not continue them.
 pub fn dismissed(env: &Env, tasks: &Tasks, local: &LocalStream) {
     local.remote_pulls.clear(env.node());
-    let group = local.replica.assignment.read().group;
+    let group = local.replica.id();
     for node in local.other_replicas() {
         send(env, tasks, node, rpc::PullsDismissed { group });
     }
@@ -99,7 +99,7 @@ pub fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leader
     let statuses = leadership.with_consumers(replica, |consumers| {
         consumers.resume_pulls(local, router.pulls_changed.clone())
     });
-    replica.env.bus.publish(&replica.account(), &statuses);
+    replica.send(&statuses);
     router
         .cluster
         .tasks
@@ -127,5 +127,5 @@ async fn end_without_snapshot(local: Arc<LocalStream>, leadership: Arc<Leadershi
             ..Outgoing::new(reader.reply, "")
         })
         .collect();
-    replica.env.bus.publish(&replica.account(), &statuses);
+    replica.send(&statuses);
 }

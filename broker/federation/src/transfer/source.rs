@@ -161,7 +161,7 @@ impl<'a> Session<'a> {
             federation,
             replica,
             subject: transfer_subject(departure.id),
-            id: replica.replica.env.random.draw(),
+            id: federation.env.random.draw(),
             number: 0,
             timeout: OPEN_TIMEOUT,
             unconfirmed: VecDeque::new(),
@@ -216,7 +216,7 @@ impl<'a> Session<'a> {
             let begin = Action::Restore(Restore::Begin { first_seq });
             self.send(vec![encode_action(begin)]).await?;
         }
-        let limits = local.replica.env.consensus.limits();
+        let limits = self.federation.env.consensus.limits();
         let bytes_max = MAX_BATCH_BYTES.min(limits.command_bytes_max) / 2;
         while sent_seq < state.last_seq {
             let messages = match local

@@ -7,6 +7,7 @@ use jetstream::command::Action;
 use jetstream::stream::Restoration;
 use jetstream::{ApiError, Command};
 use replicas::bus::Outgoing;
+use replicas::env::Env;
 use replicas::listening::Listening;
 use replicas::replica::Replica;
 use tokio::sync::mpsc;
@@ -32,7 +33,7 @@ pub(super) async fn run(federation: &Federation, replica: &Replica, id: u64) {
             continue;
         };
         let reply = if part.number == 0 || expected == Some((part.session, part.number)) {
-            let reply = apply(replica, part.commands).await;
+            let reply = apply(env, replica, part.commands).await;
             let next = (part.session, part.number.wrapping_add(1));
             expected = matches!(reply, Reply::Applied(_)).then_some(next);
             reply
@@ -43,7 +44,7 @@ pub(super) async fn run(federation: &Federation, replica: &Replica, id: u64) {
     }
 }
 
-async fn apply(replica: &Replica, commands: Vec<Bytes>) -> Reply {
+async fn apply(env: &Env, replica: &Replica, commands: Vec<Bytes>) -> Reply {
     if commands.is_empty() && !replica.confirm_leader().await {
         return Reply::Interrupted;
     }
@@ -71,6 +72,6 @@ async fn apply(replica: &Replica, commands: Vec<Bytes>) -> Reply {
         has_begun: machine.restoration() != Restoration::Awaited,
         is_complete: machine.is_complete(),
         last_seq: machine.store().last_seq(),
-        level: replica.env.level.get(),
+        level: env.level.get(),
     }))
 }

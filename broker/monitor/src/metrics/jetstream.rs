@@ -89,7 +89,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         fill_group(engine, &group, ("", META), engine.meta().is_leader(), sheet);
     }
     for asset in assets.iter().take(MAX_STREAMS) {
-        let is_replicated = asset.replica.assignment.read().replicas.len() > 1;
+        let is_replicated = asset.replica.assignment().replicas.len() > 1;
         if let Some(group) = asset.replica.group().filter(|_| is_replicated) {
             let (account, stream) = asset.replica.key();
             fill_group(

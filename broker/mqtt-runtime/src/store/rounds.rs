@@ -8,6 +8,7 @@ use std::time::Duration;
 use budget::{Holding, Purpose};
 use mqtt::limits::Stats;
 use mqtt::store::{Input, Round, State, Store, TICK_MS};
+use replicas::env::Env;
 use replicas::level::Feature;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;
@@ -30,6 +31,7 @@ pub(super) struct Computed {
 }
 
 pub(super) struct Rounds {
+    env: Arc<Env>,
     replica: Arc<Replica>,
     store: Store,
     inbox: Arc<Inbox>,
@@ -41,14 +43,16 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub fn new(
+        env: &Arc<Env>,
         replica: &Arc<Replica>,
         id: u64,
         state: State,
         inbox: Arc<Inbox>,
         listings: mpsc::Receiver<ListingRequest>,
     ) -> Rounds {
-        let limits = replica.env.offer().ceilings.mqtt;
+        let limits = env.offer().ceilings.mqtt;
         Rounds {
+            env: env.clone(),
             replica: replica.clone(),
             store: replicas::blocking::run(true, || Store::new(id, state, limits, now_ms(replica))),
             inbox,
@@ -135,7 +139,7 @@ impl Rounds {
         let is_starved = replica
             .check_growth(1, jetstream::stream::Growth::State)
             .is_err();
-        let mut limits = replica.env.offer().ceilings.mqtt;
+        let mut limits = self.env.offer().ceilings.mqtt;
         let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
         limits.max_state_bytes = limits.max_state_bytes.min(ceiling);
         self.store.set_limits(limits, is_starved);
@@ -144,7 +148,7 @@ impl Rounds {
 
     fn take_inputs(&mut self) {
         self.store
-            .allow_tickets(self.replica.env.level.has(Feature::MqttTickets));
+            .allow_tickets(self.env.level.has(Feature::MqttTickets));
         if self.inputs.is_empty() {
             self.store.count_refused(self.inbox.take(&mut self.inputs));
         }

@@ -76,7 +76,7 @@ impl LocalStream {
         let (env, deadline) = (&self.replica.env, Instant::now() + SUCCESSOR_WAIT_MAX);
         // Only a leader that serves accepts a batch, even an empty one.
         let probe = rpc::ForwardPublishes {
-            group: self.replica.assignment.read().group,
+            group: self.replica.id(),
             batch: None,
             messages: Vec::new(),
         };
@@ -126,7 +126,7 @@ struct Suspension<'a> {
 
 impl<'a> Suspension<'a> {
     fn begin(local: &'a LocalStream, leadership: &'a Leadership) -> Self {
-        let role_count = local.replica.role.count();
+        let role_count = local.replica.role_count();
         leadership.with_settled_consumers(&local.replica, Consumers::suspend);
         Suspension {
             local,
@@ -140,7 +140,7 @@ impl<'a> Suspension<'a> {
     }
 
     fn still_leads(&self) -> bool {
-        self.local.replica.is_leader() && self.local.replica.role.count() == self.role_count
+        self.local.replica.is_leader() && self.local.replica.role_count() == self.role_count
     }
 
     /// Sends the final reports. Any replica may win the election, but only the successor is waited for.

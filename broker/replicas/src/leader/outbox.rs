@@ -125,7 +125,7 @@ impl Proposal {
             );
         }
         *batch = kept;
-        replica.env.bus.publish(&replica.account(), &refused);
+        replica.send(&refused);
         !batch.publishes.is_empty()
     }
 
@@ -283,7 +283,7 @@ impl Outbox {
         }
         self.add_each(each);
         if !out.is_empty() {
-            replica.env.bus.publish(&replica.account(), &out);
+            replica.send(&out);
         }
     }
 

@@ -74,6 +74,6 @@ impl LocalStream {
             copying.release_origins(&self.replica);
         }
         drop(copying);
-        self.replica.env.bus.publish(&self.replica.account(), &out);
+        self.replica.send(&out);
     }
 }

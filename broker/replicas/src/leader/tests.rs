@@ -131,7 +131,7 @@ impl Stream {
     }
 
     fn lead(&self) {
-        let mut leader = Leader::start(&self.local, self.local.replica.role.count());
+        let mut leader = Leader::start(&self.local, self.local.replica.role_count());
         tokio::spawn(async move { leader.run().await });
     }
 

@@ -27,7 +27,7 @@ pub fn stream_action(env: &Env, account: &str, stream: &str, action: ActionKind)
 /// Announces a new consumer. Updates are not announced.
 pub fn consumer_created(replica: &Replica, consumer: &str) {
     let event = consumer_action(replica, consumer, ActionKind::Create);
-    replica.env.bus.publish(&replica.account(), &[event]);
+    replica.send(&[event]);
 }
 
 /// Publishes the advisories for the consumers that were restored from a backup.
@@ -46,7 +46,7 @@ fn of_all_consumers(replica: &Replica, action: ActionKind) {
         .iter()
         .map(|name| consumer_action(replica, name, action))
         .collect();
-    replica.env.bus.publish(&replica.account(), &events);
+    replica.send(&events);
 }
 
 /// The event about a consumer that is gone.
@@ -82,7 +82,7 @@ pub fn consumer_still_paused(replica: &Replica, consumer: &str) {
     let until = replica.read(|machine| machine.consumers().get(consumer)?.config.pause_until);
     if until.is_some_and(|until| until.0 > replica.env.now_ns()) {
         let paused = consumer_paused(replica, consumer, until);
-        replica.env.bus.publish(&replica.account(), &[paused]);
+        replica.send(&[paused]);
     }
 }
 

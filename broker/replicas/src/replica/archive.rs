@@ -207,11 +207,11 @@ async fn catch_up(replica: &Replica) -> bool {
 }
 
 fn own_folder(replica: &Replica) -> Folder {
-    Folder::own(replica.env.node(), replica.assignment.read().group)
+    Folder::own(replica.env.node(), replica.id())
 }
 
 pub(super) fn shared_folder(replica: &Replica, owner: u64) -> Folder {
-    Folder::shared(owner, replica.assignment.read().group)
+    Folder::shared(owner, replica.id())
 }
 
 fn compression(machine: &StreamMachine) -> Compression {

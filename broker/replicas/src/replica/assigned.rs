@@ -4,13 +4,14 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::Replica;
 use crate::meta::{Assignment, Ownership};
 
 pub struct Assigned {
     current: RwLock<Assignment>,
     since: Mutex<Instant>,
     /// Notified when the assignment has been replaced.
-    pub replaced: Notify,
+    pub(super) replaced: Notify,
     changes: watch::Sender<()>,
 }
 
@@ -33,24 +34,35 @@ impl Assigned {
         *self.since.lock() = Instant::now();
         std::mem::replace(&mut *self.current.write(), assignment)
     }
+}
+
+impl Replica {
+    pub fn assignment(&self) -> RwLockReadGuard<'_, Assignment> {
+        self.assignment.read()
+    }
+
+    /// Returns once the assignment has been replaced. Only one task may wait for this.
+    pub async fn reassigned(&self) {
+        self.assignment.replaced.notified().await;
+    }
 
     /// Records the stream's ownership at the time of its removal, which decides the status that waiting clients get.
     pub fn set_final_ownership(&self, ownership: Option<Ownership>) {
-        self.current.write().ownership = ownership;
+        self.assignment.current.write().ownership = ownership;
     }
 
     /// When the current assignment arrived.
-    pub fn since(&self) -> Instant {
-        *self.since.lock()
+    pub fn assigned_at(&self) -> Instant {
+        *self.assignment.since.lock()
     }
 
     /// Makes the leader, if it is here, compare the log with the assignment again.
-    pub fn notify_changed(&self) {
-        self.changes.send_replace(());
+    pub fn request_convergence(&self) {
+        self.assignment.changes.send_replace(());
     }
 
     /// A receiver that is notified whenever the assignment may have changed.
-    pub fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+    pub fn assignment_changes(&self) -> watch::Receiver<()> {
+        self.assignment.changes.subscribe()
     }
 }

@@ -70,7 +70,6 @@ impl Replica {
             let indexes = machine.store().pending_indexes();
             // The encoded state is copied once. Encoded consumers take about a quarter of their size in memory.
             let encoded_bytes = self
-                .files
                 .checkpoint_bytes()
                 .max(machine.consumers().state_bytes() / 4);
             indexes.finished_bytes + indexes.growing_bytes + 2 * encoded_bytes

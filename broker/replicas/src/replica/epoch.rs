@@ -29,7 +29,7 @@ impl Epochs {
 impl Replica {
     /// The epoch in which this leadership writes.
     pub fn epoch_id(&self) -> u64 {
-        self.role.epochs.seed.wrapping_add(self.role.count())
+        self.role.epochs.seed.wrapping_add(self.role_count())
     }
 
     /// Proposes this leadership's epoch, unless that is already done. It is called only before a command, so an idle

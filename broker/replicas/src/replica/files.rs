@@ -45,19 +45,19 @@ impl Files {
             repairing: tokio::sync::Mutex::default(),
         }
     }
+}
 
+impl Replica {
     /// The bytes that every checkpoint writes, however little has changed.
     pub fn checkpoint_bytes(&self) -> u64 {
-        self.checkpoint_bytes.load(Ordering::Relaxed)
+        self.files.checkpoint_bytes.load(Ordering::Relaxed)
     }
 
     /// Waits for a segment that is being rewritten. No other is rewritten until the guard is dropped.
     pub async fn pause_repacking(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.repacking.lock().await
+        self.files.repacking.lock().await
     }
-}
 
-impl Replica {
     /// Runs work on the store's files as a [disk request](crate::disk::Disk::request). The work owns the `repacking`
     /// lock, so the files are neither deleted nor reopened before it ends, even after a timeout. `None` if the replica
     /// has ended.

@@ -60,15 +60,6 @@ impl Admission {
         self.buffer.set((steps * BUFFER_STEP_BYTES) as u64);
     }
 
-    /// The storage quotas that the stream counts towards.
-    pub fn storage(&self) -> Share {
-        self.storage.read().clone()
-    }
-
-    pub fn set_storage(&self, share: Share) {
-        *self.storage.write() = share;
-    }
-
     /// Counts a change of the stream's size. Only the leader counts it for the account.
     pub(super) fn count_stored(&self, before: u64, after: u64, is_leader: bool) {
         let share = self.storage.read();
@@ -80,6 +71,15 @@ impl Admission {
 }
 
 impl Replica {
+    /// The storage quotas that the stream counts towards.
+    pub fn quotas(&self) -> Share {
+        self.admission.storage.read().clone()
+    }
+
+    pub fn set_quotas(&self, share: Share) {
+        *self.admission.storage.write() = share;
+    }
+
     /// The account's share of the server's memory.
     pub fn memory_share(&self) -> &Arc<budget::Share> {
         self.admission.memory.share()
@@ -124,8 +124,7 @@ impl Replica {
 
     /// Checks the limits on storing `bytes` more, with this effect on memory.
     pub fn check_growth(&self, bytes: u64, growth: Growth) -> Result<(), Reason> {
-        let (storage, (pressure, memory_limit)) =
-            (self.admission.storage(), self.memory_pressure());
+        let (storage, (pressure, memory_limit)) = (self.quotas(), self.memory_pressure());
         let share = self.memory_share();
         let lacks_memory = match growth {
             Growth::None => false,
@@ -192,7 +191,7 @@ impl Replica {
         (self.memory_share()).refuse_at(Some(&self.key().1), reason, count);
         let error = memory::error_for(reason);
         match reason {
-            Reason::AccountStorage => self.admission.storage().prohibition.unwrap_or(error),
+            Reason::AccountStorage => self.quotas().prohibition.unwrap_or(error),
             _ => error,
         }
     }

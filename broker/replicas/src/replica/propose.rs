@@ -182,7 +182,7 @@ impl Replica {
         action: Action,
         waiter: Option<Waiter>,
     ) -> Result<(), ProposeError> {
-        match self.role.count() == role_count {
+        match self.role_count() == role_count {
             true => self.propose_by(propose, action, waiter),
             false => Err(ProposeError::NotLeader { leader: None }),
         }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::Replica;
 use super::epoch::Epochs;
 use super::events::Mailbox;
 use crate::clock::StreamClock;
@@ -67,21 +68,6 @@ impl RoleState {
         self.current.send_replace(role);
     }
 
-    /// Identifies the current role for [`super::Replica::propose_as`]. Read it before the role.
-    pub fn count(&self) -> u64 {
-        self.count.load(Ordering::Acquire)
-    }
-
-    /// When the current leadership began, if this replica leads.
-    pub fn leader_since(&self) -> Option<Instant> {
-        self.is_leader().then(|| self.leadership.lock().began)?
-    }
-
-    /// When this replica last stepped down; `None` if it never has.
-    pub fn leadership_ended(&self) -> Option<Instant> {
-        self.leadership.lock().ended
-    }
-
     pub(super) fn mailbox(&self) -> Option<Arc<Mailbox>> {
         self.leadership.lock().mailbox.clone()
     }
@@ -89,13 +75,31 @@ impl RoleState {
     pub(crate) fn set_mailbox(&self, mailbox: Option<Arc<Mailbox>>) {
         self.leadership.lock().mailbox = mailbox;
     }
+}
+
+impl Replica {
+    /// Identifies the current role for [`Replica::propose_as`]. Read it before the role.
+    pub fn role_count(&self) -> u64 {
+        self.role.count.load(Ordering::Acquire)
+    }
+
+    /// When the current leadership began, if this replica leads.
+    pub fn leader_since(&self) -> Option<Instant> {
+        self.is_leader()
+            .then(|| self.role.leadership.lock().began)?
+    }
+
+    /// When this replica last stepped down; `None` if it never has.
+    pub fn leadership_ended(&self) -> Option<Instant> {
+        self.role.leadership.lock().ended
+    }
 
     /// Keeps a request that created the stream, for the first leader to respond to.
     pub fn add_creation(&self, reply: ReplyTo) {
-        self.leadership.lock().creations.push(reply);
+        self.role.leadership.lock().creations.push(reply);
     }
 
     pub fn take_creations(&self) -> Vec<ReplyTo> {
-        std::mem::take(&mut self.leadership.lock().creations)
+        std::mem::take(&mut self.role.leadership.lock().creations)
     }
 }

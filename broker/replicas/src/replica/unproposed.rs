@@ -23,7 +23,7 @@ pub struct Unproposed {
     /// The number of the first batch, and the batches.
     waiting: Mutex<(u64, VecDeque<PublishBatch>)>,
     /// Wakes the task that forwards them.
-    pub arrived: Notify,
+    arrived: Notify,
     /// The latest batches that other servers forwarded to this one.
     accepted: Mutex<VecDeque<BatchId>>,
 }
@@ -33,19 +33,7 @@ impl Unproposed {
         self.waiting.lock().1.is_empty()
     }
 
-    /// A copy of the oldest batch, with its number.
-    pub fn front(&self) -> Option<(u64, Vec<Forwarded>)> {
-        let waiting = self.waiting.lock();
-        Some((waiting.0, copies(waiting.1.front()?)))
-    }
-
-    pub fn pop(&self) {
-        let mut waiting = self.waiting.lock();
-        waiting.0 += u64::from(waiting.1.pop_front().is_some());
-    }
-
-    /// Records a forwarded batch. Returns false if it is a duplicate.
-    pub fn accept(&self, id: BatchId) -> bool {
+    fn accept(&self, id: BatchId) -> bool {
         let mut accepted = self.accepted.lock();
         if accepted.contains(&id) {
             return false;
@@ -59,6 +47,28 @@ impl Unproposed {
 }
 
 impl Replica {
+    /// A copy of the oldest deferred batch.
+    pub fn next_deferred(&self) -> Option<(BatchId, Vec<Forwarded>)> {
+        let waiting = self.log.unproposed.waiting.lock();
+        let (start, number) = (self.env.options.start_id, waiting.0);
+        Some((BatchId { start, number }, copies(waiting.1.front()?)))
+    }
+
+    pub fn pop_deferred(&self) {
+        let mut waiting = self.log.unproposed.waiting.lock();
+        waiting.0 += u64::from(waiting.1.pop_front().is_some());
+    }
+
+    /// Returns once another batch has been deferred.
+    pub async fn deferred(&self) {
+        self.log.unproposed.arrived.notified().await;
+    }
+
+    /// Records a forwarded batch. Returns false if it is a duplicate.
+    pub fn accept_forwarded(&self, id: BatchId) -> bool {
+        self.log.unproposed.accept(id)
+    }
+
     /// Keeps publishes for the next leader.
     pub(crate) fn defer(&self, batch: PublishBatch) {
         let batch = batch.without_retried();

@@ -60,7 +60,7 @@ impl Copies<'_> {
             .replica
             .clone();
         let group = self.assignment(stream)?.group;
-        let is_current = replica.assignment.read().group == group;
+        let is_current = replica.id() == group;
         (is_current && !replica.awaits_backup()).then_some(replica)
     }
 

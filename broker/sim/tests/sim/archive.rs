@@ -102,7 +102,7 @@ async fn until_tidy(cluster: &Cluster) -> usize {
         let leader = cluster.brokers[&cluster.leader_of("S")?]
             .engine()?
             .replica(ACCOUNT, "S")?;
-        let group = leader.replica.assignment.read().group;
+        let group = leader.replica.id();
         let live: BTreeSet<String> = leader.replica.read(|machine| {
             let table = machine.archive();
             table

@@ -51,7 +51,7 @@ fn group_of(cluster: &Cluster) -> u64 {
         .filter_map(|broker| broker.engine());
     let mut assets = engines.filter_map(|engine| engine.replica(ACCOUNT, STREAM));
     let asset = assets.next().expect("somebody has the stream");
-    asset.replica.assignment.read().group
+    asset.replica.id()
 }
 
 /// The brokers that hold the stream.

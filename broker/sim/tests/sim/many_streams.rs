@@ -149,7 +149,7 @@ fn a_quota_follows_the_usage_on_other_brokers() {
             .engine()
             .unwrap();
         let other = engine.replica(ACCOUNT, "T").unwrap();
-        let fits = || other.replica.admission.storage().is_allowed(1000);
+        let fits = || other.replica.quotas().is_allowed(1000);
         for request in ["STREAM.PURGE.S", "STREAM.DELETE.S"] {
             sleep(ALL_DUTIES).await;
             store(&mut client, Outgoing::new("S", vec![0; 1000])).await;

@@ -59,9 +59,7 @@ pub struct Confirmation {
 
 impl Drop for Confirmation {
     fn drop(&mut self) {
-        let response = std::slice::from_ref(&self.response);
-        let bus = &self.replica.env.bus;
-        bus.publish(&self.replica.account(), response);
+        self.replica.send(std::slice::from_ref(&self.response));
     }
 }
 
@@ -108,7 +106,7 @@ async fn complete(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmati
     if restoration == Restoration::Complete {
         return None;
     }
-    let client = local.replica.role.take_creations().into_iter().next();
+    let client = local.replica.take_creations().into_iter().next();
     match (restoration, &client) {
         (Restoration::Awaited, Some(client)) => {
             if let Some(confirmation) = receive(api, local, client).await {
@@ -220,7 +218,7 @@ async fn abandon(servers: &Servers, replica: &Replica) {
 
 /// Asks the meta leader to delete the stream, unless the restore is complete and the stream is live.
 async fn request_removal(servers: &Servers, replica: &Replica) {
-    let assignment = replica.assignment.read().clone();
+    let assignment = replica.assignment().clone();
     if assignment.is_staged() || replica.awaits_backup() {
         let (account, name) = assignment.key();
         servers
@@ -289,6 +287,7 @@ impl From<Failure> for ApiError {
 
 /// The part of a backup that has been received but is not in the stream's log yet.
 struct Session<'a> {
+    env: &'a Env,
     local: &'a LocalStream,
     reader: BackupReader,
     /// The memory reserved for the entry that is being read.
@@ -301,7 +300,7 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    fn new(api: &Arc<Api>, local: &'a LocalStream, memory: &Arc<Share>) -> Self {
+    fn new(api: &'a Api, local: &'a LocalStream, memory: &Arc<Share>) -> Self {
         let replicas = local.replica.read(|machine| replicas_of(machine.config()));
         let limits = consumer_limits(
             &api.cluster.env,
@@ -311,6 +310,7 @@ impl<'a> Session<'a> {
             false,
         );
         Session {
+            env: &api.cluster.env,
             local,
             reader: BackupReader::new(ENTRY_BYTES_MAX),
             memory: memory.holding(Purpose::Queues),
@@ -326,13 +326,7 @@ impl<'a> Session<'a> {
         while let Some(item) = self.next_item()? {
             // Every replica must support `Restore::Remove`.
             if matches!(item, Item::Legacy(_))
-                && !self
-                    .local
-                    .replica
-                    .env
-                    .level
-                    .allows(Feature::RestoreCommands)
-                    .await
+                && !self.env.level.allows(Feature::RestoreCommands).await
             {
                 return Err(Failure::Upgrading);
             }
@@ -377,21 +371,13 @@ impl<'a> Session<'a> {
         let positions = self.restoring.positions();
         // Every replica must support `Restore::Position`. Below that level, the positions are derived from the
         // messages' headers.
-        if !positions.is_empty()
-            && self
-                .local
-                .replica
-                .env
-                .level
-                .allows(Feature::RestoreCommands)
-                .await
-        {
+        if !positions.is_empty() && self.env.level.allows(Feature::RestoreCommands).await {
             for position in positions {
                 self.store(position).await?;
             }
         }
         let replica = &self.local.replica;
-        if replica.env.level.has(Feature::StreamEpochs) {
+        if self.env.level.has(Feature::StreamEpochs) {
             for entry in self.restoring.lineage(replica.epoch_id()) {
                 self.store(entry).await?;
             }
@@ -403,7 +389,7 @@ impl<'a> Session<'a> {
         self.message_bytes += message.message.size();
         self.messages.push(message);
         let is_full = self.messages.len() >= MAX_BATCH_MESSAGES;
-        let limits = self.local.replica.env.consensus.limits();
+        let limits = self.env.consensus.limits();
         match is_full || self.message_bytes >= MAX_BATCH_BYTES.min(limits.command_bytes_max / 2) {
             true => self.flush().await,
             false => Ok(()),
@@ -416,12 +402,12 @@ impl<'a> Session<'a> {
         if messages.is_empty() {
             return Ok(());
         }
-        let env = &self.local.replica.env;
+        let env = self.env;
         let schedules = self.restoring.schedules(&messages, env.now_ns());
         let bytes_max = IN_FLIGHT_BYTES_MAX.min(env.consensus.limits().command_bytes_max);
         self.settle(bytes_max.saturating_sub(bytes)).await?;
         self.local.replica.pace_copying().await;
-        let outcome = propose(&self.local.replica, Restore::Messages(messages)).await?;
+        let outcome = propose(self.env, &self.local.replica, Restore::Messages(messages)).await?;
         self.in_flight.push_back((bytes, outcome));
         match schedules {
             Some(schedules) if env.level.allows(Feature::RestoredSchedules).await => {
@@ -434,7 +420,7 @@ impl<'a> Session<'a> {
     /// Applies a part after all earlier ones have succeeded.
     async fn store(&mut self, part: Restore) -> Result<(), Failure> {
         self.settle(0).await?;
-        propose(&self.local.replica, part).await?.await
+        propose(self.env, &self.local.replica, part).await?.await
     }
 
     /// Waits until no more than this many bytes are in flight.
@@ -450,12 +436,13 @@ impl<'a> Session<'a> {
 
 /// Proposes a part, and returns its pending outcome.
 async fn propose(
+    env: &Env,
     replica: &Replica,
     part: Restore,
 ) -> Result<BoxFuture<'static, Result<(), Failure>>, Failure> {
     // An import keeps what nats-server has stored, even above the account's quota.
     if let Err(reason) = replica.check_copying()
-        && !(reason == Reason::AccountStorage && import::is_running(&replica.env))
+        && !(reason == Reason::AccountStorage && import::is_running(env))
     {
         let error = replica.refusal(reason, 1);
         return Err(Failure::Refused(match reason {

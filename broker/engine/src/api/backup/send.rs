@@ -104,11 +104,7 @@ pub async fn send(
         headers: headers.build().into(),
         ..Outgoing::new(deliver, Bytes::new())
     };
-    local
-        .replica
-        .env
-        .bus
-        .publish(&local.replica.account(), &[end]);
+    local.replica.send(&[end]);
     let error = outcome.err().map(|failure| failure.to_string());
     advisory::snapshot_complete(&local.replica, &transfer, error.unwrap_or_default());
 }

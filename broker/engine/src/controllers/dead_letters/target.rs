@@ -3,6 +3,7 @@
 use cluster::Registry;
 use jetstream::command::{Action, DeadLetterBatch};
 use jetstream::{Answer, ApiError};
+use replicas::env::Env;
 use replicas::level::Feature;
 use replicas::peer::DeadLetterReceipt;
 use replicas::peer::rpc::StoreDeadLetters;
@@ -10,11 +11,12 @@ use replicas::replica::Replica;
 
 /// `None` if this server does not lead the target, or does not learn the outcome.
 pub(crate) async fn store(
+    env: &Env,
     registry: &Registry,
     request: StoreDeadLetters,
 ) -> Option<DeadLetterReceipt> {
     let local = registry.get(&request.account, &request.target)?;
-    if local.leadership().is_none() || !local.replica.env.level.has(Feature::DeadLetters) {
+    if local.leadership().is_none() || !env.level.has(Feature::DeadLetters) {
         return None;
     }
     let outcome = match admit(&local.replica, &request.batch) {

@@ -37,7 +37,7 @@ pub(super) async fn open(
         Ok(local) => {
             let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
-                local.replica.role.add_creation(reply);
+                local.replica.add_creation(reply);
             }
             serve(&api, &quotas, local);
             if is_new && env.contention.affects(&stream.account, Instant::now()) {

@@ -73,7 +73,7 @@ async fn an_open_replica_gets_an_update_that_came_without_an_event() {
     engine.meta().apply(2, update.encode());
     reconciler.handle(Change::Replaced).await;
     let local = engine.replica(testing::ACCOUNT, "S").unwrap();
-    assert_eq!(local.replica.assignment.read().config.max_msgs, 2);
+    assert_eq!(local.replica.assignment().config.max_msgs, 2);
 }
 
 #[tokio::test]
@@ -132,7 +132,7 @@ async fn a_slow_deletion_delays_only_its_own_stream() {
     engine.meta().apply(1, add().encode());
     resync(&mut reconciler).await;
     let old = engine.replica(testing::ACCOUNT, "S").unwrap();
-    let blocks_deletion = old.replica.files.pause_repacking().await;
+    let blocks_deletion = old.replica.pause_repacking().await;
     let (mut stream, reply) = (stream(1), None);
     stream.config.name = "OTHER".into();
     for (index, command) in

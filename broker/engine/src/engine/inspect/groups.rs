@@ -44,7 +44,7 @@ impl Engine {
                 .clone();
             Some(RaftGroup {
                 account: local.replica.account(),
-                name: cluster::info::raft_group_name(local.replica.assignment.read().group),
+                name: cluster::info::raft_group_name(local.replica.id()),
                 group,
             })
         });

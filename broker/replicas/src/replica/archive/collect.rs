@@ -232,9 +232,8 @@ impl Pass<'_> {
 
     async fn list_folder(&mut self) -> Result<(), ArchiveError> {
         let now = Instant::now();
-        let is_recent = |at: Instant| {
-            now < at + LISTING_INTERVAL && self.replica.role.leader_since() <= Some(at)
-        };
+        let is_recent =
+            |at: Instant| now < at + LISTING_INTERVAL && self.replica.leader_since() <= Some(at);
         if !self.archive.ownership.is_proven() {
             // The objects may be in another archive, so they do not count as lost.
             self.memory.listed_at = None;

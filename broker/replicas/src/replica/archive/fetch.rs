@@ -46,7 +46,7 @@ impl Replica {
     /// Before a replica continues that could not apply a command: downloads the messages that it lacked, and as many
     /// other segments as fit. The oldest come first, because they expire next.
     pub async fn come_home(&self) -> Result<(), ArchiveError> {
-        let group = self.assignment.read().group;
+        let group = self.id();
         if let Some(archive) = self.storage.archive.as_deref()
             && let Some(needed) = archive.needed(group)
         {

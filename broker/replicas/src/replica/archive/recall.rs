@@ -27,7 +27,7 @@ pub async fn request(replica: &Replica) -> bool {
         return true;
     }
     if let Some(archive) = &replica.storage.archive {
-        archive.request_pass(replica.assignment.read().group);
+        archive.request_pass(replica.id());
     }
     let returned = async {
         while replica.read(|machine| machine.store().archived().1) > 0 {

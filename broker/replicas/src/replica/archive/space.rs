@@ -119,7 +119,7 @@ pub(super) fn end_pass(replica: &Replica, has_failed: bool) {
 
 /// On a server without spare space: requests a pass if that would help, here and from the leader, which uploads.
 pub async fn report_shortage(replica: &Replica) {
-    let (env, group) = (&replica.storage, replica.assignment.read().group);
+    let (env, group) = (&replica.storage, replica.id());
     let Some(archive) = env.archive.as_ref().filter(|_| can_free_space(replica)) else {
         return;
     };
@@ -138,7 +138,7 @@ pub async fn report_shortage(replica: &Replica) {
 pub fn note_follower_shortage(replica: &Replica) {
     if let Some(archive) = &replica.storage.archive {
         replica.files.archiving.shortage.lock().reported_at = Some(Instant::now());
-        archive.request_pass(replica.assignment.read().group);
+        archive.request_pass(replica.id());
     }
 }
 
