@@ -210,15 +210,12 @@ impl Checkpointer {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
             let grown = stats.bytes_written - std::mem::replace(&mut written, stats.bytes_written);
-            let is_worth_it = grown < IDLE_BYTES_MAX
-                || grown < SLOW_LOG_BYTES
-                    && stats.size_bytes >= groups.len() as u64 * FREED_PER_GROUP_BYTES;
             // Below level 2, keep the log: a replica on the first release that misses purged entries would get the
             // whole stream again.
             if env.is_clustered() && !env.level.has(Feature::QuietCheckpoints) {
                 continue;
             }
-            if is_worth_it {
+            if should_empty_log(grown, stats.size_bytes, groups.len()) {
                 self.checkpoint_all(groups).await;
             }
             let is_overdue =
@@ -324,5 +321,24 @@ async fn make_way(env: &Arc<StorageEnv>, group: GroupId) {
     let moved = move || wal.move_entries(group).map_err(MachineError::new);
     if let Err(error) = env.consensus.blocking(moved).await {
         tracing::warn!(%group, %error, "cannot reclaim WAL segment: moving an uncheckpointed group's entries failed");
+    }
+}
+
+/// Whether a sweep should empty a log that has `grown` by this many bytes, at the cost of a checkpoint for each group.
+fn should_empty_log(grown: u64, size_bytes: u64, groups: usize) -> bool {
+    grown < IDLE_BYTES_MAX
+        || grown < SLOW_LOG_BYTES && size_bytes >= groups as u64 * FREED_PER_GROUP_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sweep_empties_an_idle_log_and_a_slow_one_with_few_groups() {
+        assert!(should_empty_log(0, 1, 10_000));
+        assert!(should_empty_log(1 << 20, 64 << 20, 10));
+        assert!(!should_empty_log(1 << 20, 64 << 20, 10_000));
+        assert!(!should_empty_log(SLOW_LOG_BYTES, u64::MAX, 1));
     }
 }

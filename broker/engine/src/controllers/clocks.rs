@@ -1,6 +1,7 @@
 //! Checks this broker's clock against its last run and its peers, and keeps the streams that it leads in step with the
 //! clock.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -193,13 +194,8 @@ impl ClockMonitor {
             // Do not record the time while a stream still lags after a clock step. The next start would count that step
             // as downtime.
             if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
-                // The writes are ordered so that a crash between them leaves the larger setback on disk.
-                if setback_ns > recorded_setback_ns {
-                    write_ns(env, SETBACK_FILE, setback_ns).await;
-                }
-                write_ns(env, FILE, now.trusted_ns()).await;
-                if setback_ns < recorded_setback_ns {
-                    write_ns(env, SETBACK_FILE, setback_ns).await;
+                for (file, ns) in writes(now.trusted_ns(), setback_ns, recorded_setback_ns) {
+                    write_ns(env, file, ns).await;
                 }
                 (next_record, recorded_setback_ns) = (Instant::now() + RECORD_INTERVAL, setback_ns);
             }
@@ -317,5 +313,26 @@ async fn write_ns(env: &Arc<StorageEnv>, file: &str, ns: i64) {
     };
     if let Err(error) = consensus.blocking(write).await {
         tracing::debug!(%error, "cannot write the clock file");
+    }
+}
+
+/// The writes that record the time, ordered so that a crash between them leaves the larger setback on disk.
+fn writes(now_ns: i64, setback_ns: i64, recorded_setback_ns: i64) -> Vec<(&'static str, i64)> {
+    match setback_ns.cmp(&recorded_setback_ns) {
+        Ordering::Greater => vec![(SETBACK_FILE, setback_ns), (FILE, now_ns)],
+        Ordering::Equal => vec![(FILE, now_ns)],
+        Ordering::Less => vec![(FILE, now_ns), (SETBACK_FILE, setback_ns)],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_larger_setback_is_on_disk_while_the_time_is_written() {
+        assert_eq!(writes(9, 2, 1), [(SETBACK_FILE, 2), (FILE, 9)]);
+        assert_eq!(writes(9, 1, 1), [(FILE, 9)]);
+        assert_eq!(writes(9, 0, 1), [(FILE, 9), (SETBACK_FILE, 0)]);
     }
 }

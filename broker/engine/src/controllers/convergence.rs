@@ -17,7 +17,7 @@ use jetstream::command::Action;
 use jetstream::config::Retention;
 use replicas::env::Env;
 use replicas::leader::{LocalStream, Update};
-use replicas::level::Feature;
+use replicas::level::{Feature, Level};
 use replicas::meta::Assignment;
 use replicas::peer::rpc;
 use replicas::replica::{Replica, advisory, promotion, ttls};
@@ -66,11 +66,7 @@ impl Convergence {
     /// Verifies that the stream's log has seen no newer assignment, and records this assignment's version in the log.
     async fn claim(&self, replica: &Replica, assignment: &Assignment) -> bool {
         let logged = replica.read(|machine| machine.assignment_version());
-        let is_versioned =
-            assignment.version > 0 || self.env.level.has(Feature::AssignmentVersions);
-        // Confirm the assignment with the meta leader if versions cannot decide. That is so below feature level 3, and
-        // after a forced recovery, in which a corrupt replica can keep a version that the meta state never received.
-        if !is_versioned || assignment.version < logged {
+        if needs_confirmation(assignment.version, logged, self.env.level.get()) {
             let is_current = read_index::catch_up(&self.servers).await
                 && self.meta.assignment(&assignment.key()).as_ref() == Some(assignment);
             if !is_current {
@@ -254,4 +250,24 @@ impl Convergence {
 
 async fn commit(replica: &Replica, action: Action) -> bool {
     matches!(replica.request(action).await, Some(Ok(_)))
+}
+
+/// Whether the meta leader must confirm an assignment because versions cannot decide. That is so before assignments have
+/// versions, and after a forced recovery, in which a corrupt replica can keep a version that the meta state never received.
+fn needs_confirmation(assigned: u64, logged: u64, level: Level) -> bool {
+    assigned < logged || assigned == 0 && !level.has(Feature::AssignmentVersions)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_or_unversioned_assignment_needs_confirmation() {
+        assert!(needs_confirmation(1, 2, Level::NEWEST));
+        assert!(needs_confirmation(0, 0, Level::BASE));
+        assert!(!needs_confirmation(0, 0, Level::NEWEST));
+        // This server may learn of a raised level after the assignment.
+        assert!(!needs_confirmation(2, 1, Level::BASE));
+    }
 }

@@ -173,18 +173,15 @@ fn abandoned(env: &Env, meta: &MetaGroup, origins: &[Arc<LocalStream>]) -> Vec<A
             continue;
         }
         let kept: Vec<ConsumerConfig> = local.replica.read(|machine| {
-            let configs = machine
-                .consumers()
-                .copying()
-                .map(|(_, consumer)| consumer)
-                .map(|consumer| &consumer.config);
+            let configs = machine.consumers().copying().map(|(_, it)| &it.config);
             let kept = configs.filter(|config| config.is_kept_for_copying());
             kept.cloned().collect()
         });
-        for consumer in kept
-            .iter()
-            .filter(|one| !is_in_use(env, meta, &local.replica, one, &kept))
-        {
+        for consumer in kept.iter().filter(|it| it.has_local_reader()) {
+            let desired = readers::expected_names(env, meta, &local.replica, consumer);
+            if is_in_use(consumer, &desired, &kept) {
+                continue;
+            }
             found.push(Abandoned {
                 local: local.clone(),
                 name: consumer.name.clone(),
@@ -197,17 +194,24 @@ fn abandoned(env: &Env, meta: &MetaGroup, origins: &[Arc<LocalStream>]) -> Vec<A
 
 /// Whether the stream for which the consumer is kept still copies this origin. If that stream now uses other consumer
 /// names, this consumer stays until those consumers exist.
-fn is_in_use(
-    env: &Env,
-    meta: &MetaGroup,
-    replica: &Replica,
-    consumer: &ConsumerConfig,
-    kept: &[ConsumerConfig],
-) -> bool {
-    if !consumer.has_local_reader() {
-        return true;
-    }
-    let desired = readers::expected_names(env, meta, replica, consumer);
+fn is_in_use(consumer: &ConsumerConfig, desired: &[String], kept: &[ConsumerConfig]) -> bool {
     let is_there = |name: &String| kept.iter().any(|other| other.name == *name);
     desired.contains(&consumer.name) || !desired.iter().all(is_there)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_consumer_stays_until_its_reader_is_gone_or_has_its_successors() {
+        let kept = ["old", "new"].map(|name| ConsumerConfig {
+            name: name.into(),
+            ..ConsumerConfig::default()
+        });
+        assert!(is_in_use(&kept[0], &["old".into()], &kept));
+        assert!(is_in_use(&kept[0], &["new".into()], &kept[..1]));
+        assert!(!is_in_use(&kept[0], &["new".into()], &kept));
+        assert!(!is_in_use(&kept[0], &[], &kept));
+    }
 }

@@ -1,6 +1,7 @@
 //! Fast failover. A crash breaks a server's connections long before its leases end. Once a majority cannot reach the
 //! server, the groups that it led elect new leaders without waiting for their election timeout.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -53,33 +54,52 @@ impl Failover {
     }
 
     async fn is_unreachable_for_majority(&self, lost: NodeId) -> bool {
-        let here = self.env.node();
-        let Some(group) = self.meta.group() else {
+        let voters = self.meta.group().map(|group| group.members().voters);
+        let Some((others, mut needed)) = voters.and_then(|it| witnesses(it, self.env.node(), lost))
+        else {
             return false;
         };
-        let servers = group.members().voters;
-        if !servers.contains(&lost) || !servers.contains(&here) {
-            return false;
+        let (request, mut calls) = (rpc::IsUnreachable { node: lost }, JoinSet::new());
+        for server in others.into_iter().filter(|it| self.servers.is_online(*it)) {
+            calls.spawn(rpc::call(&*self.env.peers, server, &request, RPC_TIMEOUT));
         }
-        let request = rpc::IsUnreachable { node: lost };
-        let peers = &*self.env.peers;
-        let mut calls = JoinSet::new();
-        for server in servers
-            .iter()
-            .filter(|server| **server != here && **server != lost)
-        {
-            if peers.is_online(*server) {
-                calls.spawn(rpc::call(peers, *server, &request, RPC_TIMEOUT));
-            }
-        }
-        let mut agreeing = 1;
-        while agreeing * 2 <= servers.len()
+        while needed > 0
             && let Some(reply) = calls.join_next().await
         {
-            if let Ok(Some(true)) = reply {
-                agreeing += 1;
-            }
+            needed -= usize::from(matches!(reply, Ok(Some(true))));
         }
-        agreeing * 2 > servers.len()
+        needed == 0
+    }
+}
+
+/// The other voters, and how many of them make a majority with this server. `None` unless both servers vote.
+fn witnesses(
+    mut voters: BTreeSet<NodeId>,
+    here: NodeId,
+    lost: NodeId,
+) -> Option<(BTreeSet<NodeId>, usize)> {
+    let needed = voters.len() / 2;
+    (voters.remove(&here) && voters.remove(&lost)).then_some((voters, needed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_needs_a_majority_of_all_voters() {
+        let of = |count, here, lost| {
+            let found = witnesses(
+                (1..=count).map(NodeId).collect(),
+                NodeId(here),
+                NodeId(lost),
+            );
+            found.map(|(others, needed)| (others.len(), needed))
+        };
+        assert_eq!(
+            [2, 3, 4, 5].map(|count| of(count, 1, 2)),
+            [(0, 1), (1, 1), (2, 2), (3, 2)].map(Some)
+        );
+        assert_eq!([of(3, 1, 4), of(3, 4, 1)], [None; 2]);
     }
 }

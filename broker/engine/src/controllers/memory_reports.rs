@@ -20,7 +20,7 @@ pub(crate) async fn run(env: Arc<Env>) {
     let (mut sent, mut sent_at) = (PressureReport::new(), Instant::now());
     loop {
         let accounts = env.memory.own_report();
-        if accounts != sent || !accounts.is_empty() && sent_at.elapsed() >= REPEAT_INTERVAL {
+        if is_due(&accounts, &sent, sent_at.elapsed()) {
             let request = rpc::ReportPressure { accounts };
             for peer in env.peers.online() {
                 tokio::spawn(rpc::call(&*env.peers, peer, &request, REPEAT_INTERVAL));
@@ -31,5 +31,23 @@ pub(crate) async fn run(env: Arc<Env>) {
             true => env.memory.has_watched.notified().await,
             false => sleep(CHECK_INTERVAL).await,
         }
+    }
+}
+
+fn is_due(report: &PressureReport, sent: &PressureReport, age: Duration) -> bool {
+    report != sent || !report.is_empty() && age >= REPEAT_INTERVAL
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_sent_at_once_and_only_pressure_is_repeated() {
+        let none = PressureReport::new();
+        let some = PressureReport::from([("A".into(), budget::Pressure::Exhausted)]);
+        assert!(is_due(&some, &none, Duration::ZERO) && is_due(&none, &some, Duration::ZERO));
+        assert!(!is_due(&some, &some, Duration::ZERO) && is_due(&some, &some, REPORT_LIFETIME / 2));
+        assert!(!is_due(&none, &none, Duration::MAX));
     }
 }

@@ -129,3 +129,30 @@ fn is_misplaced(meta: &MetaState, stream: &Assignment, keep: &[NodeId]) -> bool 
     let may_end = stream.moving.is_some() && stream.replicas.iter().copied().all(is_listed);
     keep.len() < desired_replicas(&stream.config) && !may_end && stream.holders().any(is_listed)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_moves_only_with_a_source_and_no_move_that_can_finish() {
+        let (mut meta, node) = (MetaState::default(), NodeId(1));
+        let stream = crate::testing::assignment(jetstream::StreamConfig {
+            num_replicas: 1,
+            ..Default::default()
+        });
+        assert!(!is_misplaced(&meta, &stream, &[]));
+        let facts = replicas::meta::ServerFacts {
+            name: "n1".into(),
+            tags: Vec::new(),
+            max_file_bytes: 0,
+            max_memory_bytes: 0,
+            start: 1,
+        };
+        meta.apply(MetaCommand::PutServer { node, facts });
+        assert!(is_misplaced(&meta, &stream, &[]) && !is_misplaced(&meta, &stream, &[node]));
+        let moving = |to| stream.clone().moved_to(to, 0, None);
+        assert!(!is_misplaced(&meta, &moving(vec![node]), &[]));
+        assert!(is_misplaced(&meta, &moving(vec![node, NodeId(2)]), &[]));
+    }
+}

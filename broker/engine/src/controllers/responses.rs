@@ -116,3 +116,19 @@ async fn confirm_deletion(
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discarding_a_staged_stream_is_no_deletion() {
+        let mut stream = crate::testing::assignment(Default::default());
+        assert!(is_deletion(&stream, &None));
+        stream.ownership = Some(replicas::meta::Ownership::Staged {
+            replaces: 1,
+            credit_bytes: 0,
+        });
+        assert!(!is_deletion(&stream, &None));
+    }
+}

@@ -98,8 +98,9 @@ impl LevelRaiser {
     async fn try_raise(&self, current: Level) -> Vec<String> {
         let asked = self.members();
         let levels = join_all(asked.iter().map(|node| ask(&self.env, *node))).await;
-        let level = levels.iter().copied().min().unwrap_or(current);
-        if level > current && self.members() == asked {
+        if let Some(level) = next_level(current, &levels)
+            && self.members() == asked
+        {
             // The next round repeats a proposal that fails.
             self.meta.propose(&MetaCommand::RaiseLevel { level }).ok();
         }
@@ -143,4 +144,21 @@ async fn ask(env: &Env, node: NodeId) -> Level {
     }
     let answer = rpc::call(&*env.peers, node, &rpc::AcceptedLevel {}, RPC_TIMEOUT);
     answer.await.unwrap_or(Level::BASE)
+}
+
+/// The highest level that all members accept, if that is a raise.
+fn next_level(current: Level, accepted: &[Level]) -> Option<Level> {
+    accepted.iter().copied().min().filter(|it| *it > current)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_member_decides_and_the_level_never_drops() {
+        let next = |accepted: [u32; 3]| next_level(Level(2), &accepted.map(Level));
+        assert_eq!(next([5, 3, 4]), Some(Level(3)));
+        assert_eq!([next([5, 2, 5]), next([5, 1, 5])], [None; 2]);
+    }
 }

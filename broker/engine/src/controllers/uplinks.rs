@@ -82,3 +82,16 @@ pub(super) async fn migrate(env: &Env, servers: &Servers, registry: &Registry, u
         futures::future::join_all(moves).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_server_may_lead_only_accounts_without_an_uplink() {
+        let (uplinks, peers) = (Uplinks::default(), replicas::testing::Unconnected);
+        uplinks.set([("A".into(), false)].into());
+        assert!(!uplinks.may_lead(&peers, NodeId(2), "A").await);
+        assert!(uplinks.may_lead(&peers, NodeId(2), "B").await);
+    }
+}

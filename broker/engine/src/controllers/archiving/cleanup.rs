@@ -188,3 +188,31 @@ impl Cleanup {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_folders_of_deleted_streams_and_former_replicas_are_emptied() {
+        let [here, holder, other, removed] = [1, 2, 3, 4].map(NodeId);
+        let known = Assignments {
+            groups: 16..18,
+            holders: [(16, vec![holder])].into(),
+            servers: [here, holder, other].into(),
+        };
+        // Group 18 is newer than this meta state.
+        let deleted = [16, 17, 18].map(|group| known.is_deleted(Folder::own(here, group)));
+        assert_eq!(deleted, [false, true, false]);
+        let left =
+            [here, holder, other, removed].map(|it| known.has_left(Folder::own(it, 16), here));
+        assert_eq!(left, [true, false, false, true]);
+        assert!(!known.has_left(
+            Folder {
+                is_shared: true,
+                ..Folder::own(here, 16)
+            },
+            here
+        ));
+    }
+}
