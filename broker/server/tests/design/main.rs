@@ -9,6 +9,7 @@ mod exceptions;
 mod functions;
 mod imports;
 mod module_layers;
+mod reach;
 mod size;
 mod tokens;
 mod words;
