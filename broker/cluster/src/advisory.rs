@@ -14,16 +14,8 @@ use crate::Servers;
 
 /// Publishes the advisories that this server now leads a replicated stream and its consumers.
 pub fn leader_elected(servers: &Servers, local: &LocalStream) {
-    let Some(event) = leader(servers, local) else {
-        return;
-    };
-    tell(&servers.env, &event, Advisory::LeaderElected);
-    for consumer in consumers(&local.replica) {
-        let event = Leader {
-            consumer,
-            ..event.clone()
-        };
-        tell(&servers.env, &event, Advisory::LeaderElected);
+    if let Some(event) = leader(servers, local) {
+        publish_with_consumers(&servers.env, local, event, Advisory::LeaderElected);
     }
 }
 
@@ -43,20 +35,22 @@ pub fn consumer_led(servers: &Servers, local: &LocalStream, consumer: &str) {
 
 /// Publishes the advisories that a stream and its consumers have lost their quorum.
 pub fn quorum_lost(servers: &Servers, local: &LocalStream) {
-    let Some(event) = leader(servers, local) else {
-        return;
-    };
-    let stalled = Leader {
-        leader: String::new(),
-        ..event
-    };
-    tell(&servers.env, &stalled, Advisory::QuorumLost);
+    if let Some(mut event) = leader(servers, local) {
+        event.leader.clear();
+        publish_with_consumers(&servers.env, local, event, Advisory::QuorumLost);
+    }
+}
+
+fn publish_with_consumers(
+    env: &Env,
+    local: &LocalStream,
+    mut event: Leader,
+    advisory: fn(Leader) -> Advisory,
+) {
+    tell(env, &event, advisory);
     for consumer in consumers(&local.replica) {
-        let event = Leader {
-            consumer,
-            ..stalled.clone()
-        };
-        tell(&servers.env, &event, Advisory::QuorumLost);
+        event.consumer = consumer;
+        tell(env, &event, advisory);
     }
 }
 

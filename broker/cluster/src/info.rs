@@ -24,28 +24,14 @@ fn is_quorum_online(servers: &Servers, group: &Group) -> bool {
 pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInfo> {
     let name = servers.cluster_name()?;
     let assignment = local.replica.assignment().clone();
+    let group = local.replica.group();
     // An idle leader steps down only when its next command is refused.
-    let has_quorum = local
-        .replica
-        .group()
-        .is_none_or(|group| is_quorum_online(servers, group));
+    let has_quorum = group.is_none_or(|group| is_quorum_online(servers, group));
     let leader = local.replica.leader().filter(|_| has_quorum);
-    let known = local
-        .replica
-        .group()
-        .map(Group::replicas)
-        .unwrap_or_default();
-    let members = local
-        .replica
-        .group()
-        .map(Group::members)
-        .unwrap_or_default();
+    let known = group.map(Group::replicas).unwrap_or_default();
+    let members = group.map(Group::members).unwrap_or_default();
     // A replica may have the whole log before the group can rely on it. For that it must be a voter in every voter set.
-    let voter_sets = local
-        .replica
-        .group()
-        .map(Group::voter_sets)
-        .unwrap_or_default();
+    let voter_sets = group.map(Group::voter_sets).unwrap_or_default();
     // A removed server stays assigned until another can replace it, which `desired` reports.
     let is_steady = leader.is_some() && assignment.moving.is_none();
     let is_removed = |node| {

@@ -289,11 +289,7 @@ impl MembershipChanges {
                         stream = name,
                         "removing the stream: the server with its only replica has returned with an empty store"
                     );
-                    plan.propose(&MetaCommand::RemoveStream {
-                        account,
-                        name,
-                        reply: None,
-                    })?;
+                    plan.propose(&MetaCommand::remove((account, name), None))?;
                     continue;
                 }
                 Some(new) => staying.into_iter().chain([new]).collect(),
@@ -314,10 +310,10 @@ impl MembershipChanges {
                     }
                 },
             };
-            plan.propose(&MetaCommand::UpdateStream {
-                stream: Box::new(stream.moved_to(replicas, now_ns, None)),
-                reply: None,
-            })?;
+            plan.propose(&MetaCommand::update(
+                stream.moved_to(replicas, now_ns, None),
+                None,
+            ))?;
         }
         Ok(())
     }

@@ -149,6 +149,10 @@ impl MetaGroup {
         self.read(|meta| meta.stream(account, name).cloned())
     }
 
+    pub fn has_stream(&self, account: &str, name: &str) -> bool {
+        self.read(|meta| meta.stream(account, name).is_some())
+    }
+
     /// The index of the last command that [`MetaGroup::read`] shows.
     pub fn applied_index(&self) -> u64 {
         self.held.read().applied
@@ -224,11 +228,7 @@ impl MetaGroup {
             stream.is_some_and(|stream| stream.group == group && stream.is_restored)
         });
         if is_same && self.is_leader() {
-            let command = MetaCommand::RemoveStream {
-                account,
-                name,
-                reply: None,
-            };
+            let command = MetaCommand::remove((account, name), None);
             // The stream's leader repeats its report until the stream is gone.
             self.propose(&command).ok();
         }

@@ -147,6 +147,15 @@ impl Servers {
         voters.iter().filter(is_reached).count() > voters.len() / 2
     }
 
+    /// The other members that are online.
+    pub fn online_members(&self) -> Vec<NodeId> {
+        let mut nodes = self
+            .meta
+            .read(|meta| Vec::from_iter(meta.servers().keys().copied()));
+        nodes.retain(|node| *node != self.env.node() && self.is_online(*node));
+        nodes
+    }
+
     /// Whether a route to the server is up.
     pub fn is_online(&self, node: NodeId) -> bool {
         self.env.peers.is_online(node)

@@ -36,6 +36,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub use admission::try_restore;
+use budget::Purpose;
 use bytes::Bytes;
 pub use changes::check_consumers_here;
 use cluster::accounts::Accounts;
@@ -281,9 +282,9 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
     let mut work = None;
     let mut consumer_lock = None;
     let mut is_refused = false;
+    let env = &api.cluster.env;
     let mut refuse = |error: &ApiError| {
         is_refused = true;
-        let env = &api.cluster.env;
         if let Some(reason) = admission::limit_behind(error, env.disk.is_wal_full()) {
             env.memory.pool.share(&job.account).refuse(reason, 1);
         }
@@ -296,13 +297,7 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
         }
         Outcome::Deferred(outcome) => {
             let (tasks, api) = (&api.cluster.tasks, api.clone());
-            let memory = api
-                .cluster
-                .env
-                .memory
-                .pool
-                .share(&job.account)
-                .holding(budget::Purpose::Queues);
+            let memory = env.memory.pool.share(&job.account).holding(Purpose::Queues);
             memory.set((job.headers.len() + job.payload.len()) as u64);
             return tasks.spawn_as("api", async move {
                 let outcome = outcome.await;
@@ -339,12 +334,10 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
         headers: headers.into(),
         ..Outgoing::new(job.reply.clone(), response)
     };
-    api.cluster
-        .env
-        .bus
+    env.bus
         .publish(&job.account, std::slice::from_ref(&message));
     drop(consumer_lock);
-    report(&api.cluster.env, &job, &message.payload, is_read);
+    report(env, &job, &message.payload, is_read);
     if let Some(work) = work {
         api.cluster.tasks.spawn(work);
     }
@@ -424,10 +417,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
         && api.cluster.meta.is_leader()
         && let Some((config, _)) = federated::requested_config(job, request)
         && federated::placed_elsewhere(&api.federation, &config).is_none()
-        && api
-            .cluster
-            .meta
-            .read(|meta| meta.stream(&job.account, &config.name).is_none())
+        && !api.cluster.meta.has_stream(&job.account, &config.name)
     {
         assignment::wait_for_servers(&api.cluster.servers, &config).await;
     }
@@ -596,10 +586,7 @@ fn of_stream(
         }
         return Err(Outcome::Silent);
     }
-    let exists = api
-        .cluster
-        .meta
-        .read(|meta| meta.stream(&job.account, request.stream).is_some());
+    let exists = api.cluster.meta.has_stream(&job.account, request.stream);
     if let Some(reason) = offline::reason(&api.cluster, job, request.stream) {
         return Err(offline::refusal(request.verb, &reason).into());
     }

@@ -98,18 +98,13 @@ impl Engine {
     /// Starts JetStream on a standalone server.
     pub async fn start_alone(&self, start: Start) -> Result<(), consensus::OpenError> {
         self.begin_serving();
-        standalone::convert_group(&self.env, META_GROUP, self.cluster.meta.clone()).await?;
-        let group = self
-            .env
-            .consensus
-            .local(META_GROUP, self.cluster.meta.clone())
-            .await?;
-        self.cluster.meta.attach(group, &self.env.executions);
+        let (env, meta) = (&self.env, self.meta());
+        standalone::convert_group(env, META_GROUP, meta.clone()).await?;
+        let group = env.consensus.local(META_GROUP, meta.clone()).await?;
+        meta.attach(group, &env.executions);
         self.run_meta(start.changes).await;
-        self.cluster.tasks.spawn(standalone::remove_other_servers(
-            self.meta().clone(),
-            self.env().node(),
-        ));
+        let removal = standalone::remove_other_servers(meta.clone(), env.node());
+        self.cluster.tasks.spawn(removal);
         Ok(())
     }
 

@@ -24,8 +24,8 @@ use cluster::Cluster;
 use consensus::NodeId;
 pub use job::{Job, Routing};
 pub use queue::{Lane, RequestQueue};
-use replicas::bus::{Bus, SubscriptionId};
 use replicas::env::Env;
+use replicas::listening::Listening;
 use replicas::peer::{Rpc, rpc};
 pub use requests::Admission;
 pub use stream::StreamRoutes;
@@ -75,16 +75,4 @@ async fn retry(deadline: Instant) -> bool {
         tokio::time::sleep(RETRY).await;
     }
     is_in_time
-}
-
-/// Subscriptions that end when this is dropped.
-struct Listening {
-    bus: Arc<dyn Bus>,
-    ids: Vec<SubscriptionId>,
-}
-
-impl Drop for Listening {
-    fn drop(&mut self) {
-        self.ids.iter().for_each(|id| self.bus.unsubscribe(*id));
-    }
 }

@@ -1,12 +1,12 @@
-//! A subscription that ends when it is dropped.
+//! Subscriptions that end when they are dropped.
 
 use std::sync::Arc;
 
 use crate::bus::{Bus, Handler, SubscriptionId};
 
 pub struct Listening {
-    bus: Arc<dyn Bus>,
-    id: SubscriptionId,
+    pub bus: Arc<dyn Bus>,
+    pub ids: Vec<SubscriptionId>,
 }
 
 impl Listening {
@@ -18,13 +18,13 @@ impl Listening {
     ) -> Self {
         Listening {
             bus: bus.clone(),
-            id: bus.subscribe(account, subject, handler),
+            ids: vec![bus.subscribe(account, subject, handler)],
         }
     }
 }
 
 impl Drop for Listening {
     fn drop(&mut self) {
-        self.bus.unsubscribe(self.id);
+        self.ids.iter().for_each(|id| self.bus.unsubscribe(*id));
     }
 }

@@ -98,6 +98,19 @@ pub enum MetaCommand {
 }
 
 impl MetaCommand {
+    pub fn update(stream: Assignment, reply: Option<ReplyTo>) -> Self {
+        let stream = Box::new(stream);
+        Self::UpdateStream { stream, reply }
+    }
+
+    pub fn remove((account, name): StreamKey, reply: Option<ReplyTo>) -> Self {
+        Self::RemoveStream {
+            account,
+            name,
+            reply,
+        }
+    }
+
     pub fn encode(&self) -> Bytes {
         // Serialising plain data with string keys cannot fail.
         Bytes::from(serde_json::to_vec(self).unwrap_or_default())

@@ -103,18 +103,11 @@ fn tier(meta: &MetaGroup, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -
 /// An account's usage and API request counts in the whole cluster.
 async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
     let mut report = api.accounts.account_report(&api.cluster.registry, account);
-    let here = api.cluster.env.node();
-    let nodes: Vec<_> = api
-        .cluster
-        .meta
-        .read(|meta| meta.servers().keys().copied().collect());
     let request = rpc::AccountUsage {
         account: account.to_owned(),
     };
     let peers = &*api.cluster.env.peers;
-    let others = nodes
-        .into_iter()
-        .filter(|node| *node != here && peers.is_online(*node));
+    let others = api.cluster.servers.online_members().into_iter();
     let calls = others.map(|node| rpc::call(peers, node, &request, GATHER_TIMEOUT));
     for theirs in join_all(calls).await.into_iter().flatten() {
         add(&mut report.usage, &theirs.usage);

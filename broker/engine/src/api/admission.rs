@@ -1,11 +1,11 @@
-//! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through [`check`].
+//! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through `admit`.
 
 use budget::{Pressure, Reason, Share};
+use cluster::Registry;
 use cluster::accounts::Accounts;
 use cluster::assignment::{insufficient, probe};
 use cluster::candidates::required_tags;
 use cluster::meta_group::plan::Plan;
-use cluster::{Cluster, Registry};
 use jetstream::config::{Storage, validate_restore};
 use jetstream::consumer::CreateLimits;
 use jetstream::{ApiError, StreamConfig};
@@ -15,7 +15,7 @@ use replicas::meta::Promises;
 use replicas::meta::allowance::{Allowance, max_bytes, replicas_of};
 
 use super::account::{allowance_of, config_fits};
-use super::{changes, consumers};
+use super::{Api, changes, consumers};
 
 /// A stream that is admitted.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,66 +46,67 @@ pub fn check_tier(
     }
 }
 
-/// Whether the account may have this stream, new or in place of `old`. Pending proposals count.
-pub fn check(
-    env: &Env,
-    registry: &Registry,
-    accounts: &Accounts,
-    plan: &Plan<'_>,
-    account: &str,
-    config: &StreamConfig,
-    old: Option<&StreamConfig>,
-) -> Result<(), ApiError> {
-    let mut others = plan.promises(account);
-    if let Some(old) = old
-        && let Some(tier) = others.get_mut(&replicas_of(old))
-    {
-        tier.remove(old);
-    }
-    let server = (!env.is_clustered()).then(|| {
-        let reserved = plan.load(env.node()).replicas.bytes(config.storage);
-        Capacity {
-            limit: env.offer().max_bytes(config.storage),
-            reserved: reserved.saturating_sub(old.map_or(0, max_bytes).into()),
+impl changes::StreamChanges {
+    /// Whether the account may have this stream, new or in place of `old`. Pending proposals count.
+    pub fn admit(
+        &self,
+        plan: &Plan<'_>,
+        account: &str,
+        config: &StreamConfig,
+        old: Option<&StreamConfig>,
+    ) -> Result<(), ApiError> {
+        let (env, registry, accounts) = (&*self.env, &*self.registry, &*self.accounts);
+        let mut others = plan.promises(account);
+        if let Some(old) = old
+            && let Some(tier) = others.get_mut(&replicas_of(old))
+        {
+            tier.remove(old);
         }
-    });
-    let admitted = decide(
-        &allowance_of(accounts, account),
-        &others,
-        server,
-        config,
-        old,
-    )?;
-    if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
-        return Err(insufficient(Storage::Memory));
+        let server = (!env.is_clustered()).then(|| {
+            let reserved = plan.load(env.node()).replicas.bytes(config.storage);
+            Capacity {
+                limit: env.offer().max_bytes(config.storage),
+                reserved: reserved.saturating_sub(old.map_or(0, max_bytes).into()),
+            }
+        });
+        let admitted = decide(
+            &allowance_of(accounts, account),
+            &others,
+            server,
+            config,
+            old,
+        )?;
+        if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
+            return Err(insufficient(Storage::Memory));
+        }
+        let share = env.memory.pool.share(account);
+        let has_memory = match old {
+            _ if !config_fits(&share, config, old) => Err(share.state_limit()),
+            None => check_memory_for_stream(env, registry, plan, &share),
+            Some(_) => Ok(()),
+        };
+        has_memory.map_err(|reason| memory::refuse(&share, reason, 1))?;
+        if let Admitted::Overcommits(reason) = admitted {
+            tracing::warn!(
+                account,
+                stream = config.name,
+                reason,
+                "JetStream storage is overcommitted"
+            );
+        }
+        Ok(())
     }
-    let share = env.memory.pool.share(account);
-    let has_memory = match old {
-        _ if !config_fits(&share, config, old) => Err(share.state_limit()),
-        None => check_memory_for_stream(env, registry, plan, &share),
-        Some(_) => Ok(()),
-    };
-    has_memory.map_err(|reason| memory::refuse(&share, reason, 1))?;
-    if let Admitted::Overcommits(reason) = admitted {
-        tracing::warn!(
-            account,
-            stream = config.name,
-            reason,
-            "JetStream storage is overcommitted"
-        );
-    }
-    Ok(())
 }
 
 /// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are
 /// in `earlier`. Adds the stream to those, and returns the limits of its consumers. It reserves nothing.
 pub fn try_restore(
-    cluster: &Cluster,
-    accounts: &Accounts,
+    api: &Api,
     account: &str,
     config: &StreamConfig,
     earlier: &mut Promises,
 ) -> Result<CreateLimits, ApiError> {
+    let (cluster, accounts) = (&api.cluster, &api.accounts);
     let (env, replicas) = (&cluster.env, replicas_of(config));
     let sized = |max_bytes| StreamConfig {
         max_bytes,
@@ -115,10 +116,7 @@ pub fn try_restore(
         let plan = cluster.meta.plan();
         let is_new = plan.stream(account, &config.name).is_none();
         if is_new {
-            validate_restore(
-                config,
-                &changes::context(env, accounts, &plan, account, config, false),
-            )?;
+            validate_restore(config, &api.changes.context(&plan, account, config, false))?;
         }
         is_new
     };

@@ -15,7 +15,7 @@ use replicas::replica::advisory::Transfer;
 
 use super::changes::StreamChanges;
 use super::import::Inherited;
-use super::{Job, Outcome, admission, changes};
+use super::{Job, Outcome, changes};
 use crate::api::{Api, backup};
 
 pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
@@ -128,14 +128,7 @@ impl StreamChanges {
         let mut config = body.config;
         let is_stamped = level::is_stamped(&config.metadata);
         level::forget_all(&mut config.metadata);
-        let context = changes::context(
-            &self.env,
-            &self.accounts,
-            plan,
-            &job.account,
-            &config,
-            false,
-        );
+        let context = self.context(plan, &job.account, &config, false);
         let live = plan
             .stream(&job.account, &config.name)
             .map(|live| live.config);
@@ -179,14 +172,6 @@ impl StreamChanges {
             max_bytes: config.max_bytes.max(bytes),
             ..config.clone()
         };
-        admission::check(
-            &self.env,
-            &self.registry,
-            &self.accounts,
-            plan,
-            account,
-            &filled,
-            replaced,
-        )
+        self.admit(plan, account, &filled, replaced)
     }
 }

@@ -69,6 +69,21 @@ impl StreamChanges {
         }
     }
 
+    pub fn context(
+        &self,
+        plan: &Plan<'_>,
+        account: &str,
+        config: &StreamConfig,
+        pedantic: bool,
+    ) -> Context {
+        Context {
+            limits: account::config_limits(&self.env, &self.accounts, account, replicas_of(config)),
+            clustered: self.env.is_clustered(),
+            pedantic,
+            streams: plan.neighbours(account, config),
+        }
+    }
+
     pub async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
         if !self.meta.is_leader() {
             return Outcome::Silent;
@@ -117,28 +132,13 @@ impl StreamChanges {
         let (config, pedantic) = checked_config(job, request)?;
         admission::check_tier(&self.accounts, &job.account, &config)?;
         let mut plan = self.meta.plan();
-        let context = context(
-            &self.env,
-            &self.accounts,
-            &plan,
-            &job.account,
-            &config,
-            pedantic,
-        );
+        let context = self.context(&plan, &job.account, &config, pedantic);
         let validated = validate_create(&config, &context);
         // A standalone nats-server reports the account's quota before its limit for one stream.
         if !self.env.is_clustered() && validated == Err(ApiError::STREAM_MAX_STREAM_BYTES_EXCEEDED)
         {
             let old = plan.stream(&job.account, &config.name).map(|it| it.config);
-            admission::check(
-                &self.env,
-                &self.registry,
-                &self.accounts,
-                &plan,
-                &job.account,
-                &config,
-                old.as_ref(),
-            )?;
+            self.admit(&plan, &job.account, &config, old.as_ref())?;
         }
         let config = validated?;
         if let Some(existing) = plan.stream(&job.account, &config.name) {
@@ -149,15 +149,7 @@ impl StreamChanges {
             };
         }
         check_after(&config, None)?;
-        admission::check(
-            &self.env,
-            &self.registry,
-            &self.accounts,
-            &plan,
-            &job.account,
-            &config,
-            None,
-        )?;
+        self.admit(&plan, &job.account, &config, None)?;
         let stream = assignment::assign(&self.servers, &plan, &job.account, config)?;
         let command = MetaCommand::AddStream {
             stream: Box::new(stream),
@@ -225,25 +217,10 @@ impl StreamChanges {
         if offline::is_absent(&self.servers, &old) {
             return Err(ApiError::STREAM_OFFLINE);
         }
-        let context = context(
-            &self.env,
-            &self.accounts,
-            &plan,
-            &job.account,
-            &config,
-            pedantic,
-        );
+        let context = self.context(&plan, &job.account, &config, pedantic);
         let config = validate_update(&old.config, &config, &context)?;
         let before = Some(&old.config);
-        admission::check(
-            &self.env,
-            &self.registry,
-            &self.accounts,
-            &plan,
-            &job.account,
-            &config,
-            before,
-        )?;
+        self.admit(&plan, &job.account, &config, before)?;
         check_after(&config, before)?;
         let limits = &config.consumer_limits;
         if *limits != old.config.consumer_limits && checked != Some(limits) {
@@ -454,20 +431,4 @@ pub fn checked_config(
         return Err(ApiError::STREAM_MISMATCH);
     }
     Ok((config, pedantic))
-}
-
-pub fn context(
-    env: &Env,
-    accounts: &Accounts,
-    plan: &Plan<'_>,
-    account: &str,
-    config: &StreamConfig,
-    pedantic: bool,
-) -> Context {
-    Context {
-        limits: account::config_limits(env, accounts, account, replicas_of(config)),
-        clustered: env.is_clustered(),
-        pedantic,
-        streams: plan.neighbours(account, config),
-    }
 }

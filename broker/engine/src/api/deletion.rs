@@ -43,11 +43,7 @@ pub async fn delete(env: &Env, meta: &MetaGroup, job: &Job, request: &ApiRequest
     if stream.is_none() || group(plan.stream(&account, &name)) != group(stream) {
         return ApiError::STREAM_NOT_FOUND.into();
     }
-    let command = MetaCommand::RemoveStream {
-        account,
-        name,
-        reply: Some(job.reply_to()),
-    };
+    let command = MetaCommand::remove((account, name), Some(job.reply_to()));
     changes::propose(&mut plan, &command)
 }
 
@@ -67,13 +63,7 @@ pub async fn purge_account(env: &Env, meta: &MetaGroup, request: &ApiRequest<'_>
     }
     for batch in streams.chunks(PURGE_BATCH) {
         let remove = |stream: &Assignment| {
-            let (account, name) = stream.key();
-            let reply = None;
-            let commit = meta.plan().commit(&MetaCommand::RemoveStream {
-                account,
-                name,
-                reply,
-            });
+            let commit = meta.plan().commit(&MetaCommand::remove(stream.key(), None));
             changes::committed(commit)
         };
         let removals: Vec<_> = batch.iter().map(remove).collect();

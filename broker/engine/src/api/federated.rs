@@ -24,7 +24,7 @@ use replicas::meta::{Assignment, Ownership};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, admission, changes, departures};
+use super::{Api, Job, Outcome, changes, departures};
 
 /// The maximum number of relays for a request: to the owning cluster, and once more if the stream has just moved.
 const HOPS_MAX: u8 = 2;
@@ -268,14 +268,9 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             true => _ = federation.sync_all().await,
             false => refresh_origins(&api.federation, account, &asked).await,
         }
-        let context = changes::context(
-            &api.cluster.env,
-            &api.accounts,
-            &api.cluster.meta.plan(),
-            account,
-            &asked,
-            pedantic,
-        );
+        let context = api
+            .changes
+            .context(&api.cluster.meta.plan(), account, &asked, pedantic);
         let validate = match request.verb {
             Verb::StreamRestore => validate_restore,
             _ => validate_create,
@@ -287,15 +282,7 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
         if let Err(no_place) = choice {
             // As in one cluster, the account's limits are reported first.
             let plan = api.cluster.meta.plan();
-            let admitted = admission::check(
-                &api.cluster.env,
-                &api.cluster.registry,
-                &api.accounts,
-                &plan,
-                account,
-                &config,
-                None,
-            );
+            let admitted = api.changes.admit(&plan, account, &config, None);
             return Break(admitted.err().unwrap_or(no_place).into());
         }
         claim.subjects = config.subjects;
@@ -348,14 +335,9 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
     let deadline = Instant::now() + CLAIM_TIMEOUT;
     loop {
         api.federation.refresh_rivals(&claim).await;
-        let context = changes::context(
-            &api.cluster.env,
-            &api.accounts,
-            &api.cluster.meta.plan(),
-            &job.account,
-            &asked,
-            pedantic,
-        );
+        let context = api
+            .changes
+            .context(&api.cluster.meta.plan(), &job.account, &asked, pedantic);
         let config = match validate_update(&old.config, &asked, &context) {
             Ok(config) => config,
             Err(error) => return Break(error.into()),

@@ -58,10 +58,10 @@ impl Moves {
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
                 ApiError::PEER_REMAP
             })?;
-                plan.commit(&MetaCommand::UpdateStream {
-                    stream: Box::new(stream.moved_to(replicas, self.env.now_ns(), None)),
-                    reply: None,
-                })
+                plan.commit(&MetaCommand::update(
+                    stream.moved_to(replicas, self.env.now_ns(), None),
+                    None,
+                ))
             };
             changes::committed(commit).await
         };
@@ -90,10 +90,7 @@ impl Moves {
         };
         match self.moved(&plan, &stream, &body) {
             Ok(moved) => {
-                let command = MetaCommand::UpdateStream {
-                    stream: Box::new(moved),
-                    reply: Some(job.reply_to()),
-                };
+                let command = MetaCommand::update(moved, Some(job.reply_to()));
                 changes::propose(&mut plan, &command)
             }
             Err(error) => error.into(),
@@ -206,10 +203,7 @@ impl Moves {
                     assignment::place(&self.servers, &plan, &stream.config, &keep)?
                 }
             };
-            plan.commit(&MetaCommand::UpdateStream {
-                stream: Box::new(stream),
-                reply: None,
-            })
+            plan.commit(&MetaCommand::update(stream, None))
         };
         changes::committed(commit).await
     }

@@ -32,9 +32,7 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
 /// replica, or the first replica of a stream that a newer release wrote.
 pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
-    let assignment = cluster
-        .meta
-        .read(|meta| meta.stream(&key.0, &key.1).cloned())?;
+    let assignment = cluster.meta.assignment(&key)?;
     let here = cluster.env.node();
     if !cluster.env.is_clustered() && !assignment.is_held_by(here) {
         return Some(

@@ -17,7 +17,7 @@ use replicas::meta::{Assignment, MetaCommand, Ownership, StreamKey, staged_key};
 use replicas::peer::rpc::{self, Rpc};
 
 use super::changes::{self, StreamChanges};
-use super::{Job, Outcome, admission, deletion};
+use super::{Job, Outcome, deletion};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -112,24 +112,9 @@ impl StreamChanges {
             ));
         }
         // Validate again, because another stream may have taken the subjects or the quota meanwhile.
-        let context = changes::context(
-            &self.env,
-            &self.accounts,
-            &plan,
-            &account,
-            &staged.config,
-            false,
-        );
+        let context = self.context(&plan, &account, &staged.config, false);
         validate_restore(&staged.config, &context)?;
-        admission::check(
-            &self.env,
-            &self.registry,
-            &self.accounts,
-            &plan,
-            &account,
-            &staged.config,
-            Some(&live.config),
-        )?;
+        self.admit(&plan, &account, &staged.config, Some(&live.config))?;
         let command = MetaCommand::ReplaceStream {
             account,
             name,
@@ -148,12 +133,7 @@ impl StreamChanges {
         if self.planned(&staged).is_none() {
             return Ok(());
         }
-        let ((account, name), reply) = (staged, None);
-        let commit = self.meta.plan().commit(&MetaCommand::RemoveStream {
-            account,
-            name,
-            reply,
-        });
+        let commit = self.meta.plan().commit(&MetaCommand::remove(staged, None));
         changes::committed(commit).await
     }
 
@@ -179,13 +159,7 @@ impl StreamChanges {
         let query = rpc::ReportSpace {
             groups: vec![stream.group],
         };
-        let size = |space: replicas::peer::Space| {
-            space
-                .replica_bytes
-                .into_iter()
-                .next()
-                .map(|(_, bytes)| bytes)
-        };
+        let size = |space: replicas::peer::Space| space.replica_bytes.into_values().next();
         self.query_replicas(stream, &query, size).await.unwrap_or(0)
     }
 

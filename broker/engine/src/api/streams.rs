@@ -10,6 +10,7 @@ use cluster::{Cluster, Registry, Servers};
 use federation::rules::checksum;
 use federation::{Federation, errors, wire};
 use futures::future::join_all;
+use jetstream::api::advisory::ActionKind;
 use jetstream::api::stream::{
     Alternate, CreateResponse, InfoRequest, InfoResponse, ListRequest, NamesResponse, PurgeRequest,
     PurgeResponse, StreamInfo,
@@ -19,11 +20,10 @@ use jetstream::command::Action;
 use jetstream::stream::Answer;
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, level};
-use replicas::bus::Outgoing;
 use replicas::env::Env;
 use replicas::leader::LocalStream;
 use replicas::peer::rpc;
-use replicas::replica::Replica;
+use replicas::replica::{Replica, advisory};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -96,15 +96,6 @@ impl Infos {
         };
         let names = names_matching(&self.meta, federation, &job.account, &request.subject).await;
         let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
-        if page.is_empty() {
-            let empty = List {
-                paged,
-                streams: Vec::new(),
-                missing: Vec::new(),
-                offline: BTreeMap::new(),
-            };
-            return Outcome::respond(Verb::StreamList, &empty);
-        }
         let mut streams = self.gather_everywhere(federation, &job.account, page).await;
         let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
         let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
@@ -254,16 +245,9 @@ impl Infos {
         );
         for reply in replies {
             accounts.count_request(&account, false);
-            let message = Outgoing::new(reply.subject.clone(), response.clone());
-            self.env.bus.publish(&reply.account, &[message]);
-            crate::api::audit::publish_late(&self.env, &reply, &response);
+            super::answer(&self.env, Some(reply), response.clone());
         }
-        replicas::replica::advisory::stream_action(
-            &self.env,
-            &account,
-            &stream,
-            jetstream::api::advisory::ActionKind::Create,
-        );
+        advisory::stream_action(&self.env, &account, &stream, ActionKind::Create);
     }
 
     /// The infos of those of an account's streams that this server leads; all of them if `names` is
@@ -324,24 +308,12 @@ impl Infos {
     /// The infos of streams led anywhere in the cluster, in the order of their names.
     pub async fn gather_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
         let mut infos = self.local_stream_infos(account, names);
-        let here = self.env.node();
-        let others: Vec<_> = self.meta.read(|meta| {
-            meta.servers()
-                .keys()
-                .copied()
-                .filter(|node| *node != here)
-                .collect()
-        });
         let query = rpc::StreamInfos {
             account: account.to_owned(),
             names: names.to_vec(),
         };
-        let peers = &*self.env.peers;
-        let calls: Vec<_> = others
-            .into_iter()
-            .filter(|node| peers.is_online(*node))
-            .map(|node| rpc::call(peers, node, &query, GATHER_TIMEOUT))
-            .collect();
+        let others = self.servers.online_members().into_iter();
+        let calls = others.map(|node| rpc::call(&*self.env.peers, node, &query, GATHER_TIMEOUT));
         infos.extend(join_all(calls).await.into_iter().flatten().flatten());
         infos.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
         infos.dedup_by(|a, b| name_of(a) == name_of(b));

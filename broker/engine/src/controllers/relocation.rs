@@ -110,10 +110,8 @@ impl Relocator {
                 stream = name,
                 "relocating stream to eligible servers"
             );
-            let command = MetaCommand::UpdateStream {
-                stream: Box::new(stream.moved_to(replicas, self.env.now_ns(), None)),
-                reply: None,
-            };
+            let command =
+                MetaCommand::update(stream.moved_to(replicas, self.env.now_ns(), None), None);
             if plan.propose(&command).is_err() {
                 break;
             }

@@ -64,10 +64,7 @@ impl ZoneSpreader {
         let request = rpc::ReportSpace {
             groups: streams.map(|stream| stream.group).collect(),
         };
-        let mut nodes: Vec<NodeId> = self
-            .meta
-            .read(|meta| meta.servers().keys().copied().collect());
-        nodes.retain(|node| *node != self.env.node() && self.servers.is_online(*node));
+        let nodes = self.servers.online_members();
         let call = |node: &NodeId| rpc::call(&*self.env.peers, *node, &request, RPC_TIMEOUT);
         let replies = join_all(nodes.iter().map(call)).await;
         let others = nodes.into_iter().zip(replies);
@@ -121,10 +118,8 @@ impl ZoneSpreader {
             let (account, name) = key;
             tracing::info!(account, stream = name, "moving a replica to another zone");
             let origin = Some(Origin::of(&stream));
-            let command = MetaCommand::UpdateStream {
-                stream: Box::new(stream.moved_to(replicas, self.env.now_ns(), origin)),
-                reply: None,
-            };
+            let command =
+                MetaCommand::update(stream.moved_to(replicas, self.env.now_ns(), origin), None);
             if plan.propose(&command).is_err() {
                 break;
             }

@@ -256,7 +256,8 @@ impl Driver {
         self.engine.cluster.member.announce_fenced_stores();
         let is_member = self.formation.membership().is_some();
         self.engine.cluster.member.look_for_leader(is_member);
-        let Some(group) = self.engine.meta().group() else {
+        let meta = self.engine.meta().clone();
+        let Some(group) = meta.group() else {
             return;
         };
         let members = group.members();
@@ -264,14 +265,10 @@ impl Driver {
         // A rejoining replica is admitted like a new server. Unlike a removed replica, it may not know any members yet.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
         // A founder lists itself as a voter from the start, and may have been removed before it got a record.
-        let is_recorded = self
-            .engine
-            .meta()
-            .read(|meta| meta.servers().contains_key(&here));
+        let is_recorded = meta.read(|meta| meta.servers().contains_key(&here));
         if joins_anew
             || members.voters.contains(&here) && !is_recorded
-            || !members.voters.contains(&here)
-                && self.engine.meta().is_rejoining.load(Ordering::Relaxed)
+            || !members.voters.contains(&here) && meta.is_rejoining.load(Ordering::Relaxed)
         {
             self.handle(Event::JoinsAnew);
         }
@@ -280,7 +277,7 @@ impl Driver {
         let voter_sets = group.voter_sets();
         let is_voter =
             |node| !voter_sets.is_empty() && voter_sets.iter().all(|voters| voters.contains(&node));
-        let roster: Roster = self.engine.meta().read(|meta| {
+        let roster: Roster = meta.read(|meta| {
             let servers = meta.servers().iter();
             let present = servers.filter(|(node, _)| is_voter(**node));
             present
@@ -292,10 +289,7 @@ impl Driver {
             self.handle(Event::Roster(roster));
         }
         let facts = self.engine.facts();
-        let known = self
-            .engine
-            .meta()
-            .read(|meta| meta.servers().get(&here) == Some(&facts));
+        let known = meta.read(|meta| meta.servers().get(&here) == Some(&facts));
         if known {
             return;
         }

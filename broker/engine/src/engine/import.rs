@@ -62,7 +62,7 @@ impl Engine {
         config: &StreamConfig,
         earlier: &mut Promises,
     ) -> Result<CreateLimits, ApiError> {
-        crate::api::try_restore(&self.cluster, self.accounts(), account, config, earlier)
+        crate::api::try_restore(&self.api, account, config, earlier)
     }
 
     /// Starts a controller that must not act on a part of an import.

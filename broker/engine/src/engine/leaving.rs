@@ -72,16 +72,8 @@ impl Engine {
     /// Tells the other servers that this one stops, so that servers that stop together do not wait
     /// for each other to take their leaderships.
     async fn announce_leaving(&self) {
-        let peers = self.cluster.servers.connected();
-        let request = rpc::Leaving {};
-        let calls: Vec<_> = peers
-            .into_iter()
-            .map(|peer| {
-                let peers = &*self.env().peers;
-                rpc::call(peers, peer, &request, LEAVING_TIMEOUT)
-            })
-            .collect();
-        for call in calls {
+        let call = |peer| rpc::call(&*self.env.peers, peer, &rpc::Leaving {}, LEAVING_TIMEOUT);
+        for call in Vec::from_iter(self.cluster.servers.connected().into_iter().map(call)) {
             call.await;
         }
     }

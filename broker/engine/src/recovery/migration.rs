@@ -100,11 +100,7 @@ async fn recreate_restored_memory_streams(meta: &MetaGroup, group: &Group) -> Re
             ..stream
         });
         let applied = group.applied_index();
-        let remove = MetaCommand::RemoveStream {
-            account,
-            name,
-            reply: None,
-        };
+        let remove = MetaCommand::remove((account, name), None);
         let commands = [
             remove,
             MetaCommand::AddStream {

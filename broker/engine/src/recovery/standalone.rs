@@ -128,10 +128,7 @@ fn assign_to_survivor(stream: Assignment, here: NodeId) -> [MetaCommand; 2] {
         ..stream
     };
     alone.config.num_replicas = 1;
-    let update = MetaCommand::UpdateStream {
-        stream: Box::new(alone),
-        reply: None,
-    };
+    let update = MetaCommand::update(alone, None);
     [update, finish]
 }
 

@@ -179,11 +179,7 @@ fn remove(meta: &MetaGroup, stream: Affected) {
         stream = name,
         "removing the stream: all its replicas were on fenced stores"
     );
-    let command = MetaCommand::RemoveStream {
-        account,
-        name,
-        reply: None,
-    };
+    let command = MetaCommand::remove((account, name), None);
     plan.propose(&command).ok();
 }
 

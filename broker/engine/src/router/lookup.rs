@@ -21,7 +21,7 @@ const SKEW_MAX: Duration = Duration::from_secs(5);
 /// name.
 pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
     let stream = ApiRequest::parse(&job.subject)?.stream;
-    let exists = meta.read(|meta| meta.stream(&job.account, stream).is_some());
+    let exists = meta.has_stream(&job.account, stream);
     let name = if exists { stream } else { "" };
     Some((job.account.clone(), name.to_owned()))
 }
@@ -104,11 +104,7 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     if !cluster.member.is_ready() {
         return Vec::new();
     }
-    let is_known = || {
-        cluster
-            .meta
-            .read(|meta| meta.stream(account, request.stream).is_some())
-    };
+    let is_known = || cluster.meta.has_stream(account, request.stream);
     if !is_for_stream(request.verb) || !is_known() {
         return cluster.servers.meta_leader().into_iter().collect();
     }
@@ -165,9 +161,7 @@ pub fn has_just_led(
     account: &str,
     request: &ApiRequest<'_>,
 ) -> bool {
-    let ended = match is_for_stream(request.verb)
-        && meta.read(|meta| meta.stream(account, request.stream).is_some())
-    {
+    let ended = match is_for_stream(request.verb) && meta.has_stream(account, request.stream) {
         true => registry
             .get(account, request.stream)
             .and_then(|local| local.replica.leadership_ended()),

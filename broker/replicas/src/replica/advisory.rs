@@ -151,11 +151,7 @@ pub fn snapshot_begun(replica: &Replica, state: &StreamState, transfer: &Transfe
         client: transfer.client.clone(),
         domain: replica.env.options.domain.clone(),
     };
-    publish(
-        &replica.env,
-        &replica.account(),
-        &Advisory::SnapshotCreate(event),
-    );
+    replica.send(&[message(&replica.env, &Advisory::SnapshotCreate(event))]);
 }
 
 /// Publishes the advisory that a backup has ended. `error` is the reason if it ended early, and
@@ -169,11 +165,7 @@ pub fn snapshot_complete(replica: &Replica, transfer: &Transfer, error: String) 
         domain: replica.env.options.domain.clone(),
         error,
     };
-    publish(
-        &replica.env,
-        &replica.account(),
-        &Advisory::SnapshotComplete(event),
-    );
+    replica.send(&[message(&replica.env, &Advisory::SnapshotComplete(event))]);
 }
 
 pub fn restore_begun(replica: &Replica, transfer: &Transfer) {
@@ -182,11 +174,7 @@ pub fn restore_begun(replica: &Replica, transfer: &Transfer) {
         client: transfer.client.clone(),
         domain: replica.env.options.domain.clone(),
     };
-    publish(
-        &replica.env,
-        &replica.account(),
-        &Advisory::RestoreCreate(event),
-    );
+    replica.send(&[message(&replica.env, &Advisory::RestoreCreate(event))]);
 }
 
 pub fn restore_complete(replica: &Replica, transfer: &Transfer) {
@@ -198,11 +186,7 @@ pub fn restore_complete(replica: &Replica, transfer: &Transfer) {
         client: transfer.client.clone(),
         domain: replica.env.options.domain.clone(),
     };
-    publish(
-        &replica.env,
-        &replica.account(),
-        &Advisory::RestoreComplete(event),
-    );
+    replica.send(&[message(&replica.env, &Advisory::RestoreComplete(event))]);
 }
 
 /// The advisory about one delivery of a consumer.
