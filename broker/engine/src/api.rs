@@ -156,6 +156,9 @@ pub enum Outcome {
     Leaderless,
 }
 
+/// A handler's result. The error is an early outcome, to which `?` converts refusals and undecided proposals.
+type Handled = Result<Outcome, Outcome>;
+
 impl From<Undecided> for Outcome {
     fn from(undecided: Undecided) -> Self {
         match undecided {
@@ -459,37 +462,58 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
     if request.verb.needs_cluster() && !api.cluster.env.is_clustered() {
         return ApiError::CLUSTER_REQUIRED.into();
     }
-    match request.verb {
-        AccountInfo => account::info(api, job).await,
+    let (env, meta) = (&api.cluster.env, &api.cluster.meta);
+    let handled = match request.verb {
+        // Only the meta leader handles these.
+        AccountInfo
+        | StreamCreate
+        | StreamUpdate
+        | StreamDelete
+        | StreamRestore
+        | StreamNames
+        | StreamList
+        | MetaLeaderStepDown
+        | MetaClusterRemove
+        | ServerRemove
+        | ServerEvacuate
+        | ServerFence
+        | AccountPurge
+        | AccountStreamMove
+        | AccountStreamCancelMove
+        | StreamCancelMove
+        | StreamPeerRemove
+        | StreamPeerEvacuate
+            if !meta.is_leader() =>
+        {
+            Ok(Outcome::Silent)
+        }
+        AccountInfo => Ok(account::info(api, job).await),
         StreamCreate => api.changes.create(job, request).await,
-        StreamUpdate => api.changes.update(job, request).await,
+        StreamUpdate => Ok(api.changes.update(job, request).await),
         StreamDelete => match serde_json::from_slice(&job.payload) {
             Ok(replacement) => api.changes.replace(job, request, replacement).await,
-            Err(_) => deletion::delete(&api.cluster.env, &api.cluster.meta, job, request).await,
+            Err(_) => deletion::delete(env, meta, job, request).await,
         },
         StreamRestore => api.changes.restore(job, request).await,
         StreamNames => streams::names(&api.cluster.meta, &api.federation, job).await,
         StreamList => api.infos.list(&api.federation, job).await,
-        MetaLeaderStepDown => {
-            leaders::meta_step_down(&api.cluster.meta, &api.cluster.servers, job).await
-        }
-        MetaClusterRemove => {
-            federated::remove_cluster(&api.cluster.meta, &api.federation, job).await
-        }
+        MetaLeaderStepDown => leaders::meta_step_down(meta, &api.cluster.servers, job).await,
+        MetaClusterRemove => federated::remove_cluster(&api.federation, job).await,
         ServerRemove => api.servers.remove(job).await,
         ServerEvacuate => api.servers.evacuate(job).await,
         ServerFence => api.servers.fence(job).await,
-        AccountPurge => deletion::purge_account(&api.cluster.env, &api.cluster.meta, request).await,
+        AccountPurge => deletion::purge_account(env, meta, request).await,
         AccountStreamMove => api.moves.move_stream(job, request),
         AccountStreamCancelMove => api.moves.cancel_move(request.rest, request).await,
         StreamCancelMove => api.moves.cancel_move(&job.account, request).await,
         StreamPeerRemove | StreamPeerEvacuate => api.moves.remove_peer(job, request).await,
-        verb if verb.is_system_only() => Outcome::Refused(ApiError::BAD_REQUEST),
+        verb if verb.is_system_only() => Err(ApiError::BAD_REQUEST.into()),
         _ => match of_stream(api, job, request) {
             Ok(replica) => dispatch_to_stream(api, &replica, job, request).await,
-            Err(outcome) => outcome,
+            Err(outcome) => Err(outcome),
         },
-    }
+    };
+    handled.unwrap_or_else(|early| early)
 }
 
 async fn dispatch_to_stream(
@@ -497,14 +521,14 @@ async fn dispatch_to_stream(
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
-) -> Outcome {
+) -> Handled {
     use Verb::*;
     // Another leader may have changed the consumers. Stream info still answers, and shows that there is no leader.
     let is_cut_off = |group: &consensus::Group| !api.cluster.servers.reaches_quorum(group);
     if matches!(request.verb, ConsumerInfo | ConsumerList | ConsumerNames)
         && local.replica.group().is_some_and(is_cut_off)
     {
-        return ApiError::CLUSTER_NOT_AVAIL.into();
+        return Err(ApiError::CLUSTER_NOT_AVAIL.into());
     }
     if let Some(leadership) = local.leadership() {
         match request.verb {
@@ -516,7 +540,7 @@ async fn dispatch_to_stream(
         }
     } else if matches!(request.verb, ConsumerInfo | ConsumerList) {
         // The pending count is known only once the leader's task has started.
-        return Outcome::Leaderless;
+        return Err(Outcome::Leaderless);
     }
     match request.verb {
         StreamInfo => replicas::blocking::run(
@@ -525,7 +549,7 @@ async fn dispatch_to_stream(
         ),
         StreamSnapshot => backups::snapshot(api, local, job),
         StreamPurge => streams::purge(&local.replica, job).await,
-        StreamMsgGet => messages::get(local, job).await,
+        StreamMsgGet => Ok(messages::get(local, job).await),
         StreamMsgDelete => messages::delete(&local.replica, job).await,
         StreamSessions => mqtt_sessions::list(&api.mqtt_stores, local, job, request).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
@@ -537,15 +561,13 @@ async fn dispatch_to_stream(
         ConsumerCreate | ConsumerDurableCreate => api.consumers.create(local, job, request).await,
         ConsumerNames => consumers::names(&local.replica, job),
         ConsumerList => api.consumers.list(local, job),
-        ConsumerInfo => api.consumers.info(local, job, request),
+        ConsumerInfo => Ok(api.consumers.info(local, job, request)),
         ConsumerDelete => consumers::delete(local, job, request).await,
         ConsumerPause => consumers::pause(&api.cluster.env, local, job, request).await,
         ConsumerReset => api.consumers.reset(local, job, request).await,
         ConsumerRelease => scheduling::release(local, job, request),
         ConsumerUnpin => consumers::unpin(local, job, request),
-        _ => Outcome::Refused(ApiError::stream_general_error(
-            "not supported by this version",
-        )),
+        _ => Err(ApiError::stream_general_error("not supported by this version").into()),
     }
 }
 

@@ -26,9 +26,6 @@ use crate::api::Api;
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
-    if !api.cluster.meta.is_leader() {
-        return Outcome::Silent;
-    }
     let Some(allowance) = api.accounts.allowance(&job.account) else {
         return ApiError::NOT_ENABLED_FOR_ACCOUNT.into();
     };

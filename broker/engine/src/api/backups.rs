@@ -15,27 +15,24 @@ use replicas::replica::advisory::Transfer;
 
 use super::changes::StreamChanges;
 use super::import::Inherited;
-use super::{Job, Outcome, changes};
+use super::messages::stated;
+use super::{Handled, Job, Outcome, changes};
 use crate::api::{Api, backup};
 
-pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome {
-    if jetstream::json::says_nothing(&job.payload) {
-        return ApiError::BAD_REQUEST.into();
-    }
-    let request: SnapshotRequest = match job.read(jetstream::json::parse) {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
+pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled {
+    let request: SnapshotRequest = stated(job)?;
     let deliver = request.deliver_subject.as_bytes();
     if !subject::is_valid_publish(deliver) || wire::reserved::is_destination(deliver) {
-        return ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into();
+        return Err(ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into());
     }
     let Some(slot) = api.backups.take(&job.account, &job.client) else {
         local
             .replica
             .memory_share()
             .refuse(budget::Reason::Backups, 1);
-        return ApiError::stream_snapshot("too many concurrent backups, try again later").into();
+        return Err(
+            ApiError::stream_snapshot("too many concurrent backups, try again later").into(),
+        );
     };
     let now_ns = api.cluster.env.now_ns();
     let (config, contents) = local.replica.query(|machine| {
@@ -55,43 +52,30 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Outcome 
         backup::send::send(sending, local, request, contents, transfer).await;
         drop(slot);
     };
-    Outcome::Begun {
+    Ok(Outcome::Begun {
         response: respond(Verb::StreamSnapshot.response_name(), &response),
         work: Box::pin(work),
-    }
+    })
 }
 
 impl StreamChanges {
-    pub async fn restore(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
+    pub async fn restore(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         self.wait_for_backup(&job.account, request.stream).await;
-        let body = match self.read_restore(job, request) {
-            Ok(body) => body,
-            Err(error) => return error.into(),
-        };
+        let body = self.read_restore(job, request)?;
         let staging = match body.weir_replace {
-            Some(created) => match self
-                .begin_replacement(&job.account, &body.config, created)
-                .await
-            {
-                Ok(staging) => Some(staging),
-                Err(error) => return error.into(),
-            },
+            Some(created) => {
+                let begun = self.begin_replacement(&job.account, &body.config, created);
+                Some(begun.await?)
+            }
             None => None,
         };
         let mut plan = self.meta.plan();
-        match self.prepared(&plan, job, body, staging) {
-            Ok(stream) => {
-                let command = MetaCommand::AddStream {
-                    stream: Box::new(stream),
-                    reply: Some(job.reply_to()),
-                };
-                changes::propose(&mut plan, &command)
-            }
-            Err(error) => error.into(),
-        }
+        let stream = self.prepared(&plan, job, body, staging)?;
+        let command = MetaCommand::AddStream {
+            stream: Box::new(stream),
+            reply: Some(job.reply_to()),
+        };
+        Ok(changes::propose(&mut plan, &command))
     }
 
     fn read_restore(
@@ -102,10 +86,7 @@ impl StreamChanges {
         if self.accounts.account_limits(&job.account).is_none() {
             return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT);
         }
-        if jetstream::json::says_nothing(&job.payload) {
-            return Err(ApiError::BAD_REQUEST);
-        }
-        let mut body: RestoreRequest = job.read(jetstream::json::parse)?;
+        let mut body: RestoreRequest = stated(job)?;
         let config = &mut body.config;
         if config.name.is_empty() {
             request.stream.clone_into(&mut config.name);

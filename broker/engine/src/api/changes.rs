@@ -25,7 +25,7 @@ use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::rpc;
 
 use super::unarchive::{self, Preparation};
-use super::{Infos, Job, Outcome, account, admission, offline};
+use super::{Handled, Infos, Job, Outcome, account, admission, offline};
 
 /// Timeout of a peer RPC.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -84,19 +84,15 @@ impl StreamChanges {
         }
     }
 
-    pub async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
+    pub async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         self.wait_for_backup(&job.account, request.stream).await;
-        match self.propose_new(job, request) {
-            Ok(New::Proposed(outcome)) => outcome,
-            Ok(New::Exists { created_ns }) => {
+        Ok(match self.propose_new(job, request)? {
+            New::Proposed(outcome) => outcome,
+            New::Exists { created_ns } => {
                 self.info_once_led(&job.account, request.stream, created_ns)
                     .await
             }
-            Err(error) => error.into(),
-        }
+        })
     }
 
     /// Waits until a restore of this stream has completed or been aborted.
@@ -159,9 +155,6 @@ impl StreamChanges {
     }
 
     pub async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
         let (mut checked, mut ranking, mut prepared) = (None, None, None);
         for _ in 0..UPDATE_TRIES {
             match self.propose_update(

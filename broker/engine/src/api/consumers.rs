@@ -17,11 +17,11 @@ use replicas::bus::Outgoing;
 use replicas::env::Env;
 use replicas::leader::{ConsumerLock, LocalStream};
 use replicas::random::Random;
-use replicas::replica::Replica;
+use replicas::replica::{Replica, advisory};
 
 use super::account::config_fits;
 use super::consumer_info::describe;
-use super::{Infos, Job, Outcome, account, dead_letters, readers, unacked};
+use super::{Handled, Infos, Job, Outcome, account, dead_letters, readers, unacked};
 
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -57,126 +57,96 @@ impl ConsumerRequests {
         local: &Arc<LocalStream>,
         job: &Job,
         request: &ApiRequest<'_>,
-    ) -> Outcome {
-        let mut body = match parse_create(&self.env, &local.replica, job, request) {
-            Ok(body) => body,
-            Err(error) => return error.into(),
-        };
+    ) -> Handled {
+        let mut body = parse_create(&self.env, &local.replica, job, request)?;
         let headers = match readers::check_history(&local.replica, job).await {
             Ok(headers) => headers,
             Err(Outcome::RefusedWith(_, headers)) if !body.config.is_copying() => headers,
-            Err(refusal) => return refusal,
+            Err(refusal) => return Err(refusal),
         };
         if readers::is_local(&self.env, &self.meta, &local.replica, job, &body.config) {
             body.config.set_local_reader();
         }
-        if let Err(error) = dead_letters::check_config(&self.env, local, &body.config).await {
-            return error.into();
-        }
-        let Some(lock) = ConsumerLock::acquire(local, &body.config.name).await else {
-            return Outcome::Leaderless;
-        };
-        match self.create_locked(local, job, request, body, &lock).await {
-            Outcome::Response(response) => Outcome::Consumer {
-                headers,
-                response,
-                lock,
-            },
-            outcome => outcome,
-        }
+        dead_letters::check_config(&self.env, local, &body.config).await?;
+        let lock = ConsumerLock::acquire(local, &body.config.name)
+            .await
+            .ok_or(Outcome::Leaderless)?;
+        let name = self.create_locked(local, job, body, &lock).await?;
+        let info = self.infos.consumer_info(local, &name);
+        let info = info.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
+        Ok(Outcome::Consumer {
+            headers,
+            response: respond(request.verb.response_name(), &info),
+            lock,
+        })
     }
 
+    /// Returns the consumer's name.
     async fn create_locked(
         &self,
-
         local: &Arc<LocalStream>,
         job: &Job,
-        request: &ApiRequest<'_>,
         body: CreateRequest,
         lock: &ConsumerLock,
-    ) -> Outcome {
-        let prepared = match prepare(&self.env, &self.accounts, &local.replica, body, lock) {
-            Ok(prepared) => prepared,
-            Err(error) => return error.into(),
-        };
-        if !matches!(prepared, Prepared::Unchanged(_)) {
-            lock.begin_change();
-        }
-        match prepared {
+    ) -> Result<String, Outcome> {
+        let replica = &local.replica;
+        match prepare(&self.env, &self.accounts, replica, body, lock)? {
             Prepared::Unchanged(name) => {
-                replicas::replica::advisory::consumer_still_paused(&local.replica, &name);
-                self.respond_info(local, request.verb, &name)
+                advisory::consumer_still_paused(replica, &name);
+                Ok(name)
             }
             Prepared::Change { name, action } => {
-                if let Action::UpdateConsumer { config, .. } = &action
-                    && let Err(error) = lock.check_update(config)
-                {
-                    return error.into();
+                lock.begin_change();
+                if let Action::UpdateConsumer { config, .. } = &action {
+                    lock.check_update(config)?;
                 }
                 let is_new = matches!(action, Action::CreateConsumer { .. });
-                match local.replica.execute(job.id(), action).await {
-                    Ok(Ok(_)) => {
-                        if is_new {
-                            replicas::replica::advisory::consumer_created(&local.replica, &name);
-                            cluster::advisory::consumer_led(&self.servers, local, &name);
-                        } else {
-                            replicas::replica::advisory::consumer_still_paused(
-                                &local.replica,
-                                &name,
-                            );
-                        }
-                        self.respond_info(local, request.verb, &name)
-                    }
-                    Ok(Err(error)) => error.into(),
-                    Err(undecided) => undecided.into(),
+                replica.execute(job.id(), action).await??;
+                if is_new {
+                    advisory::consumer_created(replica, &name);
+                    cluster::advisory::consumer_led(&self.servers, local, &name);
+                } else {
+                    advisory::consumer_still_paused(replica, &name);
                 }
+                Ok(name)
             }
             Prepared::Resume {
                 name,
                 asked,
                 action,
             } => {
-                match local.replica.execute(job.id(), action).await {
-                    Ok(Ok(_)) => {}
-                    Ok(Err(error)) => return error.into(),
-                    Err(undecided) => return undecided.into(),
-                }
-                let Some(leadership) = local.leadership() else {
-                    return Outcome::Leaderless;
-                };
-                leadership.with_settled_consumers(&local.replica, |consumers| {
-                    consumers.resume(&local.replica, &name, &asked)
-                });
-                self.respond_info(local, request.verb, &name)
+                lock.begin_change();
+                replica.execute(job.id(), action).await??;
+                let leadership = local.leadership().ok_or(Outcome::Leaderless)?;
+                leadership.with_settled_consumers(replica, |it| it.resume(replica, &name, &asked));
+                Ok(name)
             }
         }
     }
 
-    pub fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Outcome {
-        let request: ListRequest = match job.read_if_any() {
-            Ok(request) => request,
-            Err(error) => return error.into(),
-        };
+    pub fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
+        let request: ListRequest = job.read_if_any()?;
         let (paged, page) = public_names(&local.replica, &request, LIST_PAGE);
         let consumers = page
             .iter()
             .filter_map(|name| self.infos.consumer_info(local, name))
             .collect();
-        Outcome::respond(
-            Verb::ConsumerList,
-            &ListResponse {
-                paged,
-                consumers,
-                missing: Vec::new(),
-            },
-        )
+        let response = ListResponse {
+            paged,
+            consumers,
+            missing: Vec::new(),
+        };
+        Ok(Outcome::respond(Verb::ConsumerList, &response))
     }
 
     pub fn info(&self, replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
         if !jetstream::json::says_nothing(&job.payload) {
             return unacked::info(&self.infos, replica, job, request.consumer);
         }
-        self.respond_info(replica, request.verb, request.consumer)
+        match self.infos.consumer_info(replica, request.consumer) {
+            Some(info) => Outcome::respond(request.verb, &info),
+            None => ApiError::CONSUMER_NOT_FOUND.into(),
+        }
     }
 
     /// Resets a consumer to another start sequence. The response is sent once the reset is committed, so that no new
@@ -187,22 +157,13 @@ impl ConsumerRequests {
         local: &Arc<LocalStream>,
         job: &Job,
         request: &ApiRequest<'_>,
-    ) -> Outcome {
+    ) -> Handled {
         let body = match jetstream::json::says_nothing(&job.payload) {
-            true => Ok(ResetRequest::default()),
-            false => job.read(jetstream::json::parse_document),
+            true => ResetRequest::default(),
+            false => job.read(jetstream::json::parse_document)?,
         };
-        let body = match body {
-            Ok(body) => body,
-            Err(error) => return error.into(),
-        };
-        let headers = match readers::check_history(&local.replica, job).await {
-            Ok(headers) => headers,
-            Err(refusal) => return refusal,
-        };
-        let Some(leadership) = local.leadership() else {
-            return Outcome::Silent;
-        };
+        let headers = readers::check_history(&local.replica, job).await?;
+        let leadership = local.leadership().ok_or(Outcome::Silent)?;
         let name = request.consumer;
         // The reset is validated against the consumer's start time, so load that position from disk first.
         let _preloaded = local.replica.preload(|machine| {
@@ -220,11 +181,8 @@ impl ConsumerRequests {
             )?;
             Some(started.map(|reset_seq| (reset_seq, info)))
         });
-        let (reset_seq, info) = match started {
-            Some(Ok((reset_seq, info))) => (reset_seq, self.infos.complete(local, info)),
-            Some(Err(error)) => return error.into(),
-            None => return ApiError::CONSUMER_NOT_FOUND.into(),
-        };
+        let (reset_seq, info) = started.ok_or(ApiError::CONSUMER_NOT_FOUND)??;
+        let info = self.infos.complete(local, info);
         let response = respond(
             request.verb.response_name(),
             &ResetResponse { info, reset_seq },
@@ -235,14 +193,7 @@ impl ConsumerRequests {
         };
         leadership.with_consumers(&local.replica, |consumers| consumers.confirm(message));
         leadership.inbox.wake.notify_one();
-        Outcome::Silent
-    }
-
-    fn respond_info(&self, replica: &LocalStream, verb: Verb, name: &str) -> Outcome {
-        match self.infos.consumer_info(replica, name) {
-            Some(info) => Outcome::respond(verb, &info),
-            None => ApiError::CONSUMER_NOT_FOUND.into(),
-        }
+        Ok(Outcome::Silent)
     }
 }
 
@@ -460,13 +411,11 @@ pub fn limits(
     }
 }
 
-pub fn names(replica: &Replica, job: &Job) -> Outcome {
-    let request: ListRequest = match job.read_if_any() {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
+pub fn names(replica: &Replica, job: &Job) -> Handled {
+    let request: ListRequest = job.read_if_any()?;
     let (paged, consumers) = public_names(replica, &request, NAMES_PAGE);
-    Outcome::respond(Verb::ConsumerNames, &NamesResponse { paged, consumers })
+    let response = NamesResponse { paged, consumers };
+    Ok(Outcome::respond(Verb::ConsumerNames, &response))
 }
 
 fn public_names(replica: &Replica, request: &ListRequest, limit: usize) -> (Paged, Vec<String>) {
@@ -477,26 +426,16 @@ fn public_names(replica: &Replica, request: &ListRequest, limit: usize) -> (Page
     })
 }
 
-pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Handled {
     if !jetstream::json::says_nothing(&job.payload) {
-        return ApiError::NOT_EMPTY_REQUEST.into();
+        return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
     let name = request.consumer.to_owned();
-    if let Err(error) = dead_letters::check_deletion(local, &name).await {
-        return error.into();
-    }
-    match local
-        .replica
-        .execute(job.id(), Action::DeleteConsumer { name })
-        .await
-    {
-        Ok(Ok(_)) => {
-            publish_events(local);
-            Outcome::respond(request.verb, &SUCCESS)
-        }
-        Ok(Err(error)) => error.into(),
-        Err(undecided) => undecided.into(),
-    }
+    dead_letters::check_deletion(local, &name).await?;
+    let action = Action::DeleteConsumer { name };
+    local.replica.execute(job.id(), action).await??;
+    publish_events(local);
+    Ok(Outcome::respond(request.verb, &SUCCESS))
 }
 
 pub async fn pause(
@@ -504,50 +443,31 @@ pub async fn pause(
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
-) -> Outcome {
-    let body: PauseRequest = match job.read_if_any() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
+) -> Handled {
+    let body: PauseRequest = job.read_if_any()?;
     let name = request.consumer.to_owned();
-    let Some(_lock) = ConsumerLock::acquire(local, &name).await else {
-        return Outcome::Leaderless;
-    };
-    let config = local.replica.read(|machine| {
-        machine
-            .consumers()
-            .get(&name)
-            .map(|consumer| consumer.config.clone())
-    });
-    let Some(mut config) = config else {
-        return ApiError::CONSUMER_NOT_FOUND.into();
-    };
+    let _lock = ConsumerLock::acquire(local, &name)
+        .await
+        .ok_or(Outcome::Leaderless)?;
+    let config = local
+        .replica
+        .read(|machine| Some(machine.consumers().get(&name)?.config.clone()));
+    let mut config = config.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
     let now_ns = env.now_ns();
     config.set_pause(body.pause_until);
     let until = body.pause_until.unwrap_or_default();
-    match local
-        .replica
-        .execute(
-            job.id(),
-            Action::UpdateConsumer {
-                name: name.clone(),
-                config: Box::new(config),
-            },
-        )
-        .await
-    {
-        Ok(Ok(_)) => {
-            let response = PauseResponse {
-                paused: until.0 > now_ns,
-                pause_until: until,
-                pause_remaining_ns: until.0.saturating_sub(now_ns).max(0),
-            };
-            publish_events(local);
-            Outcome::respond(request.verb, &response)
-        }
-        Ok(Err(error)) => error.into(),
-        Err(undecided) => undecided.into(),
-    }
+    let action = Action::UpdateConsumer {
+        name: name.clone(),
+        config: Box::new(config),
+    };
+    local.replica.execute(job.id(), action).await??;
+    let response = PauseResponse {
+        paused: until.0 > now_ns,
+        pause_until: until,
+        pause_remaining_ns: until.0.saturating_sub(now_ns).max(0),
+    };
+    publish_events(local);
+    Ok(Outcome::respond(request.verb, &response))
 }
 
 /// Publishes the events that a change causes, so that they precede its response.
@@ -567,22 +487,17 @@ pub(super) fn read_unpin(job: &Job) -> Result<UnpinRequest, ApiError> {
 }
 
 /// Unpins the client of a priority group, so that another can be served.
-pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let body = match read_unpin(job) {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let Some(leadership) = local.leadership() else {
-        return Outcome::Silent;
-    };
+pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    let body = read_unpin(job)?;
+    let leadership = local.leadership().ok_or(Outcome::Silent)?;
     let mut out = Vec::new();
     let known = leadership.with_settled_consumers(&local.replica, |consumers| {
         consumers.unpin(&local.replica, request.consumer, &body.group, &mut out)
     });
     local.replica.send(&out);
-    match known {
+    Ok(match known {
         Some(true) => Outcome::respond(request.verb, &serde_json::Map::new()),
         Some(false) => ApiError::CONSUMER_INVALID_PRIORITY_GROUP.into(),
         None => ApiError::CONSUMER_NOT_FOUND.into(),
-    }
+    })
 }

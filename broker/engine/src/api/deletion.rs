@@ -17,7 +17,7 @@ use replicas::meta::{Assignment, MetaCommand};
 use replicas::peer::rpc;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Job, Outcome, changes};
+use super::{Handled, Job, Outcome, changes};
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the response to a deletion waits for the replicas to stop.
@@ -26,52 +26,41 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Streams that an account purge removes at a time.
 const PURGE_BATCH: usize = 64;
 
-pub async fn delete(env: &Env, meta: &MetaGroup, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
+pub async fn delete(env: &Env, meta: &MetaGroup, job: &Job, request: &ApiRequest<'_>) -> Handled {
     if !jetstream::json::says_nothing(&job.payload) {
-        return ApiError::NOT_EMPTY_REQUEST.into();
+        return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
     let (account, name) = (job.account.clone(), request.stream.to_owned());
     let stream = meta.plan().stream(&account, &name);
-    if let Err(error) = check_reach(env, meta, stream.as_slice()).await {
-        return error.into();
-    }
+    check_reach(env, meta, stream.as_slice()).await?;
     let mut plan = meta.plan();
     let group = |stream: Option<Assignment>| stream.map(|it| it.group);
     if stream.is_none() || group(plan.stream(&account, &name)) != group(stream) {
-        return ApiError::STREAM_NOT_FOUND.into();
+        return Err(ApiError::STREAM_NOT_FOUND.into());
     }
     let command = MetaCommand::remove((account, name), Some(job.reply_to()));
-    changes::propose(&mut plan, &command)
+    Ok(changes::propose(&mut plan, &command))
 }
 
 /// Deletes all streams of an account.
-pub async fn purge_account(env: &Env, meta: &MetaGroup, request: &ApiRequest<'_>) -> Outcome {
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
+pub async fn purge_account(env: &Env, meta: &MetaGroup, request: &ApiRequest<'_>) -> Handled {
     let account = request.rest;
     if account.contains(['/', '\\']) {
         let text = "account name can not contain path separators";
-        return ApiError::stream_general_error(text).into();
+        return Err(ApiError::stream_general_error(text).into());
     }
     let streams = meta.plan().streams(|stream| stream.account == account);
-    if let Err(error) = check_reach(env, meta, &streams).await {
-        return error.into();
-    }
+    check_reach(env, meta, &streams).await?;
     for batch in streams.chunks(PURGE_BATCH) {
         let remove = |stream: &Assignment| {
             let commit = meta.plan().commit(&MetaCommand::remove(stream.key(), None));
             changes::committed(commit)
         };
         let removals: Vec<_> = batch.iter().map(remove).collect();
-        if let Err(error) = futures::future::try_join_all(removals).await {
-            return error.into();
-        }
+        futures::future::try_join_all(removals).await?;
     }
-    Outcome::respond(Verb::AccountPurge, &Initiated { initiated: true })
+    let response = Initiated { initiated: true };
+    Ok(Outcome::respond(Verb::AccountPurge, &response))
 }
 
 /// Fails if those replicas of any of the streams that would miss its deletion could form a quorum.

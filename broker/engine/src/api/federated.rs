@@ -24,7 +24,7 @@ use replicas::meta::{Assignment, Ownership};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Api, Job, Outcome, changes, departures};
+use super::{Api, Handled, Job, Outcome, changes, departures};
 
 /// The maximum number of relays for a request: to the owning cluster, and once more if the stream has just moved.
 const HOPS_MAX: u8 = 2;
@@ -398,41 +398,31 @@ async fn try_claim(
 }
 
 /// Removes a permanently lost cluster from the super-cluster, here and in every reachable cluster.
-pub(super) async fn remove_cluster(
-    meta: &MetaGroup,
-    federation: &Arc<Federation>,
-    job: &Job,
-) -> Outcome {
+pub(super) async fn remove_cluster(federation: &Arc<Federation>, job: &Job) -> Handled {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Request {
         cluster: String,
     }
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let cluster = match job.read(jetstream::json::parse) {
-        Ok(Request { cluster }) => cluster,
-        Err(error) => return error.into(),
-    };
+    let Request { cluster } = job.read(jetstream::json::parse)?;
     let refuse =
         |why: &str| ApiError::stream_general_error(format_args!("cluster {cluster:?} {why}"));
     if !federation.is_member(&cluster) {
-        return refuse("is not another member of this super-cluster").into();
+        return Err(refuse("is not another member of this super-cluster").into());
     }
     if federation.is_reachable(&cluster) {
-        return refuse("is still connected").into();
+        return Err(refuse("is still connected").into());
     }
     for member in federation.reachable_members() {
         let cluster = cluster.clone();
         match federation.call(&member, wire::Forget { cluster }).await {
             Some(true) => {}
-            Some(false) => return refuse(&format!("is still connected to {member:?}")).into(),
-            None => return unavailable(unreachable(&member)).into(),
+            Some(false) => return Err(refuse(&format!("is still connected to {member:?}")).into()),
+            None => return Err(unavailable(unreachable(&member)).into()),
         }
     }
-    match federation.forget(&cluster).await {
+    Ok(match federation.forget(&cluster).await {
         true => Outcome::respond(Verb::MetaClusterRemove, &SUCCESS),
         false => ApiError::CLUSTER_NOT_AVAIL.into(),
-    }
+    })
 }

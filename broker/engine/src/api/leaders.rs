@@ -11,7 +11,7 @@ use jetstream::api::{ApiRequest, SUCCESS, StepDownRequest, Verb};
 use jetstream::config::Placement;
 use replicas::leader::LocalStream;
 
-use super::{Job, Outcome};
+use super::{Handled, Job, Outcome};
 
 pub async fn step_down(
     meta: &MetaGroup,
@@ -19,30 +19,22 @@ pub async fn step_down(
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
-) -> Outcome {
-    let Some(group) = local.replica.group() else {
-        return ApiError::CLUSTER_REQUIRED.into();
-    };
+) -> Handled {
+    let group = local.replica.group().ok_or(ApiError::CLUSTER_REQUIRED)?;
     let has_consumer = |name: &str| {
         local
             .replica
             .read(|machine| machine.consumers().contains_key(name))
     };
     if request.verb == Verb::ConsumerLeaderStepDown && !has_consumer(request.consumer) {
-        return ApiError::CONSUMER_NOT_FOUND.into();
+        return Err(ApiError::CONSUMER_NOT_FOUND.into());
     }
     if group.members().voters.len() == 1 {
         // There is no other voter. Clients expect success in that case.
-        return Outcome::respond(request.verb, &SUCCESS);
+        return Ok(Outcome::respond(request.verb, &SUCCESS));
     }
-    let body: StepDownRequest = match job.read_if_any() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let target = match target(meta, servers, body.placement, group) {
-        Ok(target) => target,
-        Err(error) => return error.into(),
-    };
+    let body: StepDownRequest = job.read_if_any()?;
+    let target = target(meta, servers, body.placement, group)?;
     let consumer = (request.verb == Verb::ConsumerLeaderStepDown).then_some(request.consumer);
     let transfer = match target {
         Some(target) => {
@@ -60,28 +52,17 @@ pub async fn step_down(
         // An elected leader first commits an entry. Until then the client's next request would find no leader.
         local.until_successor_serves().await;
     }
-    outcome
+    Ok(outcome)
 }
 
-pub async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> Outcome {
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let Some(group) = meta.group() else {
-        return ApiError::CLUSTER_REQUIRED.into();
-    };
-    let body: StepDownRequest = match job.read_if_any() {
-        Ok(body) => body,
-        Err(error) => return error.into(),
-    };
-    let target = match target(meta, servers, body.placement, &group) {
-        Ok(target) => target,
-        Err(error) => return error.into(),
-    };
-    respond(
+pub async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> Handled {
+    let group = meta.group().ok_or(ApiError::CLUSTER_REQUIRED)?;
+    let body: StepDownRequest = job.read_if_any()?;
+    let target = target(meta, servers, body.placement, &group)?;
+    Ok(respond(
         group.transfer_leader(target).await,
         Verb::MetaLeaderStepDown,
-    )
+    ))
 }
 
 fn respond(transfer: Result<NodeId, ChangeError>, verb: Verb) -> Outcome {

@@ -11,7 +11,7 @@ use replicas::replica::archive::ArchivedGet;
 use replicas::replica::repair::repair_if_corrupt;
 use serde::de::DeserializeOwned;
 
-use super::{Job, Outcome};
+use super::{Handled, Job, Outcome};
 
 pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
     let replica = &*local.replica;
@@ -66,20 +66,14 @@ async fn read_local(replica: &Replica, request: &MsgGetRequest) -> Result<Outcom
     })
 }
 
-pub async fn delete(replica: &Replica, job: &Job) -> Outcome {
-    let request: MsgDeleteRequest = match stated(job) {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
+pub async fn delete(replica: &Replica, job: &Job) -> Handled {
+    let request: MsgDeleteRequest = stated(job)?;
     let action = Action::DeleteMsg {
         seq: request.seq,
         no_erase: request.no_erase,
     };
-    match replica.execute(job.id(), action).await {
-        Ok(Ok(_)) => Outcome::respond(Verb::StreamMsgDelete, &SUCCESS),
-        Ok(Err(error)) => error.into(),
-        Err(undecided) => undecided.into(),
-    }
+    replica.execute(job.id(), action).await??;
+    Ok(Outcome::respond(Verb::StreamMsgDelete, &SUCCESS))
 }
 
 /// Parses the body of a request that must not be empty.

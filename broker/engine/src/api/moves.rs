@@ -15,7 +15,8 @@ use replicas::env::Env;
 use replicas::meta::{Assignment, MetaCommand, Origin};
 use replicas::replica::Replica;
 
-use super::{Infos, Job, Outcome, changes};
+use super::messages::stated;
+use super::{Handled, Infos, Job, Outcome, changes};
 
 /// Handles the requests that move a stream's replicas.
 pub(super) struct Moves {
@@ -39,62 +40,44 @@ impl Moves {
 
     /// Replaces one of a stream's servers with another. Peer removal and evacuation work alike here: the old replica is
     /// dropped once the stream has a new one.
-    pub async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
-        let removed = async {
-            let commit = {
-                let peer = named_peer(job)?.peer;
-                let mut plan = self.meta.plan();
-                let stream = plan.stream(&job.account, request.stream);
-                let stream = stream.ok_or(ApiError::STREAM_NOT_FOUND)?;
-                let leaving = holder(&self.servers, &stream, &peer)
-                    .ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
-                let staying = others(&stream, Some(leaving));
-                let replicas = assignment::relocate(&self.servers, &plan, &stream, &staying);
-                let replicas = replicas.map_err(|reason| {
+    pub async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+        let commit = {
+            let peer = named_peer(job)?.peer;
+            let mut plan = self.meta.plan();
+            let stream = plan.stream(&job.account, request.stream);
+            let stream = stream.ok_or(ApiError::STREAM_NOT_FOUND)?;
+            let leaving =
+                holder(&self.servers, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
+            let staying = others(&stream, Some(leaving));
+            let replicas = assignment::relocate(&self.servers, &plan, &stream, &staying);
+            let replicas = replicas.map_err(|reason| {
                 // The API error has a fixed text, so the reason is logged.
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
                 ApiError::PEER_REMAP
             })?;
-                plan.commit(&MetaCommand::update(
-                    stream.moved_to(replicas, self.env.now_ns(), None),
-                    None,
-                ))
-            };
-            changes::committed(commit).await
+            plan.commit(&MetaCommand::update(
+                stream.moved_to(replicas, self.env.now_ns(), None),
+                None,
+            ))
         };
-        match removed.await {
-            Ok(()) => Outcome::respond(request.verb, &SUCCESS),
-            Err(error) => error.into(),
-        }
+        changes::committed(commit).await?;
+        Ok(Outcome::respond(request.verb, &SUCCESS))
     }
 
     /// The system account's request to move one replica of a stream off a server, or all replicas whose servers lack
     /// the given tags.
-    pub fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
+    pub fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         let mut plan = self.meta.plan();
-        let body: StreamMoveRequest = match job.read(jetstream::json::parse) {
-            Ok(body) => body,
-            Err(error) => return error.into(),
-        };
+        let body: StreamMoveRequest = job.read(jetstream::json::parse)?;
         if !self.accounts.knows_account(request.rest) {
-            return ApiError::NO_ACCOUNT.into();
+            return Err(ApiError::NO_ACCOUNT.into());
         }
-        let Some(stream) = plan.stream(request.rest, request.stream) else {
-            return ApiError::STREAM_NOT_FOUND.into();
-        };
-        match self.moved(&plan, &stream, &body) {
-            Ok(moved) => {
-                let command = MetaCommand::update(moved, Some(job.reply_to()));
-                changes::propose(&mut plan, &command)
-            }
-            Err(error) => error.into(),
-        }
+        let stream = plan
+            .stream(request.rest, request.stream)
+            .ok_or(ApiError::STREAM_NOT_FOUND)?;
+        let moved = self.moved(&plan, &stream, &body)?;
+        let command = MetaCommand::update(moved, Some(job.reply_to()));
+        Ok(changes::propose(&mut plan, &command))
     }
 
     /// The stream's configuration with a move request's tags, if no servers of this cluster can serve that request.
@@ -159,18 +142,12 @@ impl Moves {
     }
 
     /// Cancels a move. `account` is that of the stream.
-    pub async fn cancel_move(&self, account: &str, request: &ApiRequest<'_>) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
-        match self.take_back(account, request.stream).await {
-            Ok(()) => {
-                self.infos
-                    .gathered_info(account, request.stream, request.verb)
-                    .await
-            }
-            Err(error) => error.into(),
-        }
+    pub async fn cancel_move(&self, account: &str, request: &ApiRequest<'_>) -> Handled {
+        self.take_back(account, request.stream).await?;
+        Ok(self
+            .infos
+            .gathered_info(account, request.stream, request.verb)
+            .await)
     }
 
     async fn take_back(&self, account: &str, name: &str) -> Result<(), ApiError> {
@@ -216,19 +193,16 @@ pub fn remove_consumer_peer(
     replica: &Replica,
     job: &Job,
     request: &ApiRequest<'_>,
-) -> Outcome {
-    let peer = match named_peer(job) {
-        Ok(body) => body.peer,
-        Err(error) => return error.into(),
-    };
+) -> Handled {
+    let peer = named_peer(job)?.peer;
     if !replica.read(|machine| machine.consumers().contains_key(request.consumer)) {
-        return ApiError::CONSUMER_NOT_FOUND.into();
+        return Err(ApiError::CONSUMER_NOT_FOUND.into());
     }
     let stream = replica.assignment().clone();
-    match holder(servers, &stream, &peer) {
+    Ok(match holder(servers, &stream, &peer) {
         None => ApiError::CLUSTER_PEER_NOT_MEMBER.into(),
         Some(_) => ApiError::PEER_REMAP.into(),
-    }
+    })
 }
 
 fn with_tags(stream: &Assignment, tags: &[String]) -> StreamConfig {
@@ -245,10 +219,7 @@ fn others(stream: &Assignment, leaving: Option<NodeId>) -> Vec<NodeId> {
 
 /// The body of a request that has to name a server.
 pub fn named_peer(job: &Job) -> Result<PeerRequest, ApiError> {
-    if jetstream::json::says_nothing(&job.payload) {
-        return Err(ApiError::BAD_REQUEST);
-    }
-    let body: PeerRequest = job.read(jetstream::json::parse)?;
+    let body: PeerRequest = stated(job)?;
     if body.peer.is_empty() && body.peer_id.is_empty() {
         return Err(ApiError::BAD_REQUEST);
     }

@@ -12,7 +12,7 @@ use replicas::leader::LocalStream;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Job, Outcome};
+use super::{Handled, Job, Outcome};
 
 /// The session store lists sessions only between rounds, so it does not respond while a commit is stuck.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,21 +29,18 @@ pub async fn list(
     local: &LocalStream,
     job: &Job,
     request: &ApiRequest<'_>,
-) -> Outcome {
+) -> Handled {
     if request.stream != STREAM {
-        return ApiError::stream_general_error(format!("only {STREAM} has sessions")).into();
+        return Err(ApiError::stream_general_error(format!("only {STREAM} has sessions")).into());
     }
-    let filter = match job.read_if_any::<SessionsRequest>() {
-        Ok(body) => body.filter,
-        Err(error) => return error.into(),
-    };
+    let SessionsRequest { filter } = job.read_if_any()?;
     if local.leadership().is_none() {
-        return Outcome::Leaderless;
+        return Err(Outcome::Leaderless);
     }
     let group = local.replica.id();
     let listing = stores.list(group, filter);
     let Ok(Some(listing)) = tokio::time::timeout(STORE_TIMEOUT, listing).await else {
-        return ApiError::CLUSTER_NOT_AVAIL.into();
+        return Err(ApiError::CLUSTER_NOT_AVAIL.into());
     };
     let stats = listing.stats;
     let response = json!({
@@ -59,7 +56,7 @@ pub async fn list(
         "total": listing.total,
         "sessions": listing.sessions.iter().map(session).collect::<Vec<_>>(),
     });
-    Outcome::respond(request.verb, &response)
+    Ok(Outcome::respond(request.verb, &response))
 }
 
 fn session(session: &SessionSummary) -> Value {

@@ -17,7 +17,7 @@ use replicas::meta::{Assignment, MetaCommand, Ownership, StreamKey, staged_key};
 use replicas::peer::rpc::{self, Rpc};
 
 use super::changes::{self, StreamChanges};
-use super::{Job, Outcome, deletion};
+use super::{Handled, Job, Outcome, deletion};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -60,10 +60,7 @@ impl StreamChanges {
         job: &Job,
         request: &ApiRequest<'_>,
         body: ReplaceRequest,
-    ) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
+    ) -> Handled {
         let key = (job.account.clone(), request.stream.to_owned());
         let is_replacement = |stream: &Assignment| stream.created_ns == body.weir_replacement.0;
         if self
@@ -71,21 +68,17 @@ impl StreamChanges {
             .assignment(&key)
             .is_some_and(|it| is_replacement(&it))
         {
-            return Outcome::respond(request.verb, &SUCCESS);
+            return Ok(Outcome::respond(request.verb, &SUCCESS));
         }
         let Some(staged) = self.planned(&staged_key(&key)).filter(is_replacement) else {
-            return ApiError::stream_restore("the replacement has been discarded").into();
+            return Err(ApiError::stream_restore("the replacement has been discarded").into());
         };
         // The queried replica may lag, so return an error that the client retries.
         if !self.is_complete(&staged).await {
-            return ApiError::CLUSTER_NOT_AVAIL.into();
+            return Err(ApiError::CLUSTER_NOT_AVAIL.into());
         }
-        if let Err(error) =
-            deletion::check_reach(&self.env, &self.meta, self.planned(&key).as_slice()).await
-        {
-            return error.into();
-        }
-        match self.propose_replacement(job, &staged) {
+        deletion::check_reach(&self.env, &self.meta, self.planned(&key).as_slice()).await?;
+        Ok(match self.propose_replacement(job, &staged) {
             Ok(outcome) => outcome,
             Err(error) => self
                 .discard_staged(&key)
@@ -93,7 +86,7 @@ impl StreamChanges {
                 .err()
                 .unwrap_or(error)
                 .into(),
-        }
+        })
     }
 
     fn propose_replacement(&self, job: &Job, staged: &Assignment) -> Result<Outcome, ApiError> {

@@ -16,7 +16,8 @@ use replicas::env::{Env, StorageEnv};
 use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand};
 
-use super::{Job, Outcome, changes, moves};
+use super::messages::stated;
+use super::{Handled, Job, Outcome, changes, moves};
 use crate::recovery::rescue;
 use crate::recovery::streams::Losses;
 
@@ -49,28 +50,19 @@ impl ServerRequests {
     }
 
     /// Removes a server from the cluster. A running server hands over its replicas first.
-    pub async fn remove(&self, job: &Job) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
-        let named = moves::named_peer(job).and_then(|body| self.member(&body));
-        let node = match named {
-            Ok(node) => node,
-            Err(error) => return error.into(),
-        };
+    pub async fn remove(&self, job: &Job) -> Handled {
+        let node = self.member(&moves::named_peer(job)?)?;
         if node == self.env.node() {
             // The meta leader cannot remove itself. It transfers the leadership, and the client retries with the next
             // leader.
             leader_transfer::hand_over_meta(&self.servers).await;
-            return ApiError::CLUSTER_NOT_AVAIL.into();
+            return Err(ApiError::CLUSTER_NOT_AVAIL.into());
         }
         // Only unreplicated streams need another server, because a replicated stream can run with one replica fewer.
-        if self.servers.is_online(node)
-            && let Err(error) = self.check_movable(node, |stream| stream.replicas.len() == 1)
-        {
-            return error.into();
+        if self.servers.is_online(node) {
+            self.check_movable(node, |stream| stream.replicas.len() == 1)?;
         }
-        match self.membership.remove(node).await {
+        Ok(match self.membership.remove(node).await {
             Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
             Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
             Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
@@ -86,7 +78,7 @@ impl ServerRequests {
                 .into()
             }
             Err(error) => ApiError::raft_general(error).into(),
-        }
+        })
     }
 
     /// Every server answers `META.RESCUE`.
@@ -108,22 +100,14 @@ impl ServerRequests {
     }
 
     /// Fences lost stores, so that the streams which wait for them continue without them.
-    pub async fn fence(&self, job: &Job) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
-        let fenced = async {
-            let body = job.read(jetstream::json::parse)?;
-            let nodes = self.lost_stores(&body)?;
-            let commit = self.meta.plan().commit(&MetaCommand::FenceStores { nodes });
-            changes::committed(commit).await?;
-            tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
-            Ok::<_, ApiError>(())
-        };
-        match fenced.await {
-            Ok(()) => Outcome::respond(Verb::ServerFence, &Initiated { initiated: true }),
-            Err(error) => error.into(),
-        }
+    pub async fn fence(&self, job: &Job) -> Handled {
+        let body = job.read(jetstream::json::parse)?;
+        let nodes = self.lost_stores(&body)?;
+        let commit = self.meta.plan().commit(&MetaCommand::FenceStores { nodes });
+        changes::committed(commit).await?;
+        tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");
+        let response = Initiated { initiated: true };
+        Ok(Outcome::respond(Verb::ServerFence, &response))
     }
 
     fn lost_stores(&self, body: &FenceRequest) -> Result<BTreeSet<NodeId>, ApiError> {
@@ -161,49 +145,33 @@ impl ServerRequests {
 
     /// Moves all replicas and leaderships off a server, which gets no new ones until it restarts or the evacuation is
     /// cancelled. Refused if the other servers cannot hold them.
-    pub async fn evacuate(&self, job: &Job) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
-        if jetstream::json::says_nothing(&job.payload) {
-            return ApiError::BAD_REQUEST.into();
-        }
-        let body: EvacuateRequest = match job.read(jetstream::json::parse) {
-            Ok(body) => body,
-            Err(error) => return error.into(),
-        };
+    pub async fn evacuate(&self, job: &Job) -> Handled {
+        let body: EvacuateRequest = stated(job)?;
         let peer = PeerRequest {
             peer: body.peer,
             peer_id: body.peer_id,
         };
         if peer.peer.is_empty() && peer.peer_id.is_empty() {
-            return ApiError::BAD_REQUEST.into();
+            return Err(ApiError::BAD_REQUEST.into());
         }
-        let node = match self.member(&peer) {
-            Ok(node) => node,
-            Err(error) => return error.into(),
-        };
+        let node = self.member(&peer)?;
         if body.cancel {
-            return match self.membership.cancel_evacuation(node).await {
+            return Ok(match self.membership.cancel_evacuation(node).await {
                 Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
                 Err(ChangeError::InProgress) => {
                     ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into()
                 }
                 Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
-            };
+            });
         }
-        if let Err(error) = self.check_movable(node, |_| true) {
-            return error.into();
-        }
+        self.check_movable(node, |_| true)?;
         let command = MetaCommand::SetEvacuating {
             node,
             evacuating: true,
         };
         let commit = self.meta.plan().commit(&command);
-        match changes::committed(commit).await {
-            Ok(()) => Outcome::respond(Verb::ServerEvacuate, &SUCCESS),
-            Err(error) => error.into(),
-        }
+        changes::committed(commit).await?;
+        Ok(Outcome::respond(Verb::ServerEvacuate, &SUCCESS))
     }
 
     /// Whether the other servers can take this one's replicas of the selected streams.

@@ -27,7 +27,7 @@ use replicas::replica::{Replica, advisory};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Job, Outcome, offline};
+use super::{Handled, Job, Outcome, offline};
 
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,23 +36,15 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub async fn names(meta: &MetaGroup, federation: &Arc<Federation>, job: &Job) -> Outcome {
-    if !meta.is_leader() {
-        return Outcome::Silent;
-    }
-    let request: ListRequest = match job.read_if_any() {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
+pub async fn names(meta: &MetaGroup, federation: &Arc<Federation>, job: &Job) -> Handled {
+    let request: ListRequest = job.read_if_any()?;
     let names = names_matching(meta, federation, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
-    Outcome::respond(
-        Verb::StreamNames,
-        &NamesResponse {
-            paged,
-            streams: streams.to_vec(),
-        },
-    )
+    let response = NamesResponse {
+        paged,
+        streams: streams.to_vec(),
+    };
+    Ok(Outcome::respond(Verb::StreamNames, &response))
 }
 
 #[derive(Serialize)]
@@ -86,14 +78,8 @@ impl Infos {
         }
     }
 
-    pub async fn list(&self, federation: &Arc<Federation>, job: &Job) -> Outcome {
-        if !self.meta.is_leader() {
-            return Outcome::Silent;
-        }
-        let request: ListRequest = match job.read_if_any() {
-            Ok(request) => request,
-            Err(error) => return error.into(),
-        };
+    pub async fn list(&self, federation: &Arc<Federation>, job: &Job) -> Handled {
+        let request: ListRequest = job.read_if_any()?;
         let names = names_matching(&self.meta, federation, &job.account, &request.subject).await;
         let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
         let mut streams = self.gather_everywhere(federation, &job.account, page).await;
@@ -122,22 +108,17 @@ impl Infos {
             Some((key.1, reason))
         });
         let offline = offline.collect();
-        Outcome::respond(
-            Verb::StreamList,
-            &List {
-                paged,
-                streams,
-                missing,
-                offline,
-            },
-        )
+        let response = List {
+            paged,
+            streams,
+            missing,
+            offline,
+        };
+        Ok(Outcome::respond(Verb::StreamList, &response))
     }
 
-    pub fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Outcome {
-        let request: InfoRequest = match job.read_if_any() {
-            Ok(request) => request,
-            Err(error) => return error.into(),
-        };
+    pub fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
+        let request: InfoRequest = job.read_if_any()?;
         let (paged, state) = local.replica.query(|machine| machine.info_state(&request));
         let mut info = self.stream_info(local);
         info.state = state;
@@ -154,7 +135,8 @@ impl Infos {
             leader: self.env.options.server_name.clone(),
             ..ClusterInfo::default()
         });
-        Outcome::respond(Verb::StreamInfo, &InfoResponse { paged, info })
+        let response = InfoResponse { paged, info };
+        Ok(Outcome::respond(Verb::StreamInfo, &response))
     }
 
     /// A stream and its mirrors, those in its own cluster first. Empty if the stream has no mirrors.
@@ -330,24 +312,16 @@ impl Infos {
     }
 }
 
-pub async fn purge(replica: &Replica, job: &Job) -> Outcome {
-    let request: Result<PurgeRequest, ApiError> = job.read_if_any();
-    let purge = match request.and_then(PurgeRequest::command) {
-        Ok(purge) => purge,
-        Err(error) => return error.into(),
+pub async fn purge(replica: &Replica, job: &Job) -> Handled {
+    let action = Action::Purge(job.read_if_any::<PurgeRequest>()?.command()?);
+    let Answer::Purged { purged } = replica.execute(job.id(), action).await?? else {
+        return Ok(Outcome::Silent);
     };
-    match replica.execute(job.id(), Action::Purge(purge)).await {
-        Ok(Ok(Answer::Purged { purged })) => Outcome::respond(
-            Verb::StreamPurge,
-            &PurgeResponse {
-                success: true,
-                purged,
-            },
-        ),
-        Ok(Ok(_)) => Outcome::Silent,
-        Ok(Err(error)) => error.into(),
-        Err(undecided) => undecided.into(),
-    }
+    let response = PurgeResponse {
+        success: true,
+        purged,
+    };
+    Ok(Outcome::respond(Verb::StreamPurge, &response))
 }
 
 fn name_of(info: &Value) -> Option<&str> {
@@ -400,7 +374,8 @@ mod tests {
         engine.meta().apply(1, testing::add_newer_stream("S"));
         engine.meta().role(Role::Leader { term: 1 });
         let job = testing::job("STREAM.LIST");
-        let Outcome::Response(response) = engine.api.infos.list(&engine.api.federation, &job).await
+        let Ok(Outcome::Response(response)) =
+            engine.api.infos.list(&engine.api.federation, &job).await
         else {
             panic!("no response");
         };
