@@ -3,11 +3,9 @@
 //! This module only parses and serializes. [`ApiRequest`] is a parsed request subject, the submodules hold the request
 //! and response bodies, and [`respond`] and [`refuse`] write replies.
 
-pub mod account;
 pub mod advisory;
 pub mod consumer;
 pub mod publish;
-pub mod source;
 pub mod stream;
 mod subject;
 pub mod unacked;
@@ -16,9 +14,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
+use crate::json::is_default;
 use crate::level::API_LEVEL;
 use crate::timestamp::Timestamp;
 
+pub use jetstream_api::{account, cluster::*, source};
 pub use subject::{ApiRequest, Verb};
 
 /// Most names in one page of a names response.
@@ -50,89 +50,6 @@ impl Paged {
             &items[offset..end],
         )
     }
-}
-
-/// The Raft group of a stream or consumer: its leader and its replicas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct ClusterInfo {
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub raft_group: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub leader: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub leader_since: Option<Timestamp>,
-    /// Whether replication counts as traffic of the system account.
-    #[serde(skip_serializing_if = "is_default")]
-    pub system_account: bool,
-    /// The account to which replication traffic is attributed.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub traffic_account: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub replicas: Vec<PeerInfo>,
-    /// The desired placement, while the replicas have not all reached it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub desired: Option<DesiredCluster>,
-}
-
-/// A placement change that is in progress or waiting to start.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct DesiredCluster {
-    pub created: Timestamp,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub name: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub replicas: Vec<DesiredPeer>,
-    /// The placement that cancelling the move restores.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub origin: Option<DesiredOrigin>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub status: Option<DesiredStatus>,
-}
-
-/// A server that is to hold a replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct DesiredPeer {
-    pub name: String,
-    #[serde(skip_serializing_if = "is_default")]
-    pub offline: bool,
-    pub peer: String,
-}
-
-/// The stream's placement before the move.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct DesiredOrigin {
-    pub replicas: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub placement: Option<crate::config::Placement>,
-}
-
-/// The step that a placement change is waiting for. `type` is machine-readable (`meta`, `membership`, `catchup`,
-/// `quorum`, `blocked`), and `description` is human-readable.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct DesiredStatus {
-    pub description: String,
-    #[serde(rename = "type")]
-    pub kind: &'static str,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub err: String,
-}
-
-/// One replica that is not the leader.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct PeerInfo {
-    pub name: String,
-    pub current: bool,
-    #[serde(skip_serializing_if = "is_default")]
-    pub offline: bool,
-    /// Nanoseconds since the leader's last contact with this peer.
-    #[serde(rename = "active")]
-    pub active_ns: i64,
-    /// The number of commands that this peer has not applied yet.
-    #[serde(skip_serializing_if = "is_default")]
-    pub lag: u64,
-    pub peer: String,
 }
 
 /// A request to move leadership; the body may be empty.
@@ -310,13 +227,10 @@ pub(crate) fn without_demand(headers: &Bytes) -> Option<Bytes> {
     Some(kept.into())
 }
 
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json::parse;
 
     #[test]
     fn a_response_begins_with_its_type() {
@@ -352,5 +266,33 @@ mod tests {
         assert_eq!(Paged::slice(&items, 2, 10).1, [3]);
         let (paged, page) = Paged::slice(&items, 9, 10);
         assert_eq!((paged.total, paged.offset, page.len()), (3, 3, 0));
+    }
+
+    #[test]
+    fn a_negative_page_offset_is_the_first_page() {
+        let text = br#"{"offset":-1}"#;
+        assert_eq!(parse(text), Ok(stream::ListRequest::default()));
+        assert_eq!(parse(text), Ok(stream::InfoRequest::default()));
+        assert_eq!(parse(text), Ok(consumer::ListRequest::default()));
+    }
+
+    #[test]
+    fn an_unknown_value_is_named_as_nats_server_names_it() {
+        use crate::api::consumer::CreateRequest;
+        use crate::config::StreamConfig;
+        use crate::consumer::ConsumerConfig;
+        let said = |error: ApiError| error.description.to_string();
+        let storage = parse::<StreamConfig>(br#"{"storage":"tape"}"#).unwrap_err();
+        let expected = "invalid JSON: can not unmarshal \"\\\"tape\\\"\"";
+        assert_eq!(said(storage), expected);
+        let compression = parse::<StreamConfig>(br#"{"compression":"zip"}"#).unwrap_err();
+        let expected = "invalid JSON: unknown compression algorithm";
+        assert_eq!(said(compression), expected);
+        let policy = parse::<ConsumerConfig>(br#"{"priority_policy":"x"}"#).unwrap_err();
+        let expected = "invalid JSON: unknown priority policy: \"x\"";
+        assert_eq!(said(policy), expected);
+        let action = parse::<CreateRequest>(br#"{"action":"x"}"#).unwrap_err();
+        let expected = "invalid JSON: unknown consumer action: \"x\"";
+        assert_eq!(said(action), expected);
     }
 }

@@ -15,7 +15,6 @@ pub mod delivery;
 pub mod feed;
 pub mod info;
 pub mod progress;
-pub mod rate;
 mod redelivery;
 pub mod request;
 mod scheduler;
@@ -37,6 +36,7 @@ pub use info::{
     BlockedKey, ConsumerInfo, DeadLetterInfo, DeliveryRateInfo, LiveInfo, PriorityGroupState,
     PriorityInfo, SchedulingInfo, SequenceInfo,
 };
+pub use jetstream_api::consumer::rate;
 pub use progress::{Fact, Hold, LaneKey, Progress};
 pub use request::PullRequest;
 pub use scheduler::LaneMemory;

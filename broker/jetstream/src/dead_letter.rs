@@ -7,42 +7,13 @@ use messages::StoredMessage;
 use wire::headers::Builder;
 
 use crate::command::{MAX_HEADER_BYTES, Publish};
-use crate::config::StreamConfig;
-pub use crate::consumer::config::dead_letter::{MAX_DETAIL_BYTES, TARGET_KEY, detail, refusal};
-use crate::error::ApiError;
+pub use crate::consumer::config::dead_letter::*;
 use crate::timestamp::Timestamp;
-
-/// Stream metadata: the streams whose dead letters it accepts, separated by commas, or [`ANY_STREAM`].
-pub const ORIGINS_KEY: &str = "weir.dev/dead-letters-from";
-pub const ANY_STREAM: &str = "*";
 
 /// Headers of the original with these prefixes are renamed, because they would act on the target or be mistaken for
 /// Weir's.
 const RESERVED_PREFIXES: [&str; 2] = ["Nats-", "Weir-Dead-Letter-"];
 const ORIGINAL_PREFIX: &str = "Weir-Dead-Letter-Original-";
-
-impl StreamConfig {
-    /// The streams whose dead letters it accepts; may include [`ANY_STREAM`].
-    pub fn dead_letter_origins(&self) -> impl Iterator<Item = &str> {
-        let lists = self.metadata.get(ORIGINS_KEY).into_iter();
-        lists.flat_map(|list| list.split(',')).map(str::trim)
-    }
-
-    /// Fails if this stream cannot take dead letters from the stream `origin`.
-    pub fn check_dead_letters_from(&self, origin: &str) -> Result<(), ApiError> {
-        let mut origins = self.dead_letter_origins();
-        if !origins.any(|name| name == origin || name == ANY_STREAM) {
-            return Err(refusal(format!(
-                "the stream does not accept dead letters from {origin}; add that name to its metadata {ORIGINS_KEY}"
-            )));
-        }
-        match (&self.mirror, self.sealed) {
-            (Some(_), _) => Err(refusal("a mirror cannot store dead letters")),
-            (_, true) => Err(ApiError::STREAM_SEALED),
-            _ => Ok(()),
-        }
-    }
-}
 
 /// Why and where a message failed.
 #[derive(Clone, Copy, Debug)]

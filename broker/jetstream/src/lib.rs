@@ -16,11 +16,8 @@ pub mod consumer;
 pub mod copier;
 pub mod dead_letter;
 pub mod decimal;
-pub mod error;
 pub mod fast;
 pub mod invariant;
-pub mod json;
-pub mod level;
 pub mod lineage;
 pub mod read;
 pub mod registry;
@@ -31,8 +28,8 @@ pub mod staging;
 pub mod stream;
 mod timeline;
 
-pub use primitives::duration;
-pub use primitives::timestamp;
+pub use jetstream_api::{error, json, level};
+pub use primitives::{duration, timestamp};
 
 pub use command::{Command, ProposalId, Publish};
 pub use config::StreamConfig;

@@ -1,7 +1,7 @@
 //! A consumer as the API and the monitoring endpoints show it.
 
 use jetstream::api::ClusterInfo;
-use jetstream::consumer::{AckPolicy, ConsumerInfo, Delivery};
+use jetstream::consumer::{AckPolicy, ConsumerInfo, Delivery, info};
 use jetstream::level;
 use jetstream::timestamp::Timestamp;
 use replicas::env::Env;
@@ -58,7 +58,7 @@ pub(super) fn describe(
         }
         let names = (machine.config().name.as_str(), name);
         let created = Timestamp(consumer.created_ns);
-        let mut info = Info::new(names, created, &consumer.config, state, live, now_ns);
+        let mut info = info::describe(names, created, &consumer.config, state, live, now_ns);
         info.scheduling = delivery.and_then(|it| it.scheduling_info(stream_ns, machine.store()));
         info.delivery_rate = delivery.and_then(|it| it.delivery_rate_info(stream_ns));
         // nats-server counts skipped messages as delivered only for replicated consumers. Consumers with lanes are

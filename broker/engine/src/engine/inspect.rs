@@ -131,7 +131,7 @@ impl Engine {
                     numbers.scheduling = (local.replica)
                         .read(|machine| delivery.scheduling_info(now_ns, machine.store()));
                     numbers.delivery_rate = delivery.delivery_rate_info(now_ns);
-                    numbers.dead_letter = DeadLetterInfo::of(
+                    numbers.dead_letter = jetstream::consumer::info::dead_letters(
                         delivery.config(),
                         delivery.state(),
                         info.dead_letter_error,

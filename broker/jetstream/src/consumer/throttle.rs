@@ -17,29 +17,8 @@ use super::rate::{DeliveryRates, Rate};
 
 pub use snapshot::RateSnapshot;
 
-/// Timers fire late, which would lower a high rate. A bucket may therefore catch up on this much delay: 2 ms.
-const LATENESS_NS: i64 = 2_000_000;
 /// Estimated memory of a tenant's bucket and timer, without its name.
 const TENANT_BYTES: u64 = 128;
-
-impl Rate {
-    fn lateness_ns(&self) -> i64 {
-        LATENESS_NS.min(self.period_ns / 100)
-    }
-
-    /// The time to refill one token. The period is extended by the tolerated lateness, so that catching up never
-    /// exceeds `count` deliveries in a period.
-    fn interval_ns(&self) -> i64 {
-        let period_ns = (self.period_ns + self.lateness_ns()).unsigned_abs();
-        period_ns.div_ceil(self.count) as i64
-    }
-
-    /// The time in which an empty bucket fills.
-    fn fill_ns(&self) -> i64 {
-        let tokens_ns = self.interval_ns().saturating_mul(self.burst as i64);
-        tokens_ns.saturating_add(self.lateness_ns())
-    }
-}
 
 /// Converts a bucket to another rate, with the same number of tokens. Without a former rate it is full.
 fn converted(bucket: Bucket, from: Option<Rate>, to: Option<Rate>, now_ns: i64) -> Bucket {

@@ -36,7 +36,7 @@ pub(super) struct Delivered {
     )]
     redelivered: BTreeMap<u64, u64>,
     /// Up to this stream sequence, only the newest message of each subject is delivered. Only Weir writes this.
-    #[serde(skip_serializing_if = "crate::api::is_default")]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     last_per_subject_until: u64,
     /// The exact state of a consumer with lanes. The other fields then end before the first undelivered message, so a
     /// server that ignores this field redelivers messages but loses none.

@@ -16,7 +16,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
     (
         "state",
         "base support",
-        "mqtt messages jetstream nats-store",
+        "mqtt messages jetstream-api jetstream nats-store",
     ),
     ("core", "base support state", "routing hub"),
     (

@@ -20,6 +20,7 @@ const MESSAGING: [&str; 13] = [
     "broker/replicas/src",
     "broker/hub/src",
     "broker/jetstream/src",
+    "broker/jetstream-api/src",
     "broker/mqtt/src",
     "broker/routing/src",
     "broker/wire/src",

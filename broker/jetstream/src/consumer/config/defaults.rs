@@ -11,8 +11,6 @@ pub const DEFAULT_ACK_WAIT_NS: i64 = 30_000_000_000;
 pub const DEFAULT_MAX_ACK_PENDING: i64 = 1000;
 /// How many pull requests may wait.
 pub const DEFAULT_MAX_WAITING: i64 = 512;
-/// How long an unused ephemeral consumer lives: 5 s.
-pub const DEFAULT_INACTIVE_THRESHOLD_NS: i64 = 5_000_000_000;
 
 /// How long a pinned client may be silent: 2 min.
 const DEFAULT_PRIORITY_TIMEOUT_NS: i64 = 120_000_000_000;

@@ -3,8 +3,10 @@
 use crate::config::{Retention, StreamConfig};
 use crate::error::ApiError;
 
-use super::defaults::{Correct, DEFAULT_INACTIVE_THRESHOLD_NS, complete};
-use super::{AckPolicy, ConsumerConfig, DeliverPolicy, PriorityPolicy};
+use super::defaults::{Correct, complete};
+use super::{
+    AckPolicy, ConsumerConfig, DEFAULT_INACTIVE_THRESHOLD_NS, DeliverPolicy, PriorityPolicy,
+};
 
 mod extensions;
 mod flow_control;

@@ -24,7 +24,7 @@ use super::queues::{Choice, Entry, Kind, Place, Queues, TenantName};
 use super::{Admission, Context, Pick, Sent, Wait};
 use crate::consumer::feed::News;
 use crate::consumer::progress::{Fact, Hold, LaneKey};
-use crate::consumer::scheduling::{LaneSearch, Scheduling};
+use crate::consumer::scheduling::{self, LaneSearch, Scheduling};
 use crate::consumer::source::MessageSource;
 use crate::consumer::state::{Lanes, Leases, State};
 
@@ -455,7 +455,7 @@ impl LaneScheduler {
         let keeps_search = keeps_search && self.can_afford_a_search(cx);
         let waiting = self.lanes.get_mut(key)?.waiting.as_mut();
         let waiting = waiting.filter(|waiting| from_seq <= waiting.last)?;
-        let new = || Box::new((self.settings.search(cx.config, key), 0));
+        let new = || Box::new((scheduling::search(&self.settings, cx.config, key), 0));
         let mut kept = waiting.search.take().unwrap_or_else(new);
         let (search, bytes) = &mut *kept;
         let seqs = from_seq..waiting.last + 1;

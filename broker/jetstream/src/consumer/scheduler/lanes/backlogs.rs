@@ -16,7 +16,7 @@ use super::limits::{Need, Shortage};
 use super::{LaneScheduler, search};
 use crate::consumer::progress::{Fact, LaneKey};
 use crate::consumer::scheduler::Context;
-use crate::consumer::scheduling::{LaneSearch, Scheduling};
+use crate::consumer::scheduling::{self, LaneSearch, Scheduling};
 use crate::consumer::state::Backlogs;
 
 /// The number of queued lanes at which a group starts a backlog.
@@ -182,7 +182,7 @@ impl LaneScheduler {
     ) -> Result<(), Shortage> {
         let mut head = stream_seq;
         if !self.groups.backlogs.is_empty() && self.settings.has_keys_across_groups() {
-            let lane = self.settings.search(cx.config, key);
+            let lane = scheduling::search(&self.settings, cx.config, key);
             // The key has no lane, so a message outside a backlog is delivered, and so are all before it.
             while let Some((seq, subject)) =
                 search::previous(&self.settings, key, &lane, head, cx.source)
@@ -204,7 +204,12 @@ impl LaneScheduler {
             let Some(backlog) = self.groups.backlogs.get_mut(&group) else {
                 continue;
             };
-            let new = || Box::new((self.groups.settings.search(cx.config, &group), 0));
+            let new = || {
+                Box::new((
+                    scheduling::search(&self.groups.settings, cx.config, &group),
+                    0,
+                ))
+            };
             let (position, mut kept) =
                 (backlog.position, backlog.search.take().unwrap_or_else(new));
             self.search_bytes -= kept.1;
@@ -296,7 +301,7 @@ impl LaneScheduler {
             return count_before(seqs.end);
         };
         let (lane, rest) = (
-            self.settings.search(cx.config, key),
+            scheduling::search(&self.settings, cx.config, key),
             oldest.max(seqs.start)..seqs.end,
         );
         let mut rest = search::matches(&self.settings, key, &lane, rest, cx.source)

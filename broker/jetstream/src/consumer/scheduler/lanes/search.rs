@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::consumer::scheduler::Context;
-use crate::consumer::scheduling::{LaneSearch, Scheduling};
+use crate::consumer::scheduling::{self, LaneSearch, Scheduling};
 use crate::consumer::source::MessageSource;
 
 /// The sequences of a lane's messages among `seqs`, ascending.
@@ -54,11 +54,11 @@ pub(super) fn count(settings: &Scheduling, lane: &[u8], seqs: Range<u64>, cx: &C
             from_start.saturating_sub(from_end)
         })
     };
-    let search = settings.search(cx.config, lane);
+    let search = scheduling::search(settings, cx.config, lane);
     if search.is_exact {
         return count_matches(search);
     }
-    match settings.complement(cx.config, lane) {
+    match scheduling::complement(settings, cx.config, lane) {
         Some((all, others)) => count_matches(all).saturating_sub(others.map(count_matches).sum()),
         None => matches(settings, lane, &search, seqs.clone(), cx.source).count() as u64,
     }

@@ -19,7 +19,7 @@ impl StreamSource {
 
     /// The origin's name with suffixes that make it unique. An external origin gets a hash of its API prefix. An origin
     /// that is read through a user-created consumer gets a hash of that consumer's name.
-    pub(super) fn origin(&self) -> String {
+    pub fn origin(&self) -> String {
         let mut origin = self.name.clone();
         if let Some(external) = &self.external {
             origin = format!("{origin}:{}", short_hash(external.api.as_bytes()));

@@ -1,10 +1,15 @@
 //! A consumer's dead-letter stream, and the termination reason that is kept for it.
 
 use super::{AckPolicy, ConsumerConfig};
+use crate::config::StreamConfig;
 use crate::error::ApiError;
 
 /// Consumer metadata: the stream that gets the consumer's dead letters.
 pub const TARGET_KEY: &str = "weir.dev/dead-letter-stream";
+
+/// Stream metadata: the streams whose dead letters it accepts, separated by commas, or [`ANY_STREAM`].
+pub const ORIGINS_KEY: &str = "weir.dev/dead-letters-from";
+pub const ANY_STREAM: &str = "*";
 
 /// Longest termination reason that is kept, bytes.
 pub const MAX_DETAIL_BYTES: usize = 1024;
@@ -20,7 +25,7 @@ impl ConsumerConfig {
         (self.ack_policy == AckPolicy::Explicit).then_some(target)
     }
 
-    pub(crate) fn check_dead_letter_stream(&self, origin: &str) -> Result<(), ApiError> {
+    pub fn check_dead_letter_stream(&self, origin: &str) -> Result<(), ApiError> {
         let Some(target) = self.metadata.get(TARGET_KEY) else {
             return Ok(());
         };
@@ -36,6 +41,29 @@ impl ConsumerConfig {
                 return Ok(());
             };
         Err(refusal(format!("metadata {TARGET_KEY} {problem}")))
+    }
+}
+
+impl StreamConfig {
+    /// The streams whose dead letters it accepts; may include [`ANY_STREAM`].
+    pub fn dead_letter_origins(&self) -> impl Iterator<Item = &str> {
+        let lists = self.metadata.get(ORIGINS_KEY).into_iter();
+        lists.flat_map(|list| list.split(',')).map(str::trim)
+    }
+
+    /// Fails if this stream cannot take dead letters from the stream `origin`.
+    pub fn check_dead_letters_from(&self, origin: &str) -> Result<(), ApiError> {
+        let mut origins = self.dead_letter_origins();
+        if !origins.any(|name| name == origin || name == ANY_STREAM) {
+            return Err(refusal(format!(
+                "the stream does not accept dead letters from {origin}; add that name to its metadata {ORIGINS_KEY}"
+            )));
+        }
+        match (&self.mirror, self.sealed) {
+            (Some(_), _) => Err(refusal("a mirror cannot store dead letters")),
+            (_, true) => Err(ApiError::STREAM_SEALED),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -17,7 +17,7 @@ const TENANT_CAP: &str = "weir.dev/max-in-flight-per-tenant";
 const PRIORITIES: &str = "weir.dev/priorities";
 const PRIORITY_MODE: &str = "weir.dev/priority-mode";
 const MAX_DELAYED: &str = "weir.dev/max-delayed";
-pub(in crate::consumer) const KEYS: [&str; 7] = [
+pub const KEYS: [&str; 7] = [
     ORDER_BY,
     FAIR_BY,
     PRIORITIES,
@@ -48,13 +48,13 @@ impl ConsumerConfig {
         self.parse_scheduling().ok().flatten()
     }
 
-    pub(crate) fn check_scheduling(&self) -> Result<(), ApiError> {
+    pub fn check_scheduling(&self) -> Result<(), ApiError> {
         self.parse_scheduling().map(drop)
     }
 
     /// Refuses a setting that fits none of the subjects that this consumer can receive from the stream. With such a
     /// setting, all messages would have the same key, tenant or priority.
-    pub(crate) fn check_scheduling_fits(&self, stream: &StreamConfig) -> Result<(), ApiError> {
+    pub fn check_scheduling_fits(&self, stream: &StreamConfig) -> Result<(), ApiError> {
         let stores_other_subjects = stream.mirror.is_some()
             || !stream.sources.is_empty()
             || stream.subject_transform.is_some()
@@ -90,7 +90,7 @@ impl ConsumerConfig {
     }
 
     /// Refuses an update that would put messages into other lanes.
-    pub(crate) fn check_same_lanes(&self, new: &ConsumerConfig) -> Result<(), ApiError> {
+    pub fn check_same_lanes(&self, new: &ConsumerConfig) -> Result<(), ApiError> {
         let [old, new] = [self, new].map(|config| config.scheduling().unwrap_or_default());
         let [old_filters, new_filters] =
             [&old, &new].map(|it| it.priorities.iter().map(|priority| &priority.filter));

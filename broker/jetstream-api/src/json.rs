@@ -52,7 +52,7 @@ pub fn pass_over<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Erro
 }
 
 /// Reads the fields of `T` one by one, and skips those that cannot be read.
-pub(crate) fn understood<T: DeserializeOwned + Default>(text: &Value) -> T {
+pub fn understood<T: DeserializeOwned + Default>(text: &Value) -> T {
     let read = |fields: Map<String, Value>| read(fields.into(), Unknown::PassedOver);
     let fields = text.as_object().cloned().unwrap_or_default();
     let is_known = |(name, value): &(String, Value)| {
@@ -79,7 +79,7 @@ pub fn says_nothing(text: &[u8]) -> bool {
 }
 
 /// Reads the offset of a paged request. A negative one counts as 0.
-pub(crate) fn page_offset<'de, D: serde::Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
+pub fn page_offset<'de, D: serde::Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
     <i64 as serde::Deserialize>::deserialize(from)
         .map(|offset| usize::try_from(offset).unwrap_or(0))
 }
@@ -87,6 +87,10 @@ pub(crate) fn page_offset<'de, D: serde::Deserializer<'de>>(from: D) -> Result<u
 /// `serde_json::to_vec` for types whose serialisation has no way to fail.
 pub fn to_vec<T: serde::Serialize>(value: &T) -> Vec<u8> {
     serde_json::to_vec(value).unwrap_or_default()
+}
+
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 fn refused(error: serde_json::Error) -> ApiError {
@@ -101,7 +105,7 @@ const CUT_OFF: &str = "unexpected end of JSON input";
 
 /// Formats a JSON error with nats-server's texts for truncated input and unknown values. Clients recognise an unknown
 /// field by the text `json: unknown field "name"`.
-pub(crate) fn words(error: &serde_json::Error) -> String {
+pub fn words(error: &serde_json::Error) -> String {
     if error.is_eof() {
         return CUT_OFF.to_owned();
     }
@@ -147,15 +151,6 @@ mod tests {
     }
 
     #[test]
-    fn a_negative_page_offset_is_the_first_page() {
-        use crate::api::{consumer, stream};
-        let text = br#"{"offset":-1}"#;
-        assert_eq!(parse(text), Ok(stream::ListRequest::default()));
-        assert_eq!(parse(text), Ok(stream::InfoRequest::default()));
-        assert_eq!(parse(text), Ok(consumer::ListRequest::default()));
-    }
-
-    #[test]
     fn an_unknown_field_is_named() {
         let error = parse::<Request>(br#"{"count":1,"colour":"red"}"#).unwrap_err();
         assert_eq!(error.err_code, 10025);
@@ -163,26 +158,6 @@ mod tests {
             error.description,
             r#"invalid JSON: json: unknown field "colour""#
         );
-    }
-
-    #[test]
-    fn an_unknown_value_is_named_as_nats_server_names_it() {
-        use crate::api::consumer::CreateRequest;
-        use crate::config::StreamConfig;
-        use crate::consumer::ConsumerConfig;
-        let said = |error: ApiError| error.description.to_string();
-        let storage = parse::<StreamConfig>(br#"{"storage":"tape"}"#).unwrap_err();
-        let expected = "invalid JSON: can not unmarshal \"\\\"tape\\\"\"";
-        assert_eq!(said(storage), expected);
-        let compression = parse::<StreamConfig>(br#"{"compression":"zip"}"#).unwrap_err();
-        let expected = "invalid JSON: unknown compression algorithm";
-        assert_eq!(said(compression), expected);
-        let policy = parse::<ConsumerConfig>(br#"{"priority_policy":"x"}"#).unwrap_err();
-        let expected = "invalid JSON: unknown priority policy: \"x\"";
-        assert_eq!(said(policy), expected);
-        let action = parse::<CreateRequest>(br#"{"action":"x"}"#).unwrap_err();
-        let expected = "invalid JSON: unknown consumer action: \"x\"";
-        assert_eq!(said(action), expected);
     }
 
     #[test]

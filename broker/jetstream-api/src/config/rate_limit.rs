@@ -1,6 +1,6 @@
 //! A stream's publish rate limits, which are set in its metadata.
 
-use crate::StreamConfig;
+use super::StreamConfig;
 
 pub const MESSAGES_KEY: &str = "weir.dev/max-messages-per-second";
 pub const BYTES_KEY: &str = "weir.dev/max-bytes-per-second";

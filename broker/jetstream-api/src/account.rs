@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::is_default;
 use crate::config::Storage;
+use crate::json::is_default;
 
 /// Limits of an account; -1 means none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -12,7 +12,7 @@ impl ConsumerConfig {
     }
 
     /// Sets the required API level in the metadata from the configuration, replacing any level that the client sent.
-    pub(super) fn state_required_level(&mut self) {
+    pub fn state_required_level(&mut self) {
         let pauses = self.pause_until.is_some_and(|until| !until.is_unset());
         let needed = match self.ack_policy {
             AckPolicy::FlowControl => 4,

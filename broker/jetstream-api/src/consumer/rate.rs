@@ -12,12 +12,14 @@ const RATE: &str = "weir.dev/max-deliveries";
 const BURST: &str = "weir.dev/max-deliveries-burst";
 const TENANT_RATE: &str = "weir.dev/max-deliveries-per-tenant";
 const TENANT_BURST: &str = "weir.dev/max-deliveries-per-tenant-burst";
-pub(super) const KEYS: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
+pub const KEYS: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
 
 /// Largest count and burst.
 const MAX_COUNT: u64 = 1_000_000;
 /// Longest period, in its unit.
 const MAX_PERIOD: u64 = 9999;
+/// Timers fire late, which would lower a high rate. A bucket may therefore catch up on this much delay: 2 ms.
+const LATENESS_NS: i64 = 2_000_000;
 /// The units with their lengths in nanoseconds, the longest first.
 const UNITS: [(&str, i64); 4] = [
     ("h", 3_600_000_000_000),
@@ -44,6 +46,25 @@ pub struct DeliveryRates {
     pub per_tenant: Option<Rate>,
 }
 
+impl Rate {
+    fn lateness_ns(&self) -> i64 {
+        LATENESS_NS.min(self.period_ns / 100)
+    }
+
+    /// The time to refill one token. The period is extended by the tolerated lateness, so that catching up never
+    /// exceeds `count` deliveries in a period.
+    pub fn interval_ns(&self) -> i64 {
+        let period_ns = (self.period_ns + self.lateness_ns()).unsigned_abs();
+        period_ns.div_ceil(self.count) as i64
+    }
+
+    /// The time in which an empty bucket fills.
+    pub fn fill_ns(&self) -> i64 {
+        let tokens_ns = self.interval_ns().saturating_mul(self.burst as i64);
+        tokens_ns.saturating_add(self.lateness_ns())
+    }
+}
+
 /// Formats the rate as in the metadata, such as `100/1m`. The burst is omitted.
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -60,7 +81,7 @@ impl ConsumerConfig {
         rates.filter(|rates| *rates != DeliveryRates::default())
     }
 
-    pub(super) fn parse_delivery_rates(&self) -> Result<DeliveryRates, ApiError> {
+    pub fn parse_delivery_rates(&self) -> Result<DeliveryRates, ApiError> {
         let rates = DeliveryRates {
             total: self.rate(RATE, BURST)?,
             per_tenant: self.rate(TENANT_RATE, TENANT_BURST)?,

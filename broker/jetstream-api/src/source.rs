@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use super::is_default;
 use crate::config::{External, SubjectTransform};
 use crate::error::ApiError;
+use crate::json::is_default;
 
 /// The progress of a mirror or source in copying its origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -18,10 +18,10 @@ const REQUIRED: &str = "_nats.req.level";
 const SERVER_VERSION: &str = "_nats.ver";
 const SERVER_LEVEL: &str = "_nats.level";
 /// Marks the consumer of a mirror or source of this JetStream system. It is never shown, and no client or backup sets it.
-pub(crate) const LOCAL_READER: &str = "_nats.weir.local";
+pub const LOCAL_READER: &str = "_nats.weir.local";
 
 /// Sets the required API level, and removes the server's version and level if the client sent them back.
-pub(crate) fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
+pub fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
     forget_server(metadata);
     metadata.insert(REQUIRED.to_owned(), needed.to_string());
 }

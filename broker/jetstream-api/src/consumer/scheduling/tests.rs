@@ -1,5 +1,4 @@
-use super::*;
-use crate::consumer::config::{AckPolicy, DeliverPolicy, ReplayPolicy};
+use crate::consumer::config::{AckPolicy, ConsumerConfig, DeliverPolicy, ReplayPolicy};
 
 /// From settings such as `order-by=2; fair-by=1`.
 fn config(settings: &str) -> ConsumerConfig {

@@ -1,0 +1,6 @@
+//! A consumer's settings and its info.
+
+pub mod config;
+pub mod info;
+pub mod rate;
+pub mod scheduling;
