@@ -218,6 +218,12 @@ pub struct StreamConfig {
 }
 
 impl StreamConfig {
+    pub fn allows_stale_reads(&self) -> bool {
+        self.metadata
+            .get(crate::keys::STALE_READS)
+            .is_some_and(|value| value == "true")
+    }
+
     /// Why this server cannot serve the stream, in nats-server's words; `None` if it can.
     pub fn unsupported(&self) -> Option<String> {
         match &self.newer {
@@ -235,15 +241,4 @@ pub fn is_same_config(stored: &StreamConfig, requested: &StreamConfig) -> bool {
         crate::level::forget_base_level(&mut requested.metadata);
     }
     *stored == requested
-}
-
-/// If this metadata key is `true`, replicas serve direct gets without contacting the leader.
-pub const STALE_READS_KEY: &str = "weir.dev/stale-reads";
-
-impl StreamConfig {
-    pub fn allows_stale_reads(&self) -> bool {
-        self.metadata
-            .get(STALE_READS_KEY)
-            .is_some_and(|value| value == "true")
-    }
 }

@@ -8,8 +8,6 @@ pub const API_LEVEL: u32 = 5;
 /// The nats-server version whose API this server implements.
 pub const VERSION: &str = "2.15.3";
 
-/// The prefix of the metadata keys that only servers write.
-const PREFIX: &str = "_nats.";
 /// The prefixes of the metadata keys with which a mirror or source identifies itself on its consumer.
 const READERS: [&str; 2] = ["_nats.mirror.", "_nats.src."];
 /// The level that a stream or consumer needs; stored with it.
@@ -53,7 +51,7 @@ pub fn forget_server(metadata: &mut BTreeMap<String, String>) {
 /// identify a consumer's mirror or source are kept.
 pub fn forget_all(metadata: &mut BTreeMap<String, String>) {
     let names_reader = |key: &str| READERS.iter().any(|reader| key.starts_with(reader));
-    metadata.retain(|key, _| !key.starts_with(PREFIX) || names_reader(key));
+    metadata.retain(|key, _| !key.starts_with(crate::keys::SERVER_PREFIX) || names_reader(key));
 }
 
 /// Why this server cannot serve a stream or consumer with this metadata, in nats-server's words; `None` if it can.

@@ -6,6 +6,7 @@ pub mod config;
 pub mod consumer;
 pub mod error;
 pub mod json;
+pub mod keys;
 pub mod level;
 pub mod source;
 pub mod stream;

@@ -28,7 +28,7 @@ pub mod staging;
 pub mod stream;
 mod timeline;
 
-pub use jetstream_api::{error, json, level};
+pub use jetstream_api::{error, json, keys, level};
 pub use primitives::{duration, timestamp};
 
 pub use command::{Command, ProposalId, Publish};

@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use client::REDRIVE_AGE_MIN;
+use jetstream_api::keys::DEAD_LETTERS_FROM;
 use serde_json::Value;
 
 /// The longest chain of streams that is ordered. The limit also breaks cycles.
@@ -15,7 +16,6 @@ const DEPTH_MAX: usize = 32;
 /// The limit on reads of one stream. If messages still move into it unsaved after that many, it is reported as
 /// incomplete.
 const READS_MAX: u32 = 8;
-const DEAD_LETTER_ORIGINS: &str = "weir.dev/dead-letters-from";
 const MQTT_JOURNAL: &str = "$MQTT_state";
 
 /// A stream's account, name and configuration.
@@ -60,7 +60,7 @@ fn precedences(nodes: &[Node<'_>]) -> Vec<Precedence> {
         }
     }
     let accepts = |target: &Node<'_>, origin: &Node<'_>| {
-        let accepted = target.2["metadata"][DEAD_LETTER_ORIGINS].as_str();
+        let accepted = target.2["metadata"][DEAD_LETTERS_FROM].as_str();
         accepted.is_some_and(|it| {
             it.split(',')
                 .map(str::trim)
@@ -68,7 +68,7 @@ fn precedences(nodes: &[Node<'_>]) -> Vec<Precedence> {
         })
     };
     for (target, into) in nodes.iter().enumerate() {
-        if !into.2["metadata"][DEAD_LETTER_ORIGINS].is_string() {
+        if !into.2["metadata"][DEAD_LETTERS_FROM].is_string() {
             continue;
         }
         for (origin, node) in nodes.iter().enumerate() {
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_stream_is_read_after_those_that_it_takes_messages_from() {
-        let dead_letters = |from| json!({"metadata": {DEAD_LETTER_ORIGINS: from}});
+        let dead_letters = |from| json!({"metadata": {DEAD_LETTERS_FROM: from}});
         let queue = json!({"retention": "workqueue"});
         let copy = |of| json!({"sources": [{"name": of}]});
         for from in ["OTHER, JOBS", "*"] {
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn only_a_new_way_out_of_a_known_stream_is_a_new_destination() {
-        let (plain, target) = (json!({}), json!({"metadata": {DEAD_LETTER_ORIGINS: "*"}}));
+        let (plain, target) = (json!({}), json!({"metadata": {DEAD_LETTERS_FROM: "*"}}));
         let (jobs, failed) = (("A", "JOBS", &plain), ("A", "FAILED", &target));
         assert_eq!(new_destination(&[jobs], &[jobs, failed]), Some(1));
         assert_eq!(new_destination(&[failed], &[jobs, failed]), None);

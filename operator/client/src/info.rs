@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use data_encoding::BASE64;
+use jetstream_api::keys;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -159,11 +160,7 @@ impl ConsumerInfo {
 
     /// Whether its metadata asks for per-key order, fairness or priorities. nats-server and Weir 0.1.0 ignore that.
     pub fn wants_scheduling(&self) -> bool {
-        let keys = [
-            "weir.dev/order-by",
-            "weir.dev/fair-by",
-            "weir.dev/priorities",
-        ];
+        let keys = [keys::ORDER_BY, keys::FAIR_BY, keys::PRIORITIES];
         (keys.iter()).any(|key| self.config["metadata"][key].is_string())
     }
 
@@ -226,7 +223,7 @@ impl StoredMessage {
 /// Removes the metadata that servers add to the configuration of a stream or consumer.
 pub fn forget_server_metadata(config: &mut Value) {
     if let Some(metadata) = config.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.retain(|key, _| !key.starts_with("_nats."));
+        metadata.retain(|key, _| !key.starts_with(keys::SERVER_PREFIX));
         if metadata.is_empty()
             && let Some(fields) = config.as_object_mut()
         {

@@ -2,6 +2,7 @@
 
 use client::Pager;
 use futures::StreamExt as _;
+use jetstream_api::keys::DEAD_LETTERS_FROM;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -26,7 +27,6 @@ const NAMED_MAX: usize = 10;
 /// Under load, a healthy follower is always a few entries behind. It counts as current up to this lag and this silence.
 const LAG_IN_FLIGHT_MAX: u64 = 100;
 const SILENCE_MAX_NS: u64 = 2_000_000_000;
-const DEAD_LETTERS_FROM: &str = "weir.dev/dead-letters-from";
 
 #[derive(Default)]
 pub struct Listing {

@@ -4,6 +4,7 @@ mod text;
 
 use anyhow::{Result, bail, ensure};
 use client::{ConsumerInfo, StreamInfo, StreamState, is_local};
+use jetstream_api::keys;
 use serde_json::Value;
 
 use crate::config::{self, Phase};
@@ -463,7 +464,7 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
             && survey.source.consumers_of(stream).iter().any(is_active),
         "nats-server 2.10 cannot pause consumers: stop its workers first, or they will get messages twice",
     );
-    let is_owner = |key: &String| key == "weir.dev/owner" || key.starts_with("io.nats.nack");
+    let is_owner = |key: &String| key == keys::OWNER || key.starts_with("io.nats.nack");
     note(
         stream.config["metadata"]
             .as_object()

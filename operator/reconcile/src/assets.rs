@@ -7,6 +7,7 @@ use api::{
     ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Reason, ResourceId,
     StreamStatus,
 };
+use jetstream_api::keys::DEAD_LETTER_STREAM;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -16,7 +17,7 @@ use crate::config::{Config, compare};
 use crate::heir::{Claim, Deletion, RENAME_GRACE};
 use crate::objection::check_deletion;
 use crate::observe::{Freshness, Observer};
-use crate::owner::{DEAD_LETTER_STREAM_KEY, Mark, OwnerId};
+use crate::owner::{Mark, OwnerId};
 use crate::permit::Permit;
 use crate::plan::{Blocked, Contents, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
@@ -532,7 +533,7 @@ fn status(kind: Kind, info: Option<&Value>) -> Status {
 }
 
 fn dead_letter(info: &Value) -> Option<DeadLetterStatus> {
-    let stream = info["config"]["metadata"][DEAD_LETTER_STREAM_KEY].as_str()?;
+    let stream = info["config"]["metadata"][DEAD_LETTER_STREAM].as_str()?;
     let found = &info["dead_letter"];
     let count = |name: &str| found[name].as_u64().unwrap_or_default();
     let error = match found.is_object() {

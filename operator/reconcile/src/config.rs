@@ -12,14 +12,15 @@ use std::collections::BTreeMap;
 
 use api::consumer::Scheduling;
 use api::{Duration, FieldDiff, Quantity};
+use jetstream_api::keys::{
+    APPLIED, BYTE_RATE, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, MESSAGE_RATE, OWNER, SERVER_PREFIX,
+    STALE_READS, WEIR_PREFIX,
+};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::owner::{
-    APPLIED_KEY, BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY,
-    Mark, OWNER_KEY, SERVER_PREFIX, STALE_READS_KEY, WEIR_PREFIX,
-};
+use crate::owner::Mark;
 
 pub(crate) use consumer::CONSUMER_FIELDS;
 pub(crate) use stream::{BUCKET_FIELDS, OBJECT_STORE_FIELDS, STREAM_FIELDS};
@@ -119,19 +120,19 @@ impl Config {
 
     /// The ownership mark, if the configuration has one.
     pub(crate) fn mark(&self) -> Option<Mark> {
-        self.label(OWNER_KEY).map(Mark::read)
+        self.label(OWNER).map(Mark::read)
     }
 
     /// Removes the ownership mark.
     pub(crate) fn forget_mark(&mut self) {
         if let Some(Value::Object(labels)) = self.0.get_mut("metadata") {
-            labels.remove(OWNER_KEY);
+            labels.remove(OWNER);
         }
     }
 
     /// The hash of the configuration that was last applied.
     pub(crate) fn applied(&self) -> Option<&str> {
-        self.label(APPLIED_KEY)
+        self.label(APPLIED)
     }
 
     /// Adds an entry to the metadata. Does nothing unless `metadata` is already set.
@@ -171,8 +172,8 @@ impl Config {
             Some(Value::Object(labels)) => labels,
             _ => Map::new(),
         };
-        labels.insert(OWNER_KEY.to_owned(), mark.to_string().into());
-        labels.insert(APPLIED_KEY.to_owned(), self.hash(fields).into());
+        labels.insert(OWNER.to_owned(), mark.to_string().into());
+        labels.insert(APPLIED.to_owned(), self.hash(fields).into());
         all.insert("metadata".to_owned(), labels.into());
         all.retain(|_, value| !value.is_null());
         all.into_iter().collect()
@@ -322,7 +323,7 @@ fn normalize_time(text: &str) -> String {
 
 /// The streams whose dead letters a stream with this metadata accepts, sorted.
 pub(crate) fn dead_letter_origins(metadata: &Value) -> Vec<&str> {
-    let list = metadata[DEAD_LETTERS_FROM_KEY].as_str().unwrap_or_default();
+    let list = metadata[DEAD_LETTERS_FROM].as_str().unwrap_or_default();
     let names = list.split(',').map(str::trim);
     let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
     names.sort_unstable();
@@ -338,19 +339,14 @@ fn comparable_labels(value: &Value) -> Value {
         .filter(|(key, _)| {
             is_theirs(key)
                 || Scheduling::KEYS.contains(&key.as_str())
-                || [
-                    DEAD_LETTER_STREAM_KEY,
-                    MESSAGE_RATE_KEY,
-                    BYTE_RATE_KEY,
-                    STALE_READS_KEY,
-                ]
-                .contains(&key.as_str())
+                || [DEAD_LETTER_STREAM, MESSAGE_RATE, BYTE_RATE, STALE_READS]
+                    .contains(&key.as_str())
         })
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();
     let origins = dead_letter_origins(value);
     if !origins.is_empty() {
-        labels.insert(DEAD_LETTERS_FROM_KEY.to_owned(), origins.join(",").into());
+        labels.insert(DEAD_LETTERS_FROM.to_owned(), origins.join(",").into());
     }
     if let Ok(scheduling) = Scheduling::from_metadata(value) {
         labels.extend(scheduling.to_metadata());

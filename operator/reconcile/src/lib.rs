@@ -56,7 +56,7 @@ pub use identities::users::issued_for;
 pub use identities::{Ledgers, Password};
 pub use keys::{Directory, Entry, KeyStore, KeyStoreError, Secret};
 pub use location::{LOCATION_ANNOTATION, Location};
-pub use owner::{APPLIED_KEY, OWNER_KEY, OwnerId};
+pub use owner::OwnerId;
 pub use pass::{External, Reconciler};
 pub use report::{Action, Outcome, Report, Status};
 pub use set::{Lookup, ResourceSet, Selection, account_id};

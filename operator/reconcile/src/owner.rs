@@ -4,21 +4,6 @@ use std::fmt;
 
 use api::{Kind, ResourceId};
 
-/// Metadata key of the owner's name.
-pub const OWNER_KEY: &str = "weir.dev/owner";
-/// Metadata key of the hash of the configuration that was applied last.
-pub const APPLIED_KEY: &str = "weir.dev/applied";
-/// Metadata keys of `Consumer.spec.deadLetter.stream` and `Stream.spec.acceptDeadLettersFrom`, which brokers read.
-pub(crate) const DEAD_LETTER_STREAM_KEY: &str = "weir.dev/dead-letter-stream";
-pub(crate) const DEAD_LETTERS_FROM_KEY: &str = "weir.dev/dead-letters-from";
-pub(crate) const MESSAGE_RATE_KEY: &str = "weir.dev/max-messages-per-second";
-pub(crate) const BYTE_RATE_KEY: &str = "weir.dev/max-bytes-per-second";
-pub(crate) const STALE_READS_KEY: &str = "weir.dev/stale-reads";
-/// The prefix of metadata keys that servers write themselves.
-pub(crate) const SERVER_PREFIX: &str = "_nats.";
-/// The prefix of metadata keys that this crate writes.
-pub(crate) const WEIR_PREFIX: &str = "weir.dev/";
-
 /// Distinguishes one installation of Weir from others that use the same brokers.
 /// Two Kubernetes clusters may declare streams of the same name, and must not overwrite each other's.
 #[derive(Clone, Debug, PartialEq, Eq)]

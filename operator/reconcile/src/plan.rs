@@ -7,9 +7,10 @@ mod vanished;
 
 use api::consumer::Scheduling;
 use api::{AdoptionPolicy, FieldDiff, ManagementPolicy};
+use jetstream_api::keys::OWNER;
 
 use crate::config::{Change, Config, Difference, compare};
-use crate::owner::{Mark, OWNER_KEY};
+use crate::owner::Mark;
 use crate::permit::{self, Permit};
 use crate::validate::ValidatedAsset;
 
@@ -164,7 +165,7 @@ fn others(desired: &ValidatedAsset, owner: &Mark, own: &Mark) -> String {
     let remedy = match owner.installation() == own.installation() {
         true => "if this is a rename, delete that resource and this one takes over with all data; otherwise choose another name".to_owned(),
         false => format!(
-            "choose another name, or delete the other resource with deletionPolicy: Retain and remove {OWNER_KEY} from the metadata on the server"
+            "choose another name, or delete the other resource with deletionPolicy: Retain and remove {OWNER} from the metadata on the server"
         ),
     };
     format!("already owned by {owner}, not by {}; {remedy}", desired.id)

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::status::SYNCED;
 use api::{Account, Resource, ResourceId, Unmanaged, UnmanagedList};
 use client::codes;
+use jetstream_api::keys::OWNER;
 use serde_json::{Value, json};
 
 use crate::broker::RequestError;
 use crate::observe::Observer;
-use crate::owner::{Mark, OWNER_KEY, OwnerId};
+use crate::owner::{Mark, OwnerId};
 use crate::set::{Lookup, Selection};
 use crate::validate::{Address, ValidatedAsset};
 
@@ -214,9 +215,7 @@ fn name(info: &Value) -> &str {
 }
 
 fn mark(info: &Value) -> Option<Mark> {
-    info["config"]["metadata"][OWNER_KEY]
-        .as_str()
-        .map(Mark::read)
+    info["config"]["metadata"][OWNER].as_str().map(Mark::read)
 }
 
 /// The subjects or filters in `field`. A consumer without a filter matches every subject.

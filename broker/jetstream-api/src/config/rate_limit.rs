@@ -1,9 +1,7 @@
 //! A stream's publish rate limits, which are set in its metadata.
 
 use super::StreamConfig;
-
-pub const MESSAGES_KEY: &str = "weir.dev/max-messages-per-second";
-pub const BYTES_KEY: &str = "weir.dev/max-bytes-per-second";
+pub use crate::keys::{BYTE_RATE as BYTES_KEY, MESSAGE_RATE as MESSAGES_KEY};
 
 impl StreamConfig {
     /// The limit under the metadata key `key`: 0 if there is no limit, and `None` if the value is not a number.

@@ -7,12 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::config::ConsumerConfig;
 use super::config::dead_letter::refusal;
 use crate::error::ApiError;
-
-const RATE: &str = "weir.dev/max-deliveries";
-const BURST: &str = "weir.dev/max-deliveries-burst";
-const TENANT_RATE: &str = "weir.dev/max-deliveries-per-tenant";
-const TENANT_BURST: &str = "weir.dev/max-deliveries-per-tenant-burst";
-pub const KEYS: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
+use crate::keys::{BURST, FAIR_BY, RATE, TENANT_BURST, TENANT_RATE};
 
 /// Largest count and burst.
 const MAX_COUNT: u64 = 1_000_000;
@@ -88,7 +83,7 @@ impl ConsumerConfig {
         };
         if rates.per_tenant.is_some() && self.scheduling().is_none_or(|it| it.fair_by.is_none()) {
             return Err(refusal(format!(
-                "metadata {TENANT_RATE} requires weir.dev/fair-by"
+                "metadata {TENANT_RATE} requires {FAIR_BY}"
             )));
         }
         Ok(rates)

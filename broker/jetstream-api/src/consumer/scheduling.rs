@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use subject::pattern::tokens;
 
-pub use parse::{KEYS, LEVEL_TOO_LOW};
+pub use parse::LEVEL_TOO_LOW;
 
 pub const BACKLOGS_LEVEL_TOO_LOW: &str = "a consumer with a large backlog of ordered keys requires feature level 5; upgrade all servers first";
 

@@ -11,7 +11,7 @@ const OPERATOR: [&str; 3] = [
     "operator/reconcile/src",
 ];
 /// The sources that name message headers, or keys in the metadata of streams and consumers.
-const MESSAGING: [&str; 13] = [
+const MESSAGING: [&str; 14] = [
     "broker/cluster/src",
     "broker/cluster-protocol/src",
     "broker/engine/src",
@@ -162,7 +162,8 @@ pub fn list(source: &Path) -> Names {
             key,
         )
     });
-    add("metadata-key", &OPERATOR, &|_, key| {
+    let with_shared_keys = [&OPERATOR[..], &["broker/jetstream-api/src/keys.rs"]].concat();
+    add("metadata-key", &with_shared_keys, &|_, key| {
         only(
             key.starts_with("weir.dev/") && !key.ends_with('/') && !key.contains(['{', ' ', '=']),
             key,

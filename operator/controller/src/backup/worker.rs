@@ -316,13 +316,13 @@ fn restore_options(spec: &RestoreSpec, is_backup_named: bool, run_id: String) ->
 
 /// Rewrites the ownership mark of a stream or consumer to the resource of the same name in this installation.
 fn move_owner(metadata: &mut Value, former: &str, namespace: &str, installation: &str) {
-    let moved = metadata[reconcile::OWNER_KEY].as_str().and_then(|mark| {
+    let moved = metadata[jetstream::keys::OWNER].as_str().and_then(|mark| {
         let (kind, rest) = mark.split_once('@')?.0.split_once('/')?;
         let (from, name) = rest.split_once('/')?;
         let to = if from == former { namespace } else { from };
         Some(format!("{kind}/{to}/{name}@{installation}"))
     });
     if let Some(mark) = moved {
-        metadata[reconcile::OWNER_KEY] = mark.into();
+        metadata[jetstream::keys::OWNER] = mark.into();
     }
 }

@@ -2,13 +2,12 @@
 
 use api::consumer::Scheduling;
 use api::{Duration, Quantity};
+use jetstream_api::keys::{
+    BYTE_RATE, DEAD_LETTER_STREAM, MESSAGE_RATE, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
+};
 use serde_json::{Map, Value, json};
 
 use crate::config::dead_letter_origins;
-use crate::owner::{
-    BYTE_RATE_KEY, DEAD_LETTER_STREAM_KEY, MESSAGE_RATE_KEY, SERVER_PREFIX, STALE_READS_KEY,
-    WEIR_PREFIX,
-};
 
 /// The servers' default duplicate window.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
@@ -98,7 +97,7 @@ impl<'a> SpecBuilder<'a> {
     }
 
     fn stale_reads(&mut self) {
-        if self.config["metadata"][STALE_READS_KEY] == "true" {
+        if self.config["metadata"][STALE_READS] == "true" {
             self.set("staleReads", true);
         }
     }
@@ -175,10 +174,10 @@ fn rate_limits(config: &Value) -> Map<String, Value> {
             .filter(|rate| *rate > 0)
     };
     let mut builder = SpecBuilder::new(config);
-    builder.set("messages", rate(MESSAGE_RATE_KEY));
+    builder.set("messages", rate(MESSAGE_RATE));
     builder.set(
         "bytes",
-        rate(BYTE_RATE_KEY).map(|rate| Quantity::from_bytes(rate).to_string()),
+        rate(BYTE_RATE).map(|rate| Quantity::from_bytes(rate).to_string()),
     );
     builder.block
 }
@@ -244,7 +243,7 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
     }
     builder.set("deliver", deliver(config));
     builder.set("ack", ack(config));
-    if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM_KEY].as_str() {
+    if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM].as_str() {
         builder.set("deadLetter", json!({ "stream": stream }));
     }
     let scheduling = Scheduling::from_metadata(&config["metadata"]);

@@ -224,7 +224,7 @@ fn the_streams_of_mqtt_sessions_are_left_out() {
 #[test]
 fn stale_reads_survive_an_export() {
     for mut config in [plain("S", json!({})), bucket("KV_b")] {
-        config["metadata"][crate::owner::STALE_READS_KEY] = "true".into();
+        config["metadata"][jetstream_api::keys::STALE_READS] = "true".into();
         assert_eq!(spec::stream(&config)["staleReads"], true);
         let found = exported(vec![config], Vec::new());
         assert!(found[0].lost.is_empty(), "{:?}", found[0].lost);

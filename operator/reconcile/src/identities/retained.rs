@@ -1,6 +1,7 @@
 //! Deletes the streams of a deleted account, unless other resources still use or retain them.
 
 use api::{Resource, ResourceId};
+use jetstream_api::keys::OWNER;
 use serde_json::{Value, json};
 
 use super::deletion_login::{deletion_login, has_jetstream};
@@ -8,7 +9,6 @@ use super::{Error, Registry};
 use crate::broker::{Caller, RequestError, call};
 use crate::dereference::AccountPlace;
 use crate::objection::{Objection, check_deletion, referrer_name};
-use crate::owner::OWNER_KEY;
 use crate::permit::Permit;
 use crate::set::{Lookup, Selection, account_id};
 use crate::status::Verdict;
@@ -107,7 +107,7 @@ async fn contents(
         for info in pager.read(page, "streams") {
             let messages = info["state"]["messages"].as_u64().unwrap_or_default();
             total += messages;
-            if messages > 0 && info["config"]["metadata"][OWNER_KEY].is_string() {
+            if messages > 0 && info["config"]["metadata"][OWNER].is_string() {
                 let stream = info["config"]["name"].as_str().unwrap_or_default();
                 return Ok((
                     total,

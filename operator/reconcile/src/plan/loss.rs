@@ -5,11 +5,11 @@ mod tests;
 
 use api::FieldDiff;
 use data_encoding::HEXLOWER;
+use jetstream_api::keys::DEAD_LETTER_STREAM;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::config::Difference;
-use crate::owner::DEAD_LETTER_STREAM_KEY;
 use crate::permit::Loss;
 use crate::validate::{Address, ValidatedAsset};
 
@@ -128,7 +128,7 @@ fn consumer_rule(field: &str) -> Option<Rule> {
             (contents.messages > 0 || contents.has_position) && is_lowered(found)
         },
         "metadata" => |found, contents, _| {
-            contents.dead_letters > 0 && found.desired[DEAD_LETTER_STREAM_KEY].is_null()
+            contents.dead_letters > 0 && found.desired[DEAD_LETTER_STREAM].is_null()
         },
         _ => return None,
     })

@@ -3,6 +3,7 @@
 use api::consumer::{BlockedKey, Scheduling, SchedulingStatus};
 use api::status::DELIVERY_BLOCKED;
 use api::{ConsumerStatus, Reason, SyncStatus};
+use jetstream_api::keys;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
@@ -48,7 +49,7 @@ pub(crate) fn require_active(desired: &Config, info: &Value, verdict: Verdict) -
         .into_iter()
         .filter(|key| metadata.get(key).is_some());
     let (rates, others): (Vec<_>, Vec<_>) =
-        keys.partition(|key| Scheduling::RATE_KEYS.contains(key));
+        keys.partition(|key| keys::DELIVERY_RATES.contains(key));
     let is_ready = matches!(
         verdict,
         Verdict::Synced | Verdict::Changed(_) | Verdict::Reported(_)

@@ -2,6 +2,7 @@
 
 use api::kv_bucket::BucketSource;
 use api::{Duration, KVBucket, Resource};
+use jetstream_api::keys::STALE_READS;
 use serde_json::{Value, json};
 
 use super::stream::{compression, external, placement, republish, storage};
@@ -11,7 +12,6 @@ use super::{
 };
 use crate::config::{BUCKET_FIELDS, Config};
 use crate::dereference::{AckCeilings, References};
-use crate::owner::STALE_READS_KEY;
 
 pub(super) fn validate(bucket: &KVBucket, to: References) -> Result<ValidatedAsset, Invalid> {
     let resource = Resource::KVBucket(Box::new(bucket.clone()));
@@ -88,7 +88,7 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     config.set("republish", republish(spec.republish.as_ref()));
     config.set("metadata", json!(spec.metadata));
     if spec.stale_reads == Some(true) {
-        config.set_label(STALE_READS_KEY, "true");
+        config.set_label(STALE_READS, "true");
     }
     Ok(config)
 }

@@ -2,12 +2,12 @@
 
 use api::consumer::{AckPolicy, ConsumerType, DeliverPolicy, PriorityPolicy, ReplayPolicy};
 use api::{Consumer, Duration, Resource};
+use jetstream_api::keys::DEAD_LETTER_STREAM;
 use serde_json::{Value, json};
 
 use super::{Address, Approval, Invalid, ValidatedAsset, bytes, invalid, limit, nanos};
 use crate::config::{CONSUMER_FIELDS, Config};
 use crate::dereference::References;
-use crate::owner::DEAD_LETTER_STREAM_KEY;
 
 const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const DEFAULT_MAX_WAITING: u32 = 512;
@@ -71,7 +71,7 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
     metadata.extend((spec.metadata.iter()).map(|(key, value)| (key.clone(), json!(value))));
     config.set("metadata", metadata);
     if let Some(dead_letter) = &spec.dead_letter {
-        config.set_label(DEAD_LETTER_STREAM_KEY, &dead_letter.stream);
+        config.set_label(DEAD_LETTER_STREAM, &dead_letter.stream);
     }
     if let Some(threshold) = spec.inactive_threshold {
         config.set("inactive_threshold", threshold.as_nanos());

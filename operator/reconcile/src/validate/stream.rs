@@ -6,6 +6,7 @@ use api::stream::{
     StreamSource, SubjectTransform,
 };
 use api::{Duration, Resource, Stream};
+use jetstream_api::keys::{BYTE_RATE, DEAD_LETTERS_FROM, MESSAGE_RATE, STALE_READS};
 use serde_json::{Value, json};
 
 use super::{
@@ -14,7 +15,6 @@ use super::{
 };
 use crate::config::{Config, STREAM_FIELDS};
 use crate::dereference::{AckCeilings, References};
-use crate::owner::{BYTE_RATE_KEY, DEAD_LETTERS_FROM_KEY, MESSAGE_RATE_KEY, STALE_READS_KEY};
 
 pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset, Invalid> {
     if stream.stream_name() == MQTT_STREAM {
@@ -68,19 +68,14 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
     config.set("deny_purge", spec.deny_purge);
     config.set("metadata", json!(spec.metadata));
     if spec.stale_reads == Some(true) {
-        config.set_label(STALE_READS_KEY, "true");
+        config.set_label(STALE_READS, "true");
     }
     if !spec.accept_dead_letters_from.is_empty() {
-        config.set_label(
-            DEAD_LETTERS_FROM_KEY,
-            &spec.accept_dead_letters_from.join(","),
-        );
+        config.set_label(DEAD_LETTERS_FROM, &spec.accept_dead_letters_from.join(","));
     }
     let rates = spec.rate_limits.unwrap_or_default();
-    let messages = rates
-        .messages
-        .map(|rate| (MESSAGE_RATE_KEY, u64::from(rate)));
-    let bytes = rates.bytes.map(|rate| (BYTE_RATE_KEY, rate.bytes().max(1)));
+    let messages = rates.messages.map(|rate| (MESSAGE_RATE, u64::from(rate)));
+    let bytes = rates.bytes.map(|rate| (BYTE_RATE, rate.bytes().max(1)));
     for (key, rate) in messages.into_iter().chain(bytes) {
         config.set_label(key, &rate.to_string());
     }

@@ -3,12 +3,8 @@
 use super::{AckPolicy, ConsumerConfig};
 use crate::config::StreamConfig;
 use crate::error::ApiError;
+pub use crate::keys::{DEAD_LETTER_STREAM as TARGET_KEY, DEAD_LETTERS_FROM as ORIGINS_KEY};
 
-/// Consumer metadata: the stream that gets the consumer's dead letters.
-pub const TARGET_KEY: &str = "weir.dev/dead-letter-stream";
-
-/// Stream metadata: the streams whose dead letters it accepts, separated by commas, or [`ANY_STREAM`].
-pub const ORIGINS_KEY: &str = "weir.dev/dead-letters-from";
 pub const ANY_STREAM: &str = "*";
 
 /// Longest termination reason that is kept, bytes.

@@ -6,26 +6,10 @@ use subject::pattern::tokens;
 
 use super::{OrderBy, Priority, Scheduling, intersect};
 use crate::config::StreamConfig;
-use crate::consumer::config::dead_letter::{self, refusal};
+use crate::consumer::config::dead_letter::refusal;
 use crate::consumer::config::{AckPolicy, ConsumerConfig, DeliverPolicy, ReplayPolicy};
 use crate::error::ApiError;
-
-const ORDER_BY: &str = "weir.dev/order-by";
-const ON_MAX_DELIVER: &str = "weir.dev/on-max-deliver";
-const FAIR_BY: &str = "weir.dev/fair-by";
-const TENANT_CAP: &str = "weir.dev/max-in-flight-per-tenant";
-const PRIORITIES: &str = "weir.dev/priorities";
-const PRIORITY_MODE: &str = "weir.dev/priority-mode";
-const MAX_DELAYED: &str = "weir.dev/max-delayed";
-pub const KEYS: [&str; 7] = [
-    ORDER_BY,
-    FAIR_BY,
-    PRIORITIES,
-    MAX_DELAYED,
-    ON_MAX_DELIVER,
-    TENANT_CAP,
-    PRIORITY_MODE,
-];
+use crate::keys::*;
 
 const MAX_TOKEN_POSITION: u64 = 16;
 const MAX_PRIORITIES: usize = 16;
@@ -108,7 +92,10 @@ impl ConsumerConfig {
     }
 
     fn parse_scheduling(&self) -> Result<Option<Scheduling>, ApiError> {
-        let Some(first) = KEYS.iter().find(|key| self.metadata.contains_key(**key)) else {
+        let Some(first) = SCHEDULING
+            .iter()
+            .find(|key| self.metadata.contains_key(**key))
+        else {
             return Ok(None);
         };
         for (key, needed) in [
@@ -183,7 +170,7 @@ impl ConsumerConfig {
         match self.choice(ON_MAX_DELIVER, "block", "continue")? {
             Some(true) if has_dead_letters => Err(invalid(
                 ON_MAX_DELIVER,
-                format_args!("cannot be block with {}", dead_letter::TARGET_KEY),
+                format_args!("cannot be block with {}", DEAD_LETTER_STREAM),
             )),
             blocks => Ok(blocks.unwrap_or(!has_dead_letters)),
         }

@@ -77,7 +77,7 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
             ));
         }
     }
-    let key = crate::config::STALE_READS_KEY;
+    let key = crate::keys::STALE_READS;
     if config
         .metadata
         .get(key)

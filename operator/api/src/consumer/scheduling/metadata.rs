@@ -1,33 +1,19 @@
 //! `scheduling` as the consumer metadata that brokers read.
 
+use jetstream_api::keys::*;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::{OrderBy, PriorityClass, Scheduling};
 use crate::FieldDiff;
 
-const ORDER_BY: &str = "weir.dev/order-by";
-const ON_MAX_DELIVER: &str = "weir.dev/on-max-deliver";
-const FAIR_BY: &str = "weir.dev/fair-by";
-const MAX_IN_FLIGHT: &str = "weir.dev/max-in-flight-per-tenant";
-const PRIORITIES: &str = "weir.dev/priorities";
-const PRIORITY_MODE: &str = "weir.dev/priority-mode";
-const MAX_DELAYED: &str = "weir.dev/max-delayed";
-const RATE: &str = "weir.dev/max-deliveries";
-const BURST: &str = "weir.dev/max-deliveries-burst";
-const TENANT_RATE: &str = "weir.dev/max-deliveries-per-tenant";
-const TENANT_BURST: &str = "weir.dev/max-deliveries-per-tenant-burst";
-
 impl Scheduling {
-    /// The metadata keys of the delivery rates, which consumer info reports apart from the other settings.
-    pub const RATE_KEYS: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
-
     /// The metadata keys of all settings.
     pub const KEYS: [&str; 11] = [
         ORDER_BY,
         ON_MAX_DELIVER,
         FAIR_BY,
-        MAX_IN_FLIGHT,
+        TENANT_CAP,
         PRIORITIES,
         PRIORITY_MODE,
         MAX_DELAYED,
@@ -47,7 +33,7 @@ impl Scheduling {
             (ORDER_BY, json!(self.order_by.as_ref().map(OrderBy::text))),
             (ON_MAX_DELIVER, json!(self.on_max_deliver)),
             (FAIR_BY, json!(self.fair_by)),
-            (MAX_IN_FLIGHT, json!(self.max_in_flight_per_tenant)),
+            (TENANT_CAP, json!(self.max_in_flight_per_tenant)),
             (PRIORITIES, json!(joined(classes))),
             (PRIORITY_MODE, json!(self.priority_mode)),
             (MAX_DELAYED, json!(self.max_delayed)),
@@ -73,7 +59,7 @@ impl Scheduling {
             order_by: setting(metadata, ORDER_BY, OrderBy::parse)?,
             on_max_deliver: setting(metadata, ON_MAX_DELIVER, variant)?,
             fair_by: setting(metadata, FAIR_BY, |text| text.parse().ok())?,
-            max_in_flight_per_tenant: setting(metadata, MAX_IN_FLIGHT, |text| text.parse().ok())?,
+            max_in_flight_per_tenant: setting(metadata, TENANT_CAP, |text| text.parse().ok())?,
             priorities: setting(metadata, PRIORITIES, classes)?.unwrap_or_default(),
             priority_mode: setting(metadata, PRIORITY_MODE, variant)?,
             max_delayed: setting(metadata, MAX_DELAYED, |text| text.parse().ok())?,

@@ -95,7 +95,7 @@ fn a_consumer_changes_freely_unless_it_would_give_up_outstanding_messages() {
         dead_letters: 1,
         ..Contents::default()
     };
-    let target = |stream: &str| json!({DEAD_LETTER_STREAM_KEY: stream});
+    let target = |stream: &str| json!({DEAD_LETTER_STREAM: stream});
     for (field, old, new, is_loss) in [
         (
             "filter_subjects",

@@ -3,12 +3,8 @@
 use crate::config::StreamConfig;
 use crate::consumer::config::ConsumerConfig;
 use crate::consumer::config::dead_letter::{TARGET_KEY, refusal};
-use crate::consumer::{rate, scheduling};
 use crate::error::ApiError;
-
-const PREFIX: &str = "weir.dev/";
-/// The metadata keys with which the operator marks the consumers that it manages.
-const OPERATOR_KEYS: [&str; 2] = ["weir.dev/owner", "weir.dev/applied"];
+use crate::keys::{self, WEIR_PREFIX};
 
 /// Checks the settings of a new consumer, or of one that replaces `old`.
 pub(super) fn check(
@@ -29,20 +25,20 @@ pub(super) fn check(
 }
 
 fn settings() -> impl Iterator<Item = &'static str> {
-    scheduling::KEYS
+    keys::SCHEDULING
         .into_iter()
-        .chain(rate::KEYS)
+        .chain(keys::DELIVERY_RATES)
         .chain([TARGET_KEY])
 }
 
 /// Refuses an unknown `weir.dev/` key or a misspelled Weir setting, because it would silently have no effect.
 fn check_key(key: &str) -> Result<(), ApiError> {
-    if settings().chain(OPERATOR_KEYS).any(|known| known == key) {
+    if matches!(key, keys::OWNER | keys::APPLIED) || settings().any(|known| known == key) {
         return Ok(());
     }
     let written = letters(key);
     let is_meant = |known: &&str| {
-        let name = letters(&known[PREFIX.len()..]);
+        let name = letters(&known[WEIR_PREFIX.len()..]);
         matches!(
             written.strip_suffix(&name),
             Some("weir" | "weirdev" | "weirio")
@@ -50,7 +46,11 @@ fn check_key(key: &str) -> Result<(), ApiError> {
     };
     let advice = match settings().find(is_meant) {
         Some(meant) => format!("use {meant}"),
-        None if key.trim_start().to_ascii_lowercase().starts_with(PREFIX) => {
+        None if key
+            .trim_start()
+            .to_ascii_lowercase()
+            .starts_with(WEIR_PREFIX) =>
+        {
             format!("the settings are {}", Vec::from_iter(settings()).join(", "))
         }
         None => return Ok(()),
@@ -115,7 +115,7 @@ mod tests {
             ("priorities", "t.high.*=2", "", true),
             ("priorities", "t.high=2", "", false),
         ] {
-            let mut config = consumer(&format!("{PREFIX}{key}"), value);
+            let mut config = consumer(&format!("{WEIR_PREFIX}{key}"), value);
             config.filter_subject = filter.to_owned();
             let checked = check(&config, None, &stream());
             assert_eq!(checked.is_ok(), fits, "{key} {value}: {checked:?}");

@@ -1,0 +1,41 @@
+//! The keys in the metadata of streams and consumers that brokers and tools share.
+
+/// The prefix of the keys that only servers write.
+pub const SERVER_PREFIX: &str = "_nats.";
+pub const WEIR_PREFIX: &str = "weir.dev/";
+
+/// The resource that manages a stream or consumer.
+pub const OWNER: &str = "weir.dev/owner";
+/// The hash of the configuration that the operator applied last.
+pub const APPLIED: &str = "weir.dev/applied";
+
+/// If this is `true`, a stream's replicas serve direct gets without contacting the leader.
+pub const STALE_READS: &str = "weir.dev/stale-reads";
+pub const MESSAGE_RATE: &str = "weir.dev/max-messages-per-second";
+pub const BYTE_RATE: &str = "weir.dev/max-bytes-per-second";
+/// The streams whose dead letters a stream accepts, separated by commas, or `*`.
+pub const DEAD_LETTERS_FROM: &str = "weir.dev/dead-letters-from";
+
+/// The stream that gets a consumer's dead letters.
+pub const DEAD_LETTER_STREAM: &str = "weir.dev/dead-letter-stream";
+pub const ORDER_BY: &str = "weir.dev/order-by";
+pub const ON_MAX_DELIVER: &str = "weir.dev/on-max-deliver";
+pub const FAIR_BY: &str = "weir.dev/fair-by";
+pub const TENANT_CAP: &str = "weir.dev/max-in-flight-per-tenant";
+pub const PRIORITIES: &str = "weir.dev/priorities";
+pub const PRIORITY_MODE: &str = "weir.dev/priority-mode";
+pub const MAX_DELAYED: &str = "weir.dev/max-delayed";
+pub const SCHEDULING: [&str; 7] = [
+    ORDER_BY,
+    FAIR_BY,
+    PRIORITIES,
+    MAX_DELAYED,
+    ON_MAX_DELIVER,
+    TENANT_CAP,
+    PRIORITY_MODE,
+];
+pub const RATE: &str = "weir.dev/max-deliveries";
+pub const BURST: &str = "weir.dev/max-deliveries-burst";
+pub const TENANT_RATE: &str = "weir.dev/max-deliveries-per-tenant";
+pub const TENANT_BURST: &str = "weir.dev/max-deliveries-per-tenant-burst";
+pub const DELIVERY_RATES: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
