@@ -3,6 +3,8 @@
 //! A report has no verdicts, no payloads and no secrets. Every list is bounded. Times are in seconds, and counters run from
 //! the broker's start. Any field may be missing in the report of another release.
 
+pub mod health;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};

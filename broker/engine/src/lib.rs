@@ -23,14 +23,12 @@ pub mod testing;
 pub use cluster::info::MetaCluster;
 pub use cluster::meta_group::MetaGroup;
 pub use cluster::offline::OfflineReplica;
+pub use diagnostics::health::{QuorumReport, StopSafety};
 pub use engine::{
     ConsumerNumbers, Engine, Founding, ImportReadError, Queue, RaftGroup, Running, ShutdownGuard,
     Start, check_store,
 };
 pub use federation::Membership;
-pub use health::quorum::QuorumReport;
-pub use health::stop_safety::{Blocker, StopSafety};
-pub use health::zones::{ZoneDependency, ZoneReport};
 pub use health::{APPLY_LAG_MAX, ReplicaProblem};
 pub use identity::load_identity;
 pub use replicas::blocking::hand_off;

@@ -203,7 +203,9 @@ fn groups(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
 fn quorum(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
     let listed = usize::try_from(query.number("streams")?).unwrap_or(0);
     let report = sources.engine().map(|engine| engine.quorum_report(listed));
-    Ok(json(&report.unwrap_or_default()))
+    let mut report = report.unwrap_or_default();
+    report.zones.get_or_insert_default();
+    Ok(json(&report))
 }
 
 fn health(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster::meta_group::MetaGroup;
 use cluster::offline::OfflineReplica;
 use consensus::{Group, NodeId};
+use diagnostics::health::{QuorumReport, StopSafety, ZoneReport};
 use replicas::env::StorageEnv;
 use replicas::foreign::StoreState;
 use replicas::leader::LocalStream;
@@ -13,10 +14,8 @@ use replicas::peer::Lineage;
 use tokio::sync::watch;
 
 use super::Engine;
-use crate::health::quorum::{self, QuorumReport};
-use crate::health::stop_safety::{self, StopSafety};
-use crate::health::zones::{self, ZoneReport};
 use crate::health::{self, ReplicaProblem};
+use crate::health::{quorum, stop_safety, zones};
 
 impl Engine {
     pub fn env(&self) -> &Arc<StorageEnv> {

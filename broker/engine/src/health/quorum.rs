@@ -1,95 +1,17 @@
 //! This server's own view of the meta group, and what a forced recovery from its store would keep. It asks no
 //! other server, so it works without a quorum.
 
-use std::collections::BTreeSet;
-
 use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use consensus::formation::ClusterId;
+use diagnostics::health::{LostQuorum, Member, QuorumReport, StreamReport};
 use jetstream::timestamp::Timestamp;
-use serde::Serialize;
 
-use super::zones::{self, ZoneReport};
+use super::zones;
 use crate::recovery::streams::Losses;
 
 /// Streams that are listed of each kind; the rest is only counted.
 const LISTED_MAX: usize = 10_000;
-
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct QuorumReport {
-    pub server: String,
-    /// The store's node ID. Empty while JetStream is off.
-    pub peer: String,
-    /// Empty until the server has joined a cluster.
-    pub cluster_id: String,
-    /// The former cluster IDs that forced recoveries have fenced.
-    pub fenced: Vec<String>,
-    /// The peer IDs of former members that streams have continued without.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub fenced_stores: Vec<String>,
-    /// A description of each server whose store belongs to another cluster.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub conflicts: Vec<String>,
-    /// This server leads the meta group and is in contact with a majority.
-    pub leads: bool,
-    /// The index of the last entry in its meta log.
-    pub meta_index: u64,
-    /// The voters of the meta group.
-    pub members: Vec<Member>,
-    /// The other clusters of the super-cluster that this server cannot reach.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unreachable_clusters: Vec<String>,
-    /// Streams that have fewer replicas than configured, or are still adding some.
-    pub under_replicated: usize,
-    pub zones: ZoneReport,
-    /// The number of streams with a replica on this server, and the number without one.
-    pub held_count: usize,
-    pub missing_count: usize,
-    /// The lists are filled only on request.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub held: Vec<StreamReport>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub missing: Vec<StreamReport>,
-    /// Only the meta leader knows this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub lost_quorum: Option<LostQuorum>,
-}
-
-/// The streams that have permanently lost their quorum, and what fencing their lost stores would do.
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct LostQuorum {
-    pub peer_ids: BTreeSet<String>,
-    /// The number of streams that would continue from their newest remaining replica, and the number that have none and
-    /// would be removed.
-    pub kept_count: usize,
-    pub removed_count: usize,
-    /// The number of streams whose fate is unknown until the servers listed here have responded.
-    pub undecided_count: usize,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub waiting_for: BTreeSet<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub kept: Vec<StreamReport>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub removed: Vec<StreamReport>,
-}
-
-#[derive(Debug, Clone, Serialize)]
-pub struct Member {
-    pub name: String,
-    pub peer: String,
-    pub online: bool,
-}
-
-#[derive(Debug, Clone, Serialize)]
-pub struct StreamReport {
-    pub account: String,
-    pub name: String,
-    /// The last message that this server has applied. Its log may hold more.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub last_seq: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub last_ts: Option<Timestamp>,
-}
 
 /// Lists up to `listed` streams of each kind.
 pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport {
@@ -118,7 +40,7 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
         }),
         members: members.collect(),
         under_replicated: super::under_replicated(cluster),
-        zones: zones::report(&cluster.meta, listed.min(LISTED_MAX)),
+        zones: Some(zones::report(&cluster.meta, listed.min(LISTED_MAX))),
         lost_quorum: lost_quorum(&cluster.servers, losses, listed.min(LISTED_MAX)),
         ..QuorumReport::default()
     };

@@ -8,10 +8,10 @@ use std::time::Duration;
 use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, Registry, read_index};
 use consensus::{Group, Members, NodeId, ReplicaStatus};
+use diagnostics::health::StopSafety;
 use futures::future::{join, join_all};
 use replicas::meta::{META_GROUP, MetaState};
 use replicas::peer::{GroupReports, rpc};
-use serde::Serialize;
 use tokio::time::Instant;
 
 use super::ReplicaProblem;
@@ -22,53 +22,8 @@ const GATHER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// period is needed because under load a replica almost always lacks the newest entries.
 const CATCH_UP_MAX: Duration = Duration::from_millis(750);
 const CATCH_UP_POLL: Duration = Duration::from_millis(10);
-/// Blockers that are listed; the rest is only counted.
-const BLOCKERS_MAX: usize = 100;
 /// The meta group's name among the streams.
 const META_NAME: &str = "_meta_";
-
-/// The result of the check for one server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct StopSafety {
-    pub server: String,
-    /// The server's node ID.
-    pub peer: String,
-    /// The server can be stopped: every replicated stream it holds, and the meta group, has a
-    /// quorum of current replicas without it. Streams of one or two replicas do not count, see
-    /// [`StopSafety::unreplicated`] and [`StopSafety::paired`].
-    pub safe: bool,
-    /// The server votes in all its groups, and has everything that they had committed when the check began.
-    pub current: bool,
-    pub online: bool,
-    /// The server's replicas and leaderships are moving away, or have moved.
-    pub evacuating: bool,
-    /// The server's disk is full, so it acknowledges nothing.
-    pub full: bool,
-    /// Replicas of streams that it holds.
-    pub replicas: usize,
-    /// The number of groups that the server leads, including the meta group.
-    pub leaders: usize,
-    /// Streams with their only replica here, which are unavailable while it is stopped.
-    pub unreplicated: usize,
-    /// Streams with two current replicas. They pause while it is stopped, and lose nothing.
-    pub paired: usize,
-    /// The number of groups in which the server's replica is not current, or that have no leader to confirm it.
-    pub behind: usize,
-    /// The number of groups that prevent stopping the server.
-    pub blocked: usize,
-    /// The first hundred of those groups.
-    pub blockers: Vec<Blocker>,
-}
-
-/// A group that relies on the server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Blocker {
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub account: String,
-    /// `_meta_` for the meta group.
-    pub stream: String,
-    pub reason: String,
-}
 
 /// Checks the server of this name, or this one; `None` if the cluster has no such server.
 pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
@@ -348,40 +303,6 @@ fn combine(
         }
     }
     safety
-}
-
-impl StopSafety {
-    /// The result for a server that nothing relies on.
-    pub fn unconstrained(server: String) -> StopSafety {
-        StopSafety {
-            server,
-            peer: String::new(),
-            safe: true,
-            current: true,
-            online: true,
-            evacuating: false,
-            full: false,
-            replicas: 0,
-            leaders: 0,
-            unreplicated: 0,
-            paired: 0,
-            behind: 0,
-            blocked: 0,
-            blockers: Vec::new(),
-        }
-    }
-
-    fn block(&mut self, account: &str, stream: &str, reason: String) {
-        self.safe = false;
-        self.blocked += 1;
-        if self.blockers.len() < BLOCKERS_MAX {
-            self.blockers.push(Blocker {
-                account: account.to_owned(),
-                stream: stream.to_owned(),
-                reason,
-            });
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,34 +4,14 @@ use std::collections::BTreeSet;
 
 use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
+use diagnostics::health::{ZoneDependency, ZoneReport};
 use jetstream::spread::{Location, critical_zone};
 use replicas::meta::{Assignment, MetaState, StreamKey};
-use serde::Serialize;
 
 /// The meta group's name among the streams.
 const META: &str = "_meta_";
 /// A stream with fewer replicas than this stops with the loss of any one server, regardless of zones.
 const REPLICAS_MIN: usize = 3;
-
-#[derive(Debug, Clone, Default, Serialize)]
-pub struct ZoneReport {
-    /// The zones of the cluster's servers.
-    pub names: BTreeSet<String>,
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub servers_without_zone: BTreeSet<String>,
-    /// Groups that one zone can stop: the meta group, and streams of three or more replicas. Always 0 in a cluster with
-    /// fewer than two zones.
-    pub dependent_count: usize,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub dependent: Vec<ZoneDependency>,
-}
-
-#[derive(Debug, Clone, Serialize)]
-pub struct ZoneDependency {
-    pub account: String,
-    pub name: String,
-    pub zone: String,
-}
 
 /// Lists up to `listed` groups.
 pub(crate) fn report(meta: &MetaGroup, listed: usize) -> ZoneReport {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use api::ClusterSpec;
+pub use diagnostics::health::StopSafety;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
@@ -67,29 +68,6 @@ pub struct RemoteReport {
 struct Links {
     #[serde(default)]
     remotes: Vec<RemoteReport>,
-}
-
-/// The page `safez`, which reports whether a server is safe to stop.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct StopSafety {
-    /// Every replicated stream and the meta group keep their quorum without the server.
-    pub safe: bool,
-    /// The server has caught up with the leaders of all its groups.
-    pub current: bool,
-    pub evacuating: bool,
-    /// The server's disk is full.
-    pub full: bool,
-    pub replicas: u64,
-    pub leaders: u64,
-    pub blockers: Vec<Blocker>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct Blocker {
-    pub stream: String,
-    pub reason: String,
 }
 
 #[derive(Deserialize)]

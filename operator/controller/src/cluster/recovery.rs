@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::APPROVE_ANNOTATION;
 use api::cluster::{Cluster, ClusterStatus, RecoveryPhase, RecoveryStatus, RecoveryStream};
+use diagnostics::health::{QuorumReport, StreamReport};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
-use serde::Deserialize;
 
 use super::fleet::{ConfigState, Server};
 use crate::conditions::whole_seconds;
@@ -26,46 +26,8 @@ pub const LISTED_STREAMS_MAX: usize = 100;
 /// The length of the hash that distinguishes the approvals of one Cluster, in hex digits.
 const APPROVAL_DIGITS: usize = 8;
 
-/// One broker's page `quorumz`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct Report {
-    /// The node ID of the broker's store. Empty while JetStream is off.
-    pub peer: String,
-    pub cluster_id: String,
-    pub fenced: Vec<String>,
-    /// The broker is the meta leader and is in contact with a majority.
-    pub leads: bool,
-    pub meta_index: u64,
-    pub members: Vec<Member>,
-    pub under_replicated: u32,
-    /// Absent before 0.2.0.
-    pub zones: Option<super::zones::ZoneReport>,
-    pub held_count: u32,
-    pub missing_count: u32,
-    pub held: Vec<Stream>,
-    pub missing: Vec<Stream>,
-    pub lost_quorum: Option<streams::LostQuorum>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(default)]
-pub struct Member {
-    pub name: String,
-    pub peer: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct Stream {
-    pub account: String,
-    pub name: String,
-    pub last_seq: Option<u64>,
-    pub last_ts: Option<String>,
-}
-
 /// The reports by broker name.
-pub type Reports = BTreeMap<String, Report>;
+pub type Reports = BTreeMap<String, QuorumReport>;
 
 /// The part of the status that drives a recovery.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -127,7 +89,7 @@ impl State {
     pub fn needs_restart(&self, server: &Server, is_unreloaded: bool, reports: &Reports) -> bool {
         let is_off = reports
             .get(&server.name)
-            .is_some_and(|report| !report.has_store());
+            .is_some_and(|report| !has_store(report));
         self.is_rebuilding() && (is_unreloaded || is_off && server.config == ConfigState::Current)
     }
 
@@ -184,7 +146,7 @@ impl State {
             leader.fenced.contains(id)
                 || servers.iter().all(|server| {
                     let report = reports.get(&server.name);
-                    report.is_some_and(|report| report.has_store() && report.cluster_id != *id)
+                    report.is_some_and(|report| has_store(report) && report.cluster_id != *id)
                 })
         };
         if self.cluster_id.as_ref().is_none_or(is_gone) {
@@ -194,8 +156,8 @@ impl State {
             self.fence(&leader.fenced);
             // If the resource was recreated while the survivor was down, the status never recorded the survivor's
             // cluster ID.
-            let is_recoverable = |report: &&Report| {
-                leader.stream_count() == 0
+            let is_recoverable = |report: &&QuorumReport| {
+                !has_streams(leader)
                     && report.held_count > 0
                     && !self.fenced.contains(&report.cluster_id)
                     && offer(&report.cluster_id, reports).is_some()
@@ -214,10 +176,10 @@ impl State {
         let successor = reports.values().find(|report| report.fenced.contains(&old));
         let survivor = reports
             .get(&recovery.survivor)
-            .filter(|report| report.has_store());
+            .filter(|report| has_store(report));
         let is_survivor_lost = survivor
             .is_some_and(|report| report.cluster_id != old && !report.fenced.contains(&old));
-        let responds = |server: &Server| reports.get(&server.name).is_some_and(Report::has_store);
+        let responds = |server: &Server| reports.get(&server.name).is_some_and(has_store);
         if is_survivor_lost && successor.is_none() && servers.iter().all(responds) {
             // Nothing is left to rebuild from, so the brokers may bootstrap again.
             return self;
@@ -256,22 +218,20 @@ impl State {
     }
 }
 
-impl Report {
-    fn stream_count(&self) -> u32 {
-        self.held_count.saturating_add(self.missing_count)
-    }
-
-    fn has_store(&self) -> bool {
-        !self.peer.is_empty()
-    }
+fn has_streams(report: &QuorumReport) -> bool {
+    report.held_count > 0 || report.missing_count > 0
 }
 
-fn leader_of<'a>(id: &str, reports: &'a Reports) -> Option<&'a Report> {
+fn has_store(report: &QuorumReport) -> bool {
+    !report.peer.is_empty()
+}
+
+fn leader_of<'a>(id: &str, reports: &'a Reports) -> Option<&'a QuorumReport> {
     let mut reports = reports.values();
     reports.find(|report| report.leads && report.cluster_id == id)
 }
 
-fn is_replicated(leader: &Report, servers: &[Server]) -> bool {
+fn is_replicated(leader: &QuorumReport, servers: &[Server]) -> bool {
     let has_joined = |server: &Server| {
         let mut members = leader.members.iter();
         members.any(|member| member.name == server.name)
@@ -294,9 +254,9 @@ fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
         .max_by_key(|(_, report)| report.meta_index)?;
     let lost = newest.members.iter().filter(|member| {
         let report = reports.get(&member.name);
-        report.is_some_and(|report| report.has_store() && report.peer != member.peer)
+        report.is_some_and(|report| has_store(report) && report.peer != member.peer)
     });
-    let lost: BTreeSet<&Member> = lost.collect();
+    let lost = BTreeSet::from_iter(lost.map(|member| (&member.name, &member.peer)));
     if (newest.members.len() - lost.len()) * 2 > newest.members.len() {
         return None;
     }
@@ -307,13 +267,13 @@ fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
     })?;
     // Another cluster's streams may be on brokers that are down.
     let displaced = reports.iter().filter(|(other, report)| {
-        let is_rival = report.cluster_id != id && report.stream_count() > 0;
+        let is_rival = report.cluster_id != id && has_streams(report);
         *other != name && (report.held_count > 0 || is_rival)
     });
     let displaced: Vec<String> = displaced.map(|(other, _)| other.clone()).collect();
     let mut approval = hash(&(id, &survivor.peer, survivor.missing_count, &displaced));
     approval.truncate(APPROVAL_DIGITS);
-    let mut lost_brokers: Vec<String> = lost.iter().map(|member| member.name.clone()).collect();
+    let mut lost_brokers: Vec<String> = lost.iter().map(|(name, _)| (*name).clone()).collect();
     lost_brokers.dedup();
     Some(RecoveryStatus {
         phase: RecoveryPhase::AwaitingApproval,
@@ -330,12 +290,9 @@ fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
     })
 }
 
-fn listed(stream: &Stream) -> RecoveryStream {
-    let time = stream
-        .last_ts
-        .as_ref()
-        .filter(|_| stream.last_seq > Some(0));
-    let time = time.and_then(|time| time.parse().ok());
+fn listed(stream: &StreamReport) -> RecoveryStream {
+    let time = stream.last_ts.filter(|_| stream.last_seq > Some(0));
+    let time = time.and_then(|time| time.to_string().parse().ok());
     RecoveryStream {
         account: stream.account.clone(),
         account_name: None,

@@ -1,8 +1,10 @@
 //! Whether the loss of one zone would stop streams, as the meta leader reports it. Pure.
 
+use std::collections::BTreeSet;
+
 use api::Reason;
 use api::cluster::{ZONE_TOLERANT, ZoneDependentStream};
-use serde::Deserialize;
+use diagnostics::health::ZoneReport;
 
 use super::recovery::Reports;
 use crate::conditions::ConditionState;
@@ -10,14 +12,8 @@ use crate::conditions::ConditionState;
 /// How many streams the condition's message names.
 const NAMED_MAX: usize = 5;
 
-/// A part of the page `quorumz`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct ZoneReport {
-    names: Vec<String>,
-    servers_without_zone: Vec<String>,
-    dependent_count: usize,
-    dependent: Vec<ZoneDependentStream>,
+fn joined(names: &BTreeSet<String>) -> String {
+    Vec::from_iter(names.iter().map(String::as_str)).join(", ")
 }
 
 fn of_leader(reports: &Reports) -> Option<&ZoneReport> {
@@ -25,7 +21,16 @@ fn of_leader(reports: &Reports) -> Option<&ZoneReport> {
 }
 
 pub fn dependent_streams(reports: &Reports) -> Vec<ZoneDependentStream> {
-    of_leader(reports).map_or_else(Vec::new, |report| report.dependent.clone())
+    let streams = of_leader(reports)
+        .into_iter()
+        .flat_map(|report| report.dependent.clone());
+    let streams = streams.map(|it| ZoneDependentStream {
+        account: it.account,
+        account_name: None,
+        name: it.name,
+        zone: it.zone,
+    });
+    streams.collect()
 }
 
 /// The `ZoneTolerant` condition.
@@ -46,20 +51,20 @@ pub fn condition(reports: &Reports) -> ConditionState {
             Reason::ZoneUnknown,
             format!(
                 "the zone of {} is unknown; it comes from the node label topology.kubernetes.io/zone",
-                report.servers_without_zone.join(", ")
+                joined(&report.servers_without_zone)
             ),
         ),
         Some(report) if report.names.len() < 2 => (
             Some(false),
             Reason::SingleZone,
-            format!("all brokers are in zone {}", report.names.concat()),
+            format!("all brokers are in zone {}", joined(&report.names)),
         ),
         Some(report) => (
             Some(true),
             Reason::Spread,
             format!(
                 "the meta group and all streams with three or more replicas survive the loss of any one of the zones {}",
-                report.names.join(", ")
+                joined(&report.names)
             ),
         ),
     };
@@ -90,24 +95,36 @@ fn dependencies(report: &ZoneReport) -> String {
 
 #[cfg(test)]
 mod tests {
+    use diagnostics::health::QuorumReport;
     use serde_json::{Value, json};
 
     use super::*;
 
     fn reports(leads: bool, zones: Value) -> Reports {
-        serde_json::from_value(json!({"main-0": {"leads": leads, "zones": zones}})).unwrap()
+        let report = QuorumReport {
+            leads,
+            zones: serde_json::from_value(zones).unwrap(),
+            ..QuorumReport::default()
+        };
+        [("main-0".to_owned(), report)].into()
     }
 
     #[test]
     fn tolerance_is_claimed_only_if_the_leader_knows_every_zone() {
-        let three = json!({"names": ["a", "b", "c"]});
-        let partly = json!({"names": ["a", "b"], "servers_without_zone": ["main-2"]});
+        let three = json!({"dependent_count": 0, "names": ["a", "b", "c"]});
+        let partly =
+            json!({"dependent_count": 0, "names": ["a", "b"], "servers_without_zone": ["main-2"]});
         for (leads, zones, holds, reason) in [
             (true, three.clone(), Some(true), "Spread"),
             (false, three, None, "NoAnswer"),
             (true, Value::Null, None, "NoAnswer"),
             (true, partly, None, "ZoneUnknown"),
-            (true, json!({"names": ["a"]}), Some(false), "SingleZone"),
+            (
+                true,
+                json!({"dependent_count": 0, "names": ["a"]}),
+                Some(false),
+                "SingleZone",
+            ),
         ] {
             let claim = condition(&reports(leads, zones));
             assert_eq!((claim.holds, claim.reason.as_str()), (holds, reason));

@@ -5,23 +5,11 @@
 use api::cluster::{QUORUM_HEALTHY, StreamRecoveryStatus};
 use api::status::{READY, RECONCILING, STALLED};
 use api::{APPROVE_ANNOTATION, Reason};
-use serde::Deserialize;
 
 use super::conditions::names;
-use super::{APPROVAL_DIGITS, Reports, Stream, listed};
+use super::{APPROVAL_DIGITS, Reports, listed};
 use crate::conditions::ConditionState;
 use crate::difference::hash;
-
-/// A part of the meta leader's page `quorumz`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct LostQuorum {
-    pub peer_ids: Vec<String>,
-    pub kept_count: u32,
-    pub removed_count: u32,
-    pub kept: Vec<Stream>,
-    pub removed: Vec<Stream>,
-}
 
 pub fn offer(reports: &Reports) -> Option<StreamRecoveryStatus> {
     let leader = reports.values().find(|report| report.leads)?;
@@ -32,7 +20,7 @@ pub fn offer(reports: &Reports) -> Option<StreamRecoveryStatus> {
     approval.truncate(APPROVAL_DIGITS);
     Some(StreamRecoveryStatus {
         approval: format!("recover-streams-{approval}"),
-        lost_stores: lost.peer_ids.clone(),
+        lost_stores: lost.peer_ids.iter().cloned().collect(),
         kept_stream_count: lost.kept_count,
         kept_streams: lost.kept.iter().map(listed).collect(),
         lost_stream_count: lost.removed_count,
@@ -86,19 +74,26 @@ pub fn correct(offer: &StreamRecoveryStatus, states: &mut [ConditionState]) {
 #[cfg(test)]
 mod tests {
     use api::cluster::AVAILABLE;
-    use serde_json::{Value, json};
+    use diagnostics::health::QuorumReport;
+    use serde_json::json;
 
     use super::*;
 
     fn offered(leads: bool, peer_ids: &[&str]) -> Option<StreamRecoveryStatus> {
-        let report: Value = json!({"leads": leads, "lost_quorum": {
+        let lost = json!({
+            "undecided_count": 0,
             "peer_ids": peer_ids,
             "kept_count": 2,
             "kept": [{"account": "A", "name": "ORDERS", "last_seq": 7}],
             "removed_count": 1,
             "removed": [{"account": "A", "name": "SINGLE"}],
-        }});
-        offer(&serde_json::from_value(json!({"main-0": report})).unwrap())
+        });
+        let report = QuorumReport {
+            leads,
+            lost_quorum: serde_json::from_value(lost).unwrap(),
+            ..QuorumReport::default()
+        };
+        offer(&[("main-0".to_owned(), report)].into())
     }
 
     #[test]

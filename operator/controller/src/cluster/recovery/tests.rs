@@ -1,3 +1,5 @@
+use diagnostics::health::{Member, StreamReport};
+
 use super::*;
 use crate::conditions::ConditionState;
 
@@ -17,18 +19,19 @@ fn name(broker: usize) -> String {
 }
 
 /// The store of a broker in a cluster whose members are the first `size` brokers.
-fn member_of(id: &str, broker: usize, size: usize) -> Report {
+fn member_of(id: &str, broker: usize, size: usize) -> QuorumReport {
     let member = |broker| Member {
+        online: true,
         name: name(broker),
         peer: format!("{id}-{broker}"),
     };
-    Report {
+    QuorumReport {
         peer: member(broker).peer,
         cluster_id: id.to_owned(),
         fenced: (id == NEW).then(|| OLD.to_owned()).into_iter().collect(),
         members: (0..size).map(member).collect(),
         held_count: 2,
-        ..Report::default()
+        ..QuorumReport::default()
     }
 }
 
@@ -54,15 +57,15 @@ impl World {
         world
     }
 
-    fn report(&mut self, broker: usize) -> &mut Report {
+    fn report(&mut self, broker: usize) -> &mut QuorumReport {
         self.reports.entry(name(broker)).or_default()
     }
 
     fn wipe(&mut self, brokers: &[usize]) {
         for broker in brokers {
-            *self.report(*broker) = Report {
+            *self.report(*broker) = QuorumReport {
                 peer: format!("empty-{broker}"),
-                ..Report::default()
+                ..QuorumReport::default()
             };
         }
     }
@@ -102,7 +105,7 @@ fn a_recovery_is_offered_only_when_the_quorum_cannot_return() {
     world.reports.remove(&name(1));
     assert_eq!(world.pass(), None);
     // JetStream is off on that broker, so nothing is known about its volume.
-    *world.report(1) = Report::default();
+    *world.report(1) = QuorumReport::default();
     assert_eq!(world.pass(), None);
     world.wipe(&[1]);
     assert_eq!(world.pass(), Some(RecoveryPhase::AwaitingApproval));
@@ -119,9 +122,9 @@ fn the_conditions_report_the_losses_and_how_to_proceed() {
     let mut world = World::new(3);
     world.wipe(&[1, 2]);
     world.report(0).missing_count = 1;
-    world.report(0).missing = vec![Stream {
+    world.report(0).missing = vec![StreamReport {
         name: "SINGLE".to_owned(),
-        ..Stream::default()
+        ..StreamReport::default()
     }];
     world.pass();
     let types = ["QuorumHealthy", "Stalled", "Reconciling"];
@@ -207,7 +210,7 @@ fn a_survivor_that_the_status_never_knew_is_offered_unless_the_new_cluster_has_s
         let mut world = World::new(3);
         world.state = State::default();
         for broker in [1, 2] {
-            *world.report(broker) = Report {
+            *world.report(broker) = QuorumReport {
                 held_count,
                 leads: broker == 1,
                 ..member_of(RIVAL, broker, 3)
@@ -228,7 +231,7 @@ fn a_survivor_that_the_status_never_knew_is_offered_unless_the_new_cluster_has_s
 fn the_approval_names_a_new_cluster_whose_replicas_are_on_a_broker_that_is_down() {
     let mut world = World::new(3);
     world.wipe(&[2]);
-    *world.report(1) = Report {
+    *world.report(1) = QuorumReport {
         held_count: 0,
         missing_count: 1,
         ..member_of(RIVAL, 1, 3)
@@ -269,7 +272,7 @@ fn a_broker_whose_reload_fails_is_restarted_only_after_the_approval() {
     assert!(!restarts(&world, true));
     world.approve();
     assert!(restarts(&world, true) && !restarts(&world, false));
-    *world.report(0) = Report::default();
+    *world.report(0) = QuorumReport::default();
     assert!(restarts(&world, false));
     // JetStream is also off while the reload rebuilds the store.
     world.servers[0].config = ConfigState::Stale { requested_at: None };

@@ -1,7 +1,9 @@
 use std::collections::BTreeSet;
 
+use diagnostics::health::Blocker;
+
 use super::super::fleet::{ConfigState, PodState, Server};
-use super::super::observe::{Blocker, StopSafety};
+use super::super::observe::StopSafety;
 use super::super::trouble::Trouble;
 use super::{Decision, Rules, decide, postponed};
 use crate::cluster::scale::Next;
@@ -107,6 +109,7 @@ fn a_server_that_streams_need_is_left_alone() {
     let stop_safety = servers[2].stop_safety.as_mut().expect("it is known");
     stop_safety.safe = false;
     stop_safety.blockers = vec![Blocker {
+        account: String::new(),
         stream: "ORDERS".into(),
         reason: "1 current replicas without it, 2 are needed".into(),
     }];

@@ -82,7 +82,7 @@ fn observed(server: &str, stop_safety: StopSafety) -> Observed {
     }
 }
 
-fn holding(replicas: u64, evacuating: bool) -> Observed {
+fn holding(replicas: usize, evacuating: bool) -> Observed {
     let stop_safety = StopSafety {
         safe: true,
         current: true,

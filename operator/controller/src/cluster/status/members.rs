@@ -41,7 +41,7 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
         streams: server
             .stop_safety
             .as_ref()
-            .map(|stop_safety| stop_safety.replicas),
+            .map(|stop_safety| stop_safety.replicas as u64),
         storage_used: stored_bytes.map(|bytes| {
             let former = former.and_then(|former| former.storage_used);
             Quantity::from_bytes(BYTES.follow(former.map(Quantity::bytes), bytes))

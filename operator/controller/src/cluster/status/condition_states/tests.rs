@@ -1,4 +1,5 @@
 use api::cluster::UpdateStatus;
+use diagnostics::health::Blocker;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -6,7 +7,7 @@ use super::*;
 use crate::cluster::apply::Applied;
 use crate::cluster::build::tests::{built, route_tls, valid};
 use crate::cluster::catching_up::CatchingUp;
-use crate::cluster::observe::{Blocker, Observed, StopSafety};
+use crate::cluster::observe::{Observed, StopSafety};
 use crate::cluster::route_tls::RouteTls;
 use crate::cluster::scale::Plan;
 use crate::cluster::validate::ValidCluster;
