@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::config::Storage;
 use crate::json::is_default;
 
 /// Limits of an account; -1 means none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct AccountLimits {
     pub max_memory: i64,
     pub max_storage: i64,
@@ -46,7 +47,8 @@ impl Default for AccountLimits {
 }
 
 /// The usage of the streams of one tier.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Tier {
     pub memory: u64,
     pub storage: u64,
@@ -58,7 +60,8 @@ pub struct Tier {
 }
 
 /// Requests since the server started.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ApiStats {
     pub level: u32,
     pub total: u64,
@@ -68,7 +71,8 @@ pub struct ApiStats {
 }
 
 /// The body of an account info response.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct AccountInfo {
     #[serde(flatten)]
     pub total: Tier,

@@ -1,12 +1,13 @@
 //! The API's info about the servers that hold a stream or consumer.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::json::is_default;
 use crate::timestamp::Timestamp;
 
 /// The Raft group of a stream or consumer: its leader and its replicas.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ClusterInfo {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
@@ -30,7 +31,8 @@ pub struct ClusterInfo {
 }
 
 /// A placement change that is in progress or waiting to start.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DesiredCluster {
     pub created: Timestamp,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -45,7 +47,8 @@ pub struct DesiredCluster {
 }
 
 /// A server that is to hold a replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DesiredPeer {
     pub name: String,
     #[serde(skip_serializing_if = "is_default")]
@@ -54,7 +57,8 @@ pub struct DesiredPeer {
 }
 
 /// The stream's placement before the move.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DesiredOrigin {
     pub replicas: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,17 +67,19 @@ pub struct DesiredOrigin {
 
 /// The step that a placement change is waiting for. `type` is machine-readable (`meta`, `membership`, `catchup`,
 /// `quorum`, `blocked`), and `description` is human-readable.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DesiredStatus {
     pub description: String,
-    #[serde(rename = "type")]
+    #[serde(rename = "type", skip_deserializing)]
     pub kind: &'static str,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub err: String,
 }
 
 /// One replica that is not the leader.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct PeerInfo {
     pub name: String,
     pub current: bool,

@@ -1,13 +1,14 @@
 //! The API's info about the origin of a mirror or source.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::config::{External, SubjectTransform};
 use crate::error::ApiError;
 use crate::json::is_default;
 
 /// The progress of a mirror or source in copying its origin.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct SourceInfo {
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -33,7 +34,8 @@ pub struct SourceInfo {
 }
 
 /// Sequences that the origin removed before they were copied. Several gaps are merged into one range that spans them all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Gap {
     pub first_seq: u64,
     pub last_seq: u64,

@@ -1,6 +1,6 @@
 //! The API's info about a stream.
 
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::cluster::ClusterInfo;
 use crate::config::StreamConfig;
@@ -9,7 +9,8 @@ use crate::source::SourceInfo;
 use crate::timestamp::Timestamp;
 
 /// A stream's message counts, size and sequence range.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StreamState {
     pub messages: u64,
     pub bytes: u64,
@@ -20,6 +21,7 @@ pub struct StreamState {
     #[serde(skip_serializing_if = "is_default")]
     pub num_subjects: u64,
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "as_map")]
+    #[serde(skip_deserializing)]
     pub subjects: Vec<(String, u64)>,
     #[serde(skip_serializing_if = "is_default")]
     pub num_deleted: u64,

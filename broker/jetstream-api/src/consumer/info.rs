@@ -16,8 +16,9 @@ pub struct SequenceInfo {
 }
 
 /// A consumer as `CONSUMER.INFO` shows it. `Cluster` is the engine's cluster information.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConsumerInfo<Cluster = serde_json::Value> {
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ConsumerInfo<Cluster = crate::cluster::ClusterInfo> {
     pub stream_name: String,
     pub name: String,
     pub created: Timestamp,
@@ -111,6 +112,7 @@ pub struct SchedulingInfo {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct PriorityInfo {
     pub filter: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -122,6 +124,7 @@ pub struct PriorityInfo {
 
 /// A key, and the message that blocks it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct BlockedKey {
     pub key: String,
     pub subject: String,
@@ -134,6 +137,7 @@ pub struct BlockedKey {
 
 /// The counts of a consumer's dead letters, by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct DeadLetterInfo {
     pub stream: String,
     /// Dead letters that are waiting to be copied.
