@@ -18,21 +18,6 @@ use crate::scratch::{Scratch, ScratchOptions};
 use crate::segment::Messages;
 use crate::{Account, Repository};
 
-/// Stream settings that remove or add messages by themselves.
-const ACTIVE_SETTINGS: [&str; 12] = [
-    "max_age",
-    "max_msgs",
-    "max_bytes",
-    "max_msgs_per_subject",
-    "discard",
-    "discard_new_per_subject",
-    "allow_msg_ttl",
-    "subject_delete_marker_ttl",
-    "allow_msg_schedules",
-    "consumer_limits",
-    "retention",
-    "storage",
-];
 /// No consumer is deleted for inactivity during a proof: 30 days.
 const INACTIVE_THRESHOLD_NS: u64 = 30 * 24 * 3600 * 1_000_000_000;
 
@@ -113,7 +98,7 @@ async fn prove_stream(repository: &Repository, account: &Account, stream: &Strea
 
 fn deactivate(index: &mut Index) -> Result<()> {
     if let Some(config) = index.config.as_object_mut() {
-        config.retain(|key, _| !ACTIVE_SETTINGS.contains(&key.as_str()));
+        config.retain(|key, _| client::fields::is_kept_in_proof(key));
     }
     for (_, raw) in &mut index.consumers {
         let mut consumer: Value = serde_json::from_str(raw.get())?;

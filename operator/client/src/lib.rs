@@ -11,6 +11,7 @@ mod api;
 pub mod codes;
 mod endpoint;
 mod error;
+pub mod fields;
 mod flags;
 mod info;
 mod login;

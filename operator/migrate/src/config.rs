@@ -135,26 +135,13 @@ pub fn unmark(config: &mut Value) {
 
 pub fn mirror(source: &StreamInfo, api: &str, replicas: Option<u32>) -> Value {
     let mut config = target(source, Phase::Mirroring, replicas);
-    // A mirror cannot have these, or would apply them a second time.
-    let own = [
-        "subjects",
-        "first_seq",
-        "republish",
-        "subject_transform",
-        "subject_delete_marker_ttl",
-        "allow_atomic",
-        "allow_batched",
-        "discard_new_per_subject",
-    ];
-    remove(&mut config, &own);
-    // Deletions on the source do not reach a mirror. They are repeated on it, and must not stall it until then.
-    remove(&mut config, &["deny_delete", "deny_purge", "discard"]);
+    if let Some(fields) = config.as_object_mut() {
+        fields.retain(|key, _| client::fields::is_kept_in_mirror(key));
+    }
     if source.limit("duplicate_window").is_none() {
         let max_age = source.limit("max_age").unwrap_or(u64::MAX);
         config["duplicate_window"] = DUPLICATE_WINDOW_NS.min(max_age).into();
     }
-    // The limit may have been lowered since larger messages were stored.
-    remove(&mut config, &["max_msg_size"]);
     config["mirror"] = json!({"name": source.name(), "external": {"api": api}});
     config
 }

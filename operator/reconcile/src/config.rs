@@ -22,64 +22,13 @@ use sha2::{Digest, Sha256};
 
 use crate::owner::Mark;
 
+pub(crate) use client::fields::{Change, Field, STREAM_FIELDS, Unit};
 pub(crate) use consumer::CONSUMER_FIELDS;
-pub(crate) use stream::{BUCKET_FIELDS, OBJECT_STORE_FIELDS, STREAM_FIELDS};
+pub(crate) use stream::{BUCKET_FIELDS, OBJECT_STORE_FIELDS};
 
 /// A configuration, keyed by the field names of the JetStream API.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Config(pub BTreeMap<String, Value>);
-
-/// Describes how one configuration field is compared, displayed and changed.
-#[derive(Debug, PartialEq)]
-pub(crate) struct Field {
-    /// The field's name in the JetStream API.
-    pub(crate) api: &'static str,
-    /// The field's name in the resource.
-    pub(crate) shown: &'static str,
-    pub(crate) unit: Unit,
-    pub(crate) change: Change,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Unit {
-    Text,
-    Flag,
-    /// A flag whose meaning is inverted in the resource.
-    Inverse,
-    Count,
-    /// A number. An absent value, or one below 1, means unlimited.
-    Limit,
-    /// A size in bytes. An absent value, or one below 1, means unlimited.
-    Bytes,
-    Nanos,
-    /// A list of durations whose order matters.
-    NanosList,
-    /// A list of strings whose order does not matter.
-    Texts,
-    Time,
-    /// An enum value. An absent value, `none` and `default` are equivalent.
-    Choice,
-    Block,
-    /// A list of objects whose order does not matter.
-    Blocks,
-    Labels,
-}
-
-/// Which changes of a field servers accept.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Change {
-    Free,
-    /// The field is immutable.
-    Fixed,
-    /// The field cannot change from `true` back to `false`.
-    OneWay,
-    /// The field can only be removed.
-    OnlyRemoved,
-    /// The field applies only at creation, so later differences are ignored.
-    AtCreation,
-    /// The field cannot change to or from `workqueue`.
-    Retention,
-}
 
 /// One field in which two configurations differ.
 #[derive(Clone, Debug)]
@@ -150,7 +99,7 @@ impl Config {
     pub(crate) fn hash(&self, fields: &'static [Field]) -> String {
         let normal: BTreeMap<_, _> = fields
             .iter()
-            .map(|field| (field.api, field.normal(self.0.get(field.api))))
+            .map(|field| (field.api, normal(field, self.0.get(field.api))))
             .collect();
         // Serializing plain data with string keys cannot fail.
         let text = serde_json::to_vec(&normal).unwrap_or_default();
@@ -187,8 +136,8 @@ pub(crate) fn compare(
     fields: &'static [Field],
 ) -> Vec<Difference> {
     let differs = |field: &'static Field| {
-        let desired = field.normal(desired.0.get(field.api));
-        let observed = field.normal(observed.0.get(field.api));
+        let desired = normal(field, desired.0.get(field.api));
+        let observed = normal(field, observed.0.get(field.api));
         let matters = field.change != Change::AtCreation && desired != observed;
         matters.then_some(Difference {
             field,
@@ -199,82 +148,67 @@ pub(crate) fn compare(
     fields.iter().filter_map(differs).collect()
 }
 
-impl Field {
-    pub(crate) const fn new(api: &'static str, shown: &'static str, unit: Unit) -> Field {
-        Field {
-            api,
-            shown,
-            unit,
-            change: Change::Free,
+/// Normalizes a value, so that equivalent values compare equal.
+fn normal(field: &Field, value: Option<&Value>) -> Value {
+    let value = value.unwrap_or(&Value::Null);
+    match field.unit {
+        Unit::Text => value.as_str().unwrap_or_default().into(),
+        Unit::Flag | Unit::Inverse => value.as_bool().unwrap_or_default().into(),
+        Unit::Count | Unit::Nanos => value.as_i64().unwrap_or_default().into(),
+        Unit::Limit | Unit::Bytes => {
+            let limit = value.as_i64().unwrap_or_default();
+            if limit < 1 { json!(-1) } else { json!(limit) }
         }
-    }
-
-    pub(crate) const fn change(self, change: Change) -> Field {
-        Field { change, ..self }
-    }
-
-    /// Normalizes a value, so that equivalent values compare equal.
-    fn normal(&self, value: Option<&Value>) -> Value {
-        let value = value.unwrap_or(&Value::Null);
-        match self.unit {
-            Unit::Text => value.as_str().unwrap_or_default().into(),
-            Unit::Flag | Unit::Inverse => value.as_bool().unwrap_or_default().into(),
-            Unit::Count | Unit::Nanos => value.as_i64().unwrap_or_default().into(),
-            Unit::Limit | Unit::Bytes => {
-                let limit = value.as_i64().unwrap_or_default();
-                if limit < 1 { json!(-1) } else { json!(limit) }
-            }
-            Unit::NanosList => match value {
-                Value::Array(items) => items.clone().into(),
-                _ => json!([]),
-            },
-            Unit::Texts => {
-                let mut texts: Vec<&str> = value
-                    .as_array()
-                    .map(|texts| texts.iter().filter_map(Value::as_str).collect())
-                    .unwrap_or_default();
-                texts.sort_unstable();
-                json!(texts)
-            }
-            Unit::Time => match value
-                .as_str()
-                .and_then(|text| text.parse::<Timestamp>().ok())
-            {
-                Some(time) => time.to_string().into(),
-                None => Value::Null,
-            },
-            Unit::Choice => match value.as_str() {
-                None | Some("" | "none" | "default") => "none".into(),
-                Some(word) => word.into(),
-            },
-            Unit::Block => without_empty(value),
-            Unit::Blocks => {
-                let blocks = value.as_array().into_iter().flatten();
-                let mut blocks: Vec<Value> = blocks.map(without_empty).collect();
-                blocks.sort_by_cached_key(Value::to_string);
-                blocks.into()
-            }
-            Unit::Labels => comparable_labels(value),
+        Unit::NanosList => match value {
+            Value::Array(items) => items.clone().into(),
+            _ => json!([]),
+        },
+        Unit::Texts => {
+            let mut texts: Vec<&str> = value
+                .as_array()
+                .map(|texts| texts.iter().filter_map(Value::as_str).collect())
+                .unwrap_or_default();
+            texts.sort_unstable();
+            json!(texts)
         }
-    }
-
-    fn show(&self, value: &Value) -> String {
-        let number = value.as_i64().unwrap_or_default();
-        let positive = u64::try_from(number).unwrap_or_default();
-        match self.unit {
-            Unit::Limit | Unit::Bytes if number < 1 => "unlimited".to_owned(),
-            Unit::Bytes => Quantity::from_bytes(positive).to_string(),
-            Unit::Inverse => (*value != true).to_string(),
-            Unit::Nanos if number == 0 => "none".to_owned(),
-            Unit::Nanos => Duration::from_nanos(positive).to_string(),
-            _ => match value {
-                Value::String(text) if text.is_empty() => "none".to_owned(),
-                Value::String(text) => text.clone(),
-                Value::Null => "none".to_owned(),
-                Value::Array(items) if items.is_empty() => "none".to_owned(),
-                other => other.to_string(),
-            },
+        Unit::Time => match value
+            .as_str()
+            .and_then(|text| text.parse::<Timestamp>().ok())
+        {
+            Some(time) => time.to_string().into(),
+            None => Value::Null,
+        },
+        Unit::Choice => match value.as_str() {
+            None | Some("" | "none" | "default") => "none".into(),
+            Some(word) => word.into(),
+        },
+        Unit::Block => without_empty(value),
+        Unit::Blocks => {
+            let blocks = value.as_array().into_iter().flatten();
+            let mut blocks: Vec<Value> = blocks.map(without_empty).collect();
+            blocks.sort_by_cached_key(Value::to_string);
+            blocks.into()
         }
+        Unit::Labels => comparable_labels(value),
+    }
+}
+
+fn show(field: &Field, value: &Value) -> String {
+    let number = value.as_i64().unwrap_or_default();
+    let positive = u64::try_from(number).unwrap_or_default();
+    match field.unit {
+        Unit::Limit | Unit::Bytes if number < 1 => "unlimited".to_owned(),
+        Unit::Bytes => Quantity::from_bytes(positive).to_string(),
+        Unit::Inverse => (*value != true).to_string(),
+        Unit::Nanos if number == 0 => "none".to_owned(),
+        Unit::Nanos => Duration::from_nanos(positive).to_string(),
+        _ => match value {
+            Value::String(text) if text.is_empty() => "none".to_owned(),
+            Value::String(text) => text.clone(),
+            Value::Null => "none".to_owned(),
+            Value::Array(items) if items.is_empty() => "none".to_owned(),
+            other => other.to_string(),
+        },
     }
 }
 
@@ -282,8 +216,8 @@ impl Difference {
     pub(crate) fn shown(&self) -> FieldDiff {
         FieldDiff {
             field: self.field.shown.to_owned(),
-            observed: self.field.show(&self.observed),
-            desired: self.field.show(&self.desired),
+            observed: show(self.field, &self.observed),
+            desired: show(self.field, &self.desired),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! Fields that the resource cannot express, and that would therefore show up as drift, are reported.
 
 mod names;
-mod spec;
+pub(crate) mod spec;
 #[cfg(test)]
 mod tests;
 

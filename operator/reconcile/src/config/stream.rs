@@ -1,54 +1,6 @@
-//! The fields of streams, and of the streams that hold buckets and objects.
+//! The fields of the streams that hold buckets and objects.
 
 use super::{Change, Field, Unit};
-
-pub(crate) const STREAM_FIELDS: &[Field] = &[
-    Field::new("description", "description", Unit::Text),
-    Field::new("subjects", "subjects", Unit::Texts),
-    Field::new("retention", "retention", Unit::Text).change(Change::Retention),
-    Field::new("storage", "storage", Unit::Text).change(Change::Fixed),
-    Field::new("num_replicas", "replicas", Unit::Count),
-    Field::new("placement", "placement", Unit::Block),
-    Field::new("max_consumers", "limits.maxConsumers", Unit::Limit),
-    Field::new("max_msgs", "limits.maxMessages", Unit::Limit),
-    Field::new("max_bytes", "limits.maxBytes", Unit::Bytes),
-    Field::new("max_age", "limits.maxAge", Unit::Nanos),
-    Field::new("max_msg_size", "limits.maxMessageSize", Unit::Bytes),
-    Field::new(
-        "max_msgs_per_subject",
-        "limits.maxMessagesPerSubject",
-        Unit::Limit,
-    ),
-    Field::new("discard", "discard.policy", Unit::Text),
-    Field::new("discard_new_per_subject", "discard.perSubject", Unit::Flag),
-    Field::new("duplicate_window", "duplicateWindow", Unit::Nanos),
-    Field::new("no_ack", "acknowledgePublishes", Unit::Inverse),
-    Field::new("first_seq", "firstSequence", Unit::Count).change(Change::AtCreation),
-    Field::new("sealed", "sealed", Unit::Flag).change(Change::OneWay),
-    Field::new("deny_delete", "denyDelete", Unit::Flag).change(Change::OneWay),
-    Field::new("deny_purge", "denyPurge", Unit::Flag).change(Change::OneWay),
-    Field::new("allow_direct", "allow.direct", Unit::Flag),
-    Field::new("allow_rollup_hdrs", "allow.rollup", Unit::Flag),
-    Field::new("allow_msg_ttl", "allow.messageTTL", Unit::Flag).change(Change::OneWay),
-    Field::new(
-        "subject_delete_marker_ttl",
-        "subjectDeleteMarkerTTL",
-        Unit::Nanos,
-    ),
-    Field::new("subject_transform", "subjectTransform", Unit::Block),
-    Field::new("republish", "republish", Unit::Block),
-    Field::new("consumer_limits", "consumerLimits", Unit::Block),
-    Field::new("compression", "compression", Unit::Choice),
-    Field::new("persist_mode", "persistMode", Unit::Choice).change(Change::Fixed),
-    Field::new("mirror_direct", "allow.mirrorDirect", Unit::Flag),
-    Field::new("allow_msg_counter", "allow.counters", Unit::Flag).change(Change::Fixed),
-    Field::new("allow_atomic", "allow.atomicPublish", Unit::Flag),
-    Field::new("allow_batched", "allow.batchPublish", Unit::Flag),
-    Field::new("allow_msg_schedules", "allow.schedules", Unit::Flag).change(Change::OneWay),
-    Field::new("mirror", "mirror", Unit::Block).change(Change::OnlyRemoved),
-    Field::new("sources", "sources", Unit::Blocks),
-    Field::new("metadata", "metadata", Unit::Labels),
-];
 
 pub(crate) const BUCKET_FIELDS: &[Field] = &[
     Field::new("description", "description", Unit::Text),

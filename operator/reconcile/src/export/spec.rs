@@ -2,6 +2,7 @@
 
 use api::consumer::Scheduling;
 use api::{Duration, Quantity};
+use client::fields::{Change, Field, STREAM_FIELDS, Unit, default_word};
 use jetstream_api::keys::{
     BYTE_RATE, DEAD_LETTER_STREAM, MESSAGE_RATE, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
 };
@@ -28,6 +29,7 @@ impl<'a> SpecBuilder<'a> {
         }
     }
 
+    /// Sets the field at a dotted path, unless the value is empty.
     fn set(&mut self, field: &str, value: impl Into<Value>) {
         let value = value.into();
         let is_empty = match &value {
@@ -38,7 +40,9 @@ impl<'a> SpecBuilder<'a> {
             _ => false,
         };
         if !is_empty {
-            self.block.insert(field.to_owned(), value);
+            let mut path = field.split('.');
+            let first = self.block.entry(path.next().unwrap_or_default());
+            *path.fold(first.or_insert(Value::Null), |block, name| &mut block[name]) = value;
         }
     }
 
@@ -123,32 +127,28 @@ impl<'a> SpecBuilder<'a> {
     }
 }
 
-pub(super) fn stream(config: &Value) -> Map<String, Value> {
+pub(crate) fn stream(config: &Value) -> Map<String, Value> {
     let mut builder = SpecBuilder::new(config);
     builder.text("name", "name");
-    builder.text("description", "description");
-    builder.text("subjects", "subjects");
-    builder.choice("retention", "retention", "limits");
-    builder.choice("storage", "storage", "file");
+    for field @ Field { api, shown, .. } in STREAM_FIELDS {
+        match (field.unit, default_word(field)) {
+            _ if field.change == Change::AtCreation => {}
+            (_, Some(default)) => builder.choice(api, shown, default),
+            (Unit::Text | Unit::Texts, _) => builder.text(api, shown),
+            (Unit::Flag, _) => builder.flag(api, shown),
+            (Unit::Inverse, _) if config[api] == true => builder.set(shown, false),
+            (Unit::Count | Unit::Limit, _) => builder.count(api, shown),
+            (Unit::Bytes, _) => builder.bytes(api, shown),
+            (Unit::Nanos, _) => builder.nanos(api, shown),
+            _ => {}
+        }
+    }
     builder.replicas();
     builder.placement();
-    builder.set("limits", limits(config));
-    builder.set("discard", discard(config));
-    let window = builder.positive("duplicate_window").unwrap_or_default();
     let age = builder.positive("max_age").unwrap_or(u64::MAX);
-    if window != DUPLICATE_WINDOW_NS.min(age) {
-        builder.nanos("duplicate_window", "duplicateWindow");
+    if builder.positive("duplicate_window") == Some(DUPLICATE_WINDOW_NS.min(age)) {
+        builder.block.remove("duplicateWindow");
     }
-    builder.choice("compression", "compression", "none");
-    builder.choice("persist_mode", "persistMode", "default");
-    if config["no_ack"] == true {
-        builder.set("acknowledgePublishes", false);
-    }
-    builder.flag("sealed", "sealed");
-    builder.flag("deny_delete", "denyDelete");
-    builder.flag("deny_purge", "denyPurge");
-    builder.set("allow", allow(config));
-    builder.nanos("subject_delete_marker_ttl", "subjectDeleteMarkerTTL");
     builder.set("subjectTransform", transform(&config["subject_transform"]));
     builder.set("mirror", source(&config["mirror"]));
     let sources = config["sources"].as_array().into_iter().flatten();
@@ -261,37 +261,6 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
     builder.text("pause_until", "pauseUntil");
     builder.set("priority", priority(config));
     builder.labels();
-    builder.block
-}
-
-fn limits(config: &Value) -> Map<String, Value> {
-    let mut builder = SpecBuilder::new(config);
-    builder.count("max_consumers", "maxConsumers");
-    builder.count("max_msgs", "maxMessages");
-    builder.bytes("max_bytes", "maxBytes");
-    builder.nanos("max_age", "maxAge");
-    builder.bytes("max_msg_size", "maxMessageSize");
-    builder.count("max_msgs_per_subject", "maxMessagesPerSubject");
-    builder.block
-}
-
-fn discard(config: &Value) -> Map<String, Value> {
-    let mut builder = SpecBuilder::new(config);
-    builder.choice("discard", "policy", "old");
-    builder.flag("discard_new_per_subject", "perSubject");
-    builder.block
-}
-
-fn allow(config: &Value) -> Map<String, Value> {
-    let mut builder = SpecBuilder::new(config);
-    builder.flag("allow_direct", "direct");
-    builder.flag("mirror_direct", "mirrorDirect");
-    builder.flag("allow_rollup_hdrs", "rollup");
-    builder.flag("allow_msg_ttl", "messageTTL");
-    builder.flag("allow_msg_counter", "counters");
-    builder.flag("allow_atomic", "atomicPublish");
-    builder.flag("allow_batched", "batchPublish");
-    builder.flag("allow_msg_schedules", "schedules");
     builder.block
 }
 

@@ -2,18 +2,19 @@
 
 use api::cluster::MQTT_STREAM;
 use api::stream::{
-    Compression, DiscardPolicy, External, PersistMode, Placement, Republish, Retention, Storage,
-    StreamSource, SubjectTransform,
+    Compression, External, Placement, Republish, Storage, StreamSource, SubjectTransform,
 };
 use api::{Duration, Resource, Stream};
+use client::fields::default_word;
 use jetstream_api::keys::{BYTE_RATE, DEAD_LETTERS_FROM, MESSAGE_RATE, STALE_READS};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::{
     Address, Approval, Invalid, ValidatedAsset, bytes, default_duplicate_window, invalid, limit,
     long_enough, message_bytes, nanos,
 };
-use crate::config::{Config, STREAM_FIELDS};
+use crate::config::{Config, STREAM_FIELDS, Unit};
 use crate::dereference::{AckCeilings, References};
 
 pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset, Invalid> {
@@ -46,7 +47,7 @@ pub(super) fn validate(stream: &Stream, to: References) -> Result<ValidatedAsset
 
 fn config(stream: &Stream) -> Result<Config, Invalid> {
     let spec = &stream.spec;
-    let mut config = Config::default();
+    let mut config = plain_fields(&json!(spec))?;
     let name = stream.stream_name();
     let subjects = match spec.subjects.as_slice() {
         // A mirror keeps the subjects of its origin, and a stream with sources needs none of its own.
@@ -56,16 +57,7 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
     };
     config.set("name", name);
     config.set("subjects", subjects);
-    config.set("description", spec.description.clone().unwrap_or_default());
-    config.set("retention", retention(spec.retention));
-    config.set("storage", storage(spec.storage));
-    config.set("num_replicas", spec.replicas);
     config.set("placement", placement(spec.placement.as_ref()));
-    config.set("no_ack", !spec.acknowledge_publishes);
-    config.set("first_seq", spec.first_sequence.unwrap_or_default());
-    config.set("sealed", spec.sealed);
-    config.set("deny_delete", spec.deny_delete);
-    config.set("deny_purge", spec.deny_purge);
     config.set("metadata", json!(spec.metadata));
     if spec.stale_reads == Some(true) {
         config.set_label(STALE_READS, "true");
@@ -80,10 +72,11 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
         config.set_label(key, &rate.to_string());
     }
     set_limits(&mut config, stream)?;
-    set_permissions(&mut config, stream)?;
+    let marker = spec.subject_delete_marker_ttl;
+    if marker.is_some_and(|ttl| ttl < Duration::from_secs(1)) {
+        return Err(invalid("subjectDeleteMarkerTTL", "must be at least 1s"));
+    }
     set_rewrites(&mut config, stream);
-    config.set("compression", compression(spec.compression));
-    config.set("persist_mode", persist_mode(spec.persist_mode));
     config.set("mirror", spec.mirror.as_ref().map(source));
     config.set(
         "sources",
@@ -96,6 +89,35 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
         config.set("deny_delete", true);
         config.set("deny_purge", true);
         config.set("allow_rollup_hdrs", false);
+    }
+    Ok(config)
+}
+
+/// Converts the fields for which the table's unit says all that is needed.
+fn plain_fields(spec: &Value) -> Result<Config, Invalid> {
+    let mut config = Config::default();
+    for field in STREAM_FIELDS {
+        let convert = |given: &Value| -> serde_json::Result<Value> {
+            Ok(match field.unit {
+                Unit::Flag => (*given == true).into(),
+                Unit::Inverse => (*given == false).into(),
+                Unit::Count => given.as_u64().unwrap_or_default().into(),
+                Unit::Limit => limit(given.as_u64()).into(),
+                Unit::Bytes => bytes(Option::deserialize(given)?).into(),
+                Unit::Nanos => nanos(Option::deserialize(given)?).into(),
+                Unit::Text | Unit::Choice => {
+                    given.as_str().or(default_word(field)).unwrap_or("").into()
+                }
+                _ => Value::Null,
+            })
+        };
+        let given = field
+            .shown
+            .split('.')
+            .fold(spec, |block, name| &block[name]);
+        let value = convert(given).map_err(|error| invalid(field.shown, error.to_string()))?;
+        let is_omitted = field.is_recent && convert(&Value::Null).is_ok_and(|unset| unset == value);
+        config.set(field.api, (!is_omitted).then_some(value));
     }
     Ok(config)
 }
@@ -113,25 +135,7 @@ fn set_limits(config: &mut Config, stream: &Stream) -> Result<(), Invalid> {
         let message = "must not exceed limits.maxAge; shorten it or raise maxAge";
         return Err(invalid("duplicateWindow", message));
     }
-    let discard = spec.discard.clone().unwrap_or_default();
-    config.set("max_consumers", limit(limits.max_consumers));
-    config.set("max_msgs", limit(limits.max_messages));
-    config.set("max_bytes", bytes(limits.max_bytes));
-    config.set("max_age", nanos(limits.max_age));
-    config.set(
-        "max_msg_size",
-        message_bytes("limits.maxMessageSize", limits.max_message_size)?,
-    );
-    config.set(
-        "max_msgs_per_subject",
-        limit(limits.max_messages_per_subject),
-    );
-    let policy = match discard.policy {
-        DiscardPolicy::Old => "old",
-        DiscardPolicy::New => "new",
-    };
-    config.set("discard", policy);
-    config.set("discard_new_per_subject", discard.per_subject);
+    message_bytes("limits.maxMessageSize", limits.max_message_size)?;
     config.set("duplicate_window", window.as_nanos());
     let consumers = spec.consumer_limits.clone().unwrap_or_default();
     config.set(
@@ -141,26 +145,6 @@ fn set_limits(config: &mut Config, stream: &Stream) -> Result<(), Invalid> {
             "max_ack_pending": consumers.max_ack_pending.unwrap_or_default(),
         }),
     );
-    Ok(())
-}
-
-fn set_permissions(config: &mut Config, stream: &Stream) -> Result<(), Invalid> {
-    let allow = stream.spec.allow.clone().unwrap_or_default();
-    let marker = stream.spec.subject_delete_marker_ttl;
-    if marker.is_some_and(|ttl| ttl < Duration::from_secs(1)) {
-        return Err(invalid("subjectDeleteMarkerTTL", "must be at least 1s"));
-    }
-    config.set("allow_direct", allow.direct);
-    config.set("allow_rollup_hdrs", allow.rollup);
-    config.set("allow_msg_ttl", allow.message_ttl);
-    config.set("mirror_direct", allow.mirror_direct);
-    // Older servers reject these fields, so they are sent only when true.
-    let newer = |is_allowed: bool| is_allowed.then_some(true);
-    config.set("allow_msg_counter", newer(allow.counters));
-    config.set("allow_atomic", newer(allow.atomic_publish));
-    config.set("allow_batched", newer(allow.batch_publish));
-    config.set("allow_msg_schedules", newer(allow.schedules));
-    config.set("subject_delete_marker_ttl", nanos(marker));
     Ok(())
 }
 
@@ -237,13 +221,6 @@ pub(super) fn compression(compression: Compression) -> Option<&'static str> {
     }
 }
 
-fn persist_mode(mode: PersistMode) -> Option<&'static str> {
-    match mode {
-        PersistMode::Default => None,
-        PersistMode::Async => Some("async"),
-    }
-}
-
 pub(super) fn storage(storage: Storage) -> &'static str {
     match storage {
         Storage::File => "file",
@@ -251,10 +228,29 @@ pub(super) fn storage(storage: Storage) -> &'static str {
     }
 }
 
-fn retention(retention: Retention) -> &'static str {
-    match retention {
-        Retention::Limits => "limits",
-        Retention::Interest => "interest",
-        Retention::Workqueue => "workqueue",
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_plain_field_survives_an_export_and_an_apply() {
+        for field in STREAM_FIELDS {
+            let value = match (field.api, field.unit) {
+                ("first_seq", _) => continue,
+                ("retention", _) => json!("workqueue"),
+                ("storage", _) => json!("memory"),
+                ("discard", _) => json!("new"),
+                ("compression", _) => json!("s2"),
+                ("persist_mode", _) => json!("async"),
+                (_, Unit::Text | Unit::Choice) => json!("some_text"),
+                (_, Unit::Flag | Unit::Inverse) => json!(true),
+                (_, Unit::Count | Unit::Limit) => json!(3),
+                (_, Unit::Bytes | Unit::Nanos) => json!(1_234_567_891),
+                _ => continue,
+            };
+            let spec = crate::export::spec::stream(&json!({field.api: value}));
+            let stream = Stream::new("s", serde_json::from_value(spec.into()).unwrap());
+            assert_eq!(config(&stream).unwrap().0[field.api], value, "{field:?}");
+        }
     }
 }
