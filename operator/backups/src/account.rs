@@ -5,6 +5,7 @@ use async_nats::ConnectOptions;
 pub(crate) use client::StreamInfo;
 use client::codes::NOT_ENABLED_FOR_ACCOUNT;
 use client::{Endpoint, Login, unless};
+use jetstream_api::account::AccountInfo;
 use serde_json::Value;
 
 pub struct Account {
@@ -43,14 +44,14 @@ impl Account {
     }
 
     /// The account's usage and limits.
-    pub(crate) async fn info(&self) -> Result<Value> {
+    pub(crate) async fn info(&self) -> Result<AccountInfo> {
         self.api.call("INFO", &Value::Null).await
     }
 
     /// Whether `info` came from the connected server itself, and that server is standalone.
-    pub(crate) fn is_standalone(&self, info: &Value) -> bool {
+    pub(crate) fn is_standalone(&self, info: &AccountInfo) -> bool {
         let server = self.api.client.server_info();
-        let domain = info["domain"].as_str().unwrap_or_default();
+        let domain = info.domain.as_str();
         server.cluster.is_none() && server.jetstream && server.domain.unwrap_or_default() == domain
     }
 

@@ -226,10 +226,12 @@ fn extend(stored: &mut Stored, info: &mut StreamInfo, files: &mut Files) -> bool
         all.push(*run.start().max(&(earlier.last_seq + 1))..=*run.end());
     }
     let bytes_at_most = earlier.bytes + stored.added_bytes.min(info.state.bytes);
-    let exceeds = |limit, amount| info.limit(limit).is_some_and(|max| amount > max);
-    let replaces =
-        order::rewrites_messages(&info.config) || info.limit("max_msgs_per_subject").is_some();
-    if replaces || exceeds("max_msgs", all.count()) || exceeds("max_bytes", bytes_at_most) {
+    let exceeds = |limit, amount| client::limit(limit).is_some_and(|max| amount > max);
+    let replaces = order::rewrites_messages(&info.config) || info.config.max_msgs_per_subject > 0;
+    if replaces
+        || exceeds(info.config.max_msgs, all.count())
+        || exceeds(info.config.max_bytes, bytes_at_most)
+    {
         return false;
     }
     // Keep the consumer states of the earlier read, in which none of the added messages is acknowledged.

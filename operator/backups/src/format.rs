@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
+use jetstream_api::config::StreamConfig;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -126,7 +127,7 @@ pub struct Object {
 /// A stream without its messages.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Index {
-    pub config: Value,
+    pub config: client::Document<StreamConfig>,
     /// Names, and the entries of the snapshot.
     pub consumers: Vec<(String, Box<RawValue>)>,
     #[serde(serialize_with = "write_set", deserialize_with = "read_set")]

@@ -77,7 +77,7 @@ async fn continues(repository: &Repository, new: &Manifest, old: &Manifest) -> b
             if let Some(seq) = first_common_seq(stream, former)
                 && comparable.len() < COMPARISONS_MAX
                 && let Ok(index) = repository.index(stream).await
-                && !index.config["mirror"].is_object()
+                && index.config.mirror.is_none()
             {
                 comparable.push((stream, *former, seq));
             }

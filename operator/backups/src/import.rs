@@ -154,7 +154,7 @@ fn index_of(stream: &PlannedStream, messages: Option<&Messages>) -> serde_json::
         ))
     });
     serde_json::to_vec(&Index {
-        config: stream.config.clone(),
+        config: stream.config.clone().into(),
         consumers: consumers.collect::<serde_json::Result<_>>()?,
         live: messages.map(|it| it.live().clone()).unwrap_or_default(),
         positions: stream.positions(),

@@ -8,8 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use client::REDRIVE_AGE_MIN;
+use jetstream_api::config::{Retention, StreamConfig};
 use jetstream_api::keys::DEAD_LETTERS_FROM;
-use serde_json::Value;
 
 /// The longest chain of streams that is ordered. The limit also breaks cycles.
 const DEPTH_MAX: usize = 32;
@@ -19,7 +19,7 @@ const READS_MAX: u32 = 8;
 const MQTT_JOURNAL: &str = "$MQTT_state";
 
 /// A stream's account, name and configuration.
-pub(crate) type Node<'a> = (&'a str, &'a str, &'a Value);
+pub(crate) type Node<'a> = (&'a str, &'a str, &'a StreamConfig);
 
 /// A way in which messages get from one stream into another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,32 +43,27 @@ struct Precedence {
 }
 
 /// Whether the stream replaces messages with later ones, which a snapshot in progress would miss.
-pub(crate) fn rewrites_messages(config: &Value) -> bool {
-    let evicts = config["max_msgs_per_subject"].as_i64() > Some(0)
-        && config["discard_new_per_subject"] != true;
+pub(crate) fn rewrites_messages(config: &StreamConfig) -> bool {
+    let evicts = config.max_msgs_per_subject > 0 && !config.discard_new_per_subject;
     // Rollups also serve object stores and schedules. The MQTT journal is compacted.
-    evicts || config["allow_rollup_hdrs"] == true || config["name"] == MQTT_JOURNAL
+    evicts || config.allow_rollup_hdrs || config.name == MQTT_JOURNAL
 }
 
 fn precedences(nodes: &[Node<'_>]) -> Vec<Precedence> {
     let mut all = Vec::new();
     let mut add = |first, then, flow| all.push(Precedence { first, then, flow });
     for (copy, origin) in links(nodes) {
-        match nodes[origin].2["retention"].as_str() {
-            Some("workqueue" | "interest") => add(origin, copy, Flow::Drain),
+        match nodes[origin].2.retention {
+            Retention::WorkQueue | Retention::Interest => add(origin, copy, Flow::Drain),
             _ => add(copy, origin, Flow::Copy),
         }
     }
     let accepts = |target: &Node<'_>, origin: &Node<'_>| {
-        let accepted = target.2["metadata"][DEAD_LETTERS_FROM].as_str();
-        accepted.is_some_and(|it| {
-            it.split(',')
-                .map(str::trim)
-                .any(|name| name == origin.1 || name == "*")
-        })
+        let mut accepted = target.2.dead_letter_origins();
+        accepted.any(|name| name == origin.1 || name == "*")
     };
     for (target, into) in nodes.iter().enumerate() {
-        if !into.2["metadata"][DEAD_LETTERS_FROM].is_string() {
+        if !into.2.metadata.contains_key(DEAD_LETTERS_FROM) {
             continue;
         }
         for (origin, node) in nodes.iter().enumerate() {
@@ -191,7 +186,7 @@ pub(crate) fn for_restore(nodes: &[Node<'_>]) -> Vec<usize> {
 /// already ahead in `before`, at the start, has a different history and keeps all of its messages.
 pub(crate) fn align_mirrors(nodes: &[Node<'_>], before: &[u64], ends: &mut [u64]) {
     let mut links = links(nodes);
-    links.retain(|(copy, _)| nodes[*copy].2["mirror"].is_object());
+    links.retain(|(copy, _)| nodes[*copy].2.mirror.is_some());
     for _ in 0..DEPTH_MAX {
         for &(mirror, origin) in &links {
             if before[mirror] <= ends[origin] {
@@ -209,12 +204,10 @@ fn links(nodes: &[Node<'_>]) -> Vec<(usize, usize)> {
     }
     let mut links = Vec::new();
     for (copy, (account, _, config)) in nodes.iter().enumerate() {
-        let sources = config["sources"].as_array().into_iter().flatten();
-        for link in sources.chain([&config["mirror"]]) {
-            let named = link["name"].as_str().and_then(|name| by_name.get(name));
-            for &origin in named.into_iter().flatten() {
+        for link in config.sources.iter().chain(&config.mirror) {
+            for &origin in by_name.get(&*link.name).into_iter().flatten() {
                 // An external origin may be in any other account.
-                if (nodes[origin].0 == *account) != link["external"].is_object() {
+                if (nodes[origin].0 == *account) != link.external.is_some() {
                     links.push((copy, origin));
                 }
             }
@@ -236,14 +229,19 @@ fn ranks(count: usize, edges: &[(usize, usize)]) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+
+    fn config(json: &Value) -> StreamConfig {
+        serde_json::from_value(json.clone()).unwrap()
+    }
 
     /// The names in the order of their reading, then those that are incomplete, after `!`. Those in `losing` lose
     /// messages before every read, which can be as old as `age` after the first.
     fn read_aged(streams: &[(&str, Value)], losing: &[&str], age: Duration) -> String {
-        let nodes = Vec::from_iter(streams.iter().map(|(name, config)| ("A", *name, config)));
+        let configs = Vec::from_iter(streams.iter().map(|it| (it.0, config(&it.1))));
+        let nodes = Vec::from_iter(configs.iter().map(|(name, config)| ("A", *name, config)));
         let (mut reading, mut order) = (Reading::new(&nodes), Vec::new());
         while let Some(at) = reading.next() {
             let name = nodes[at].1.to_owned();
@@ -311,6 +309,7 @@ mod tests {
                 json!({"sources": [{"name": "JOBS"}, {"name": "ORIGIN"}]}),
             ),
         ];
+        let streams = streams.map(|it| (it.0, it.1, config(&it.2)));
         let nodes: Vec<_> = streams.iter().map(|it| (it.0, it.1, &it.2)).collect();
         assert_eq!(Reading::new(&nodes).places, [2, 1, 0, 0, 1]);
         assert_eq!(for_restore(&nodes), [0, 1, 2, 0, 1]);
@@ -319,6 +318,7 @@ mod tests {
     #[test]
     fn only_a_new_way_out_of_a_known_stream_is_a_new_destination() {
         let (plain, target) = (json!({}), json!({"metadata": {DEAD_LETTERS_FROM: "*"}}));
+        let (plain, target) = (config(&plain), config(&target));
         let (jobs, failed) = (("A", "JOBS", &plain), ("A", "FAILED", &target));
         assert_eq!(new_destination(&[jobs], &[jobs, failed]), Some(1));
         assert_eq!(new_destination(&[failed], &[jobs, failed]), None);
@@ -327,11 +327,11 @@ mod tests {
 
     #[test]
     fn the_mqtt_journal_is_read_until_nothing_is_missing() {
-        assert!(rewrites_messages(
+        assert!(rewrites_messages(&config(
             &json!({"name": "$MQTT_state", "max_msgs_per_subject": -1})
-        ));
-        assert!(!rewrites_messages(
+        )));
+        assert!(!rewrites_messages(&config(
             &json!({"name": "S", "max_msgs_per_subject": -1})
-        ));
+        )));
     }
 }

@@ -60,12 +60,11 @@ pub async fn prove(
 
 async fn prove_stream(repository: &Repository, account: &Account, stream: &Stream) -> Result<()> {
     let mut index = repository.index(stream).await?;
-    let config = index
-        .config
-        .as_object_mut()
-        .context("it has no configuration")?;
+    let config = index.config.json().as_object();
+    let mut config = config.context("it has no configuration")?.clone();
     config.insert("num_replicas".to_owned(), 1.into());
     config.remove("placement");
+    index.config = Value::from(config.clone()).into();
     let restore = async |index: &Index, last_seq| {
         replay(
             repository,
@@ -82,7 +81,9 @@ async fn prove_stream(repository: &Repository, account: &Account, stream: &Strea
     restore(&index, 0).await?;
     account.api.delete_stream(&stream.name).await?;
 
-    deactivate(&mut index)?;
+    config.retain(|key, _| client::fields::is_kept_in_proof(key));
+    index.config = Value::from(config).into();
+    keep_consumers(&mut index)?;
     let restored = restore(&index, stream.last_seq).await?.state;
     ensure!(
         (restored.messages, restored.last_seq) == (stream.messages, stream.last_seq),
@@ -96,10 +97,7 @@ async fn prove_stream(repository: &Repository, account: &Account, stream: &Strea
     account.api.delete_stream(&stream.name).await
 }
 
-fn deactivate(index: &mut Index) -> Result<()> {
-    if let Some(config) = index.config.as_object_mut() {
-        config.retain(|key, _| client::fields::is_kept_in_proof(key));
-    }
+fn keep_consumers(index: &mut Index) -> Result<()> {
     for (_, raw) in &mut index.consumers {
         let mut consumer: Value = serde_json::from_str(raw.get())?;
         if let Some(threshold) = consumer.pointer_mut("/config/inactive_threshold") {

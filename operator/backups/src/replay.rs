@@ -52,7 +52,7 @@ pub(crate) async fn replay(
     if index.is_imported && last_seq == stream.last_seq {
         state["weir_created"] = stream.created.as_str().into();
     }
-    let begin = |state| Upload::begin(&account.api, &stream.name, &index.config, state);
+    let begin = |state| Upload::begin(&account.api, &stream.name, index.config.json(), state);
     let upload = match begin(&state).await {
         // nats-server refuses fields that it does not know.
         Err(error) if state != size && code(&error) == Some(codes::INVALID_JSON) => {

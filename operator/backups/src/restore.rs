@@ -194,7 +194,7 @@ impl<'a> Restore<'a> {
     fn add_done(&mut self, account: &'a Account, info: &StreamInfo) {
         self.done.streams += 1;
         self.done.messages += info.state.messages;
-        if info.config["metadata"][RUN_KEY].is_string() && !info.has("sealed") {
+        if info.config.metadata.contains_key(RUN_KEY) && !info.config.sealed {
             self.marked.push((account, info.name().to_owned()));
         }
     }
@@ -316,7 +316,7 @@ impl<'a> Restore<'a> {
         let staging = async {
             let size = replay::size_of(stream, index, step.last_seq);
             let Some(upload) =
-                Upload::stage(api, &stream.name, &index.config, &size, created).await?
+                Upload::stage(api, &stream.name, index.config.json(), &size, created).await?
             else {
                 return Ok(None);
             };
@@ -360,7 +360,7 @@ impl<'a> Restore<'a> {
     async fn check_placement(&self) -> Result<()> {
         let mut tried = Vec::new();
         for step in self.steps.iter().filter(|step| step.existing.is_some()) {
-            let Some(placement) = probes::placement_of(&step.config) else {
+            let Some(placement) = probes::placement_of(step.config.json()) else {
                 continue;
             };
             let key = (&step.account.name, placement);
@@ -400,22 +400,24 @@ impl<'a> Restore<'a> {
         let stream = &step.stream;
         let mut index = self.repository.index(stream).await?;
         ensure!(
-            index.config.is_object(),
+            index.config.json().is_object(),
             "stream {} has no configuration",
             stream.label()
         );
-        if let Some(metadata) = index.config.get_mut("metadata") {
-            adapt(metadata);
-        }
-        if let Some(run_id) = &self.options.run_id {
-            index.config["metadata"][RUN_KEY] = match self.safety_backup_of(step) {
-                Some(id) => format!("{run_id} {id}").into(),
-                None => run_id.as_str().into(),
-            };
-        }
-        if let Some(replicas) = self.options.replicas {
-            index.config["num_replicas"] = replicas.into();
-        }
+        index.config.edit(|config| {
+            if let Some(metadata) = config.get_mut("metadata") {
+                adapt(metadata);
+            }
+            if let Some(run_id) = &self.options.run_id {
+                config["metadata"][RUN_KEY] = match self.safety_backup_of(step) {
+                    Some(id) => format!("{run_id} {id}").into(),
+                    None => run_id.as_str().into(),
+                };
+            }
+            if let Some(replicas) = self.options.replicas {
+                config["num_replicas"] = replicas.into();
+            }
+        });
         for (_, raw) in &mut index.consumers {
             let mut consumer: Value = serde_json::from_str(raw.get())?;
             if let Some(metadata) = consumer.pointer_mut("/config/metadata") {
@@ -469,7 +471,7 @@ impl std::fmt::Display for Conflict {
 /// Removes [`RUN_KEY`] from a stream's metadata. Otherwise an application's request to create the stream would fail,
 /// because the configurations would differ.
 async fn unmark(account: &Account, name: &str) -> Result<()> {
-    let mut config = account.api.stream(name).await?.config;
+    let mut config = account.api.stream(name).await?.config.json().clone();
     if let Some(metadata) = config["metadata"].as_object_mut() {
         metadata.remove(RUN_KEY);
     }

@@ -37,7 +37,7 @@ pub(crate) fn nodes<'a>(found: &'a [Surveyed<'_>]) -> Vec<Node<'a>> {
     Vec::from_iter(
         found
             .iter()
-            .map(|(account, name, info)| (&*account.name, &**name, &info.config)),
+            .map(|(account, name, info)| (&*account.name, &**name, &*info.config)),
     )
 }
 
@@ -144,7 +144,7 @@ async fn has_nothing_new(account: &Account, earlier: &Stream) -> bool {
 fn align_mirrors(streams: &mut [Stream], surveyed: &[&StreamInfo]) {
     let nodes = streams.iter().zip(surveyed);
     let nodes: Vec<_> = nodes
-        .map(|(it, info)| (&*it.account, &*it.name, &info.config))
+        .map(|(it, info)| (&*it.account, &*it.name, &*info.config))
         .collect();
     let before: Vec<_> = surveyed.iter().map(|it| it.state.last_seq).collect();
     let mut ends: Vec<_> = streams.iter().map(|it| it.last_seq).collect();

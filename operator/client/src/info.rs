@@ -1,75 +1,55 @@
-//! Streams, consumers and messages as the API returns them. Configurations stay JSON, so that unknown fields pass through.
+//! Streams, consumers and messages as the API returns them.
 
 use anyhow::{Context as _, Result};
 use data_encoding::BASE64;
+use jetstream_api::cluster::ClusterInfo;
+use jetstream_api::config::{External, StreamConfig, StreamSource};
+use jetstream_api::consumer::{config::ConsumerConfig, info};
 use jetstream_api::keys;
+use jetstream_api::{source::SourceInfo, stream::StreamState};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::document::{Document, known_fields};
+
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct StreamInfo {
-    pub config: Value,
+    pub config: Document<StreamConfig>,
     pub state: StreamState,
+    /// The server's own text, which backups and statuses store to identify the stream.
     #[serde(default)]
     pub created: String,
+    #[serde(default, deserialize_with = "known_fields")]
     pub mirror: Option<SourceInfo>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "known_fields")]
     pub sources: Vec<SourceInfo>,
-    /// Null on a standalone server.
-    #[serde(default)]
-    pub cluster: Value,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub struct StreamState {
-    pub messages: u64,
-    pub bytes: u64,
-    pub first_seq: u64,
-    pub last_seq: u64,
-    pub consumer_count: u64,
-}
-
-/// The status of a mirror or source.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct SourceInfo {
-    pub name: String,
-    pub external: Value,
-    pub lag: u64,
-    /// The origin's last sequence that a source has stored; 0 for a mirror.
-    pub seq: u64,
-    /// Nanoseconds since the origin was heard; negative if never.
-    pub active: i64,
-    pub error: Option<Value>,
+    /// Without a name on a standalone server.
+    #[serde(default, deserialize_with = "known_fields")]
+    pub cluster: ClusterInfo,
 }
 
 impl StreamInfo {
     pub fn name(&self) -> &str {
-        self.config["name"].as_str().unwrap_or_default()
+        &self.config.name
+    }
+
+    /// False also for a policy that this release does not know.
+    pub fn has_limits_retention(&self) -> bool {
+        self.config.json()["retention"] == "limits"
     }
 
     /// A restored stream can have the creation time of its original, but not its metadata.
     pub fn is_same_as(&self, other: &StreamInfo) -> bool {
         let own_config = |stream: &StreamInfo| {
-            let mut config = stream.config.clone();
+            let mut config = stream.config.json().clone();
             forget_server_metadata(&mut config);
             config
         };
         self.created == other.created && own_config(self) == own_config(other)
     }
 
-    pub fn has(&self, option: &str) -> bool {
-        self.config[option] == true
-    }
-
-    pub fn limit(&self, option: &str) -> Option<u64> {
-        self.config[option].as_u64().filter(|limit| *limit > 0)
-    }
-
     pub fn subjects(&self) -> impl Iterator<Item = &str> {
-        let subjects = self.config["subjects"].as_array().into_iter().flatten();
-        subjects.filter_map(Value::as_str)
+        self.config.subjects.iter().map(String::as_str)
     }
 
     /// Whether it stores what is published to `subject`.
@@ -79,13 +59,8 @@ impl StreamInfo {
     }
 
     /// The configuration of its mirror or of each source.
-    pub fn origins(&self) -> impl Iterator<Item = &Value> {
-        let sources = self.config["sources"].as_array().into_iter().flatten();
-        sources.chain(
-            self.config
-                .get("mirror")
-                .filter(|mirror| mirror.is_object()),
-        )
+    pub fn origins(&self) -> impl Iterator<Item = &StreamSource> {
+        self.config.sources.iter().chain(&self.config.mirror)
     }
 
     pub fn has_origins(&self) -> bool {
@@ -95,7 +70,7 @@ impl StreamInfo {
     /// The streams of its own account that it mirrors or sources.
     pub fn local_origins(&self) -> impl Iterator<Item = &str> {
         let local = self.origins().filter(|origin| is_local(origin));
-        local.filter_map(|origin| origin["name"].as_str())
+        local.map(|origin| origin.name.as_str())
     }
 
     /// The status of its mirror of, or of each source from, a stream of its own account.
@@ -111,46 +86,47 @@ impl StreamInfo {
     /// Whether it stores new messages even without subjects.
     pub fn grows_by_itself(&self) -> bool {
         self.has_external_origin()
-            || self.has("allow_msg_schedules")
-            || self.limit("subject_delete_marker_ttl").is_some()
+            || self.config.allow_msg_schedules
+            || self.config.subject_delete_marker_ttl_ns > 0
     }
 }
 
 /// Whether the configuration of a mirror or source names a stream of the same account and domain.
-pub fn is_local(origin: &Value) -> bool {
-    is_local_api(&origin["external"])
+pub fn is_local(origin: &StreamSource) -> bool {
+    is_local_api(&origin.external)
 }
 
-fn is_local_api(external: &Value) -> bool {
-    external["api"].as_str().is_none_or(str::is_empty)
+fn is_local_api(external: &Option<External>) -> bool {
+    external.as_ref().is_none_or(|it| it.api.is_empty())
+}
+
+/// A configured limit, or `None` if it is unlimited.
+pub fn limit(value: i64) -> Option<u64> {
+    u64::try_from(value).ok().filter(|limit| *limit > 0)
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
 pub struct ConsumerInfo {
-    pub name: String,
-    pub config: Value,
-    pub delivered: Position,
-    pub ack_floor: Position,
-    pub num_pending: u64,
-    pub num_ack_pending: u64,
-    pub num_waiting: u64,
-    pub push_bound: bool,
-    pub paused: bool,
-    /// Present if the server applies per-key order, fairness, priorities or `max-delayed`.
-    pub scheduling: Option<Value>,
+    #[serde(default)]
+    pub config: Document<ConsumerConfig>,
+    /// All other fields.
+    #[serde(flatten, deserialize_with = "known_fields")]
+    pub status: Box<info::ConsumerInfo>,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct Position {
-    pub consumer_seq: u64,
-    pub stream_seq: u64,
+impl std::ops::Deref for ConsumerInfo {
+    type Target = info::ConsumerInfo;
+
+    fn deref(&self) -> &Self::Target {
+        &self.status
+    }
 }
 
 impl ConsumerInfo {
     pub fn deliver_policy(&self) -> &str {
-        self.config["deliver_policy"].as_str().unwrap_or("all")
+        self.config.json()["deliver_policy"]
+            .as_str()
+            .unwrap_or("all")
     }
 
     /// Whether the API can move it to a sequence.
@@ -161,7 +137,7 @@ impl ConsumerInfo {
     /// Whether its metadata asks for per-key order, fairness or priorities. nats-server and Weir 0.1.0 ignore that.
     pub fn wants_scheduling(&self) -> bool {
         let keys = [keys::ORDER_BY, keys::FAIR_BY, keys::PRIORITIES];
-        (keys.iter()).any(|key| self.config["metadata"][key].is_string())
+        (keys.iter()).any(|key| self.config.metadata.contains_key(*key))
     }
 
     /// Whether it may deliver a message before earlier ones.
@@ -192,7 +168,7 @@ impl ConsumerInfo {
             true => self.ack_floor.stream_seq,
             false => self.delivered.stream_seq,
         };
-        (done + 1).max(self.config["opt_start_seq"].as_u64().unwrap_or(0))
+        (done + 1).max(self.config.opt_start_seq)
     }
 }
 
@@ -239,11 +215,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_configuration_of_another_version_is_read_and_passes_through_unchanged() {
+        let origin = json!({"name": "O", "external": {"api": "A", "new": 1}, "new": 1});
+        let config =
+            json!({"name": "S", "retention": "new", "subjects": null, "mirror": origin, "new": 1});
+        let mut sent =
+            json!({"config": config, "state": {"messages": 5, "new": 1}, "mirror": origin});
+        let info = StreamInfo::deserialize(&sent).unwrap();
+        assert_eq!((info.name(), info.state.messages), ("S", 5));
+        assert!(info.has_external_origin() && !info.has_limits_retention());
+        assert_eq!(json!(info.config), config);
+        sent["state"]["messages"] = "5".into();
+        assert!(StreamInfo::deserialize(&sent).is_err());
+    }
+
+    #[test]
     fn a_scheduled_consumer_resumes_before_the_messages_that_it_passed_over() {
         let resume_seq = |scheduling: Value, num_pending: u64| {
             let info = json!({
                 "config": {"metadata": {"weir.dev/fair-by": "1"}}, "scheduling": scheduling,
-                "delivered": {"consumer_seq": 3, "stream_seq": 9}, "ack_floor": {"stream_seq": 2},
+                "delivered": {"consumer_seq": 3, "stream_seq": 9}, "ack_floor": {"consumer_seq": 0, "stream_seq": 2},
                 "num_pending": num_pending,
             });
             ConsumerInfo::deserialize(info).unwrap().resume_seq()

@@ -9,6 +9,7 @@
 
 mod api;
 pub mod codes;
+mod document;
 mod endpoint;
 mod error;
 pub mod fields;
@@ -20,13 +21,12 @@ pub mod progress;
 pub mod snapshot;
 
 pub use api::{Pager, api_prefix, check, encode, parse, request, retry};
+pub use document::Document;
 pub use endpoint::Endpoint;
 pub use error::{RequestError, code, unless};
 pub use flags::{Flags, Side};
-pub use info::{
-    ConsumerInfo, SourceInfo, StoredMessage, StreamInfo, StreamState, forget_server_metadata,
-    is_local,
-};
+pub use info::{ConsumerInfo, StoredMessage, StreamInfo, forget_server_metadata, is_local, limit};
+pub use jetstream_api::{source::SourceInfo, stream::StreamState};
 pub use login::{Credentials, Login};
 
 /// `weir redrive` leaves a dead letter in its stream for at least this long. So a backup that reads the stream twice within

@@ -4,7 +4,7 @@
 //! with its [`Phase`]. The update to `Promoted` is the commit point. The last update removes the mark, because an application
 //! can create an existing stream only with an identical configuration.
 
-use client::{StreamInfo, forget_server_metadata, is_local};
+use client::{Document, StreamInfo, forget_server_metadata, is_local};
 use serde_json::{Value, json};
 
 const PHASE_KEY: &str = "weir.dev/migration";
@@ -44,10 +44,11 @@ impl Phase {
             Phase::Promoted,
             Phase::Done,
         ];
-        let marked = |phase: &Phase| copy.config["metadata"][PHASE_KEY] == phase.text();
+        let mark = copy.config.metadata.get(PHASE_KEY)?;
+        let marked = |phase: &Phase| mark == phase.text();
         all.into_iter().find(marked).filter(|phase| match phase {
-            Phase::Mirroring => copy.config["mirror"].is_object(),
-            Phase::Staged => subjects(&copy.config).all(|s| s.starts_with(FENCE_PREFIX)),
+            Phase::Mirroring => copy.config.mirror.is_some(),
+            Phase::Staged => copy.subjects().all(|s| s.starts_with(FENCE_PREFIX)),
             Phase::Promoted | Phase::Done => true,
         })
     }
@@ -59,7 +60,7 @@ pub fn subjects(config: &Value) -> impl Iterator<Item = &str> {
 }
 
 pub fn is_fenced(source: &StreamInfo) -> bool {
-    source.config["metadata"][SUBJECTS_KEY].is_string()
+    source.config.metadata.contains_key(SUBJECTS_KEY)
 }
 
 /// The source's configuration from before it was fenced.
@@ -82,9 +83,9 @@ pub fn fenced(source: &StreamInfo) -> Value {
 
 /// Takes back the settings that a server adds, and refuses in a request beside the others. It adds them again.
 fn as_requested(source: &StreamInfo) -> Value {
-    let mut config = source.config.clone();
-    let is_counter = source.has("allow_msg_counter");
-    if source.has("sealed") && (is_counter || source.has("allow_msg_schedules")) {
+    let mut config = source.config.json().clone();
+    let is_counter = source.config.allow_msg_counter;
+    if source.config.sealed && (is_counter || source.config.allow_msg_schedules) {
         config["discard"] = "old".into();
     }
     if is_counter {
@@ -105,7 +106,7 @@ fn without_subjects(mut config: Value) -> Value {
 pub fn target(source: &StreamInfo, phase: Phase, replicas: Option<u32>) -> Value {
     let mut config = unfenced(source);
     config["metadata"][PHASE_KEY] = phase.text().into();
-    if phase == Phase::Done && !source.has("sealed") {
+    if phase == Phase::Done && !source.config.sealed {
         unmark(&mut config);
     }
     forget_server_metadata(&mut config);
@@ -138,8 +139,8 @@ pub fn mirror(source: &StreamInfo, api: &str, replicas: Option<u32>) -> Value {
     if let Some(fields) = config.as_object_mut() {
         fields.retain(|key, _| client::fields::is_kept_in_mirror(key));
     }
-    if source.limit("duplicate_window").is_none() {
-        let max_age = source.limit("max_age").unwrap_or(u64::MAX);
+    if source.config.duplicate_window_ns <= 0 {
+        let max_age = client::limit(source.config.max_age_ns).unwrap_or(u64::MAX);
         config["duplicate_window"] = DUPLICATE_WINDOW_NS.min(max_age).into();
     }
     config["mirror"] = json!({"name": source.name(), "external": {"api": api}});
@@ -150,13 +151,17 @@ pub fn mirror(source: &StreamInfo, api: &str, replicas: Option<u32>) -> Value {
 /// is lost with the last sourced message, and from nats-server 2.15 on it holds for the original stream only.
 pub fn start_sources_after(config: &mut Value, last_seq_of: impl Fn(&str) -> Option<u64>) {
     let sources = config.get_mut("sources").and_then(Value::as_array_mut);
-    for source in sources.into_iter().flatten().filter(|s| is_local(s)) {
+    for source in sources.into_iter().flatten().filter(|s| is_local_entry(s)) {
         if let Some(last_seq) = source["name"].as_str().and_then(&last_seq_of) {
             let own_seq = source["opt_start_seq"].as_u64().unwrap_or(0);
             source["opt_start_seq"] = own_seq.max(last_seq + 1).into();
             remove(source, &["opt_start_time"]);
         }
     }
+}
+
+fn is_local_entry(source: &Value) -> bool {
+    is_local(&Document::from(source.clone()))
 }
 
 /// A source of the target's stream whose start [`start_sources_after`] has changed.
@@ -173,10 +178,13 @@ pub fn changed_starts<'a>(source: &'a StreamInfo, copy: &StreamInfo) -> Vec<Chan
         remove(&mut entry, &START_KEYS);
         entry
     };
-    let originals = source.config["sources"].as_array().into_iter().flatten();
+    let originals = source.config.json()["sources"]
+        .as_array()
+        .into_iter()
+        .flatten();
     let changed = originals.enumerate().filter_map(|(index, original)| {
-        let current = &copy.config["sources"][index];
-        let is_changed = is_local(original)
+        let current = &copy.config.json()["sources"][index];
+        let is_changed = is_local_entry(original)
             && START_KEYS.iter().any(|key| current[key] != original[key])
             && without_start(current) == without_start(original);
         Some(ChangedStart {
@@ -207,7 +215,7 @@ mod tests {
 
     fn stream(config: Value) -> StreamInfo {
         StreamInfo {
-            config,
+            config: config.into(),
             ..StreamInfo::default()
         }
     }
@@ -216,7 +224,7 @@ mod tests {
     fn fencing_twice_keeps_the_original_subjects() {
         let original = json!({"name": "S", "subjects": ["a.>", "b"], "metadata": {"team": "x"}});
         let once = stream(fenced(&stream(original.clone())));
-        assert_eq!(once.config["subjects"], json!(["_WEIR_MIGRATED.S"]));
+        assert_eq!(once.config.subjects, ["_WEIR_MIGRATED.S"]);
         let twice = stream(fenced(&once));
         assert!(is_fenced(&twice));
         assert_eq!(unfenced(&twice), original);
@@ -227,11 +235,11 @@ mod tests {
         let source = stream(json!({"name": "S", "subjects": ["a"]}));
         let mut copy = stream(mirror(&source, "$JS.old.API", None));
         assert_eq!(Phase::of(&copy), Some(Phase::Mirroring));
-        remove(&mut copy.config, &["mirror"]);
+        copy.config.edit(|it| remove(it, &["mirror"]));
         assert_eq!(Phase::of(&copy), None);
         let mut copy = stream(target(&source, Phase::Staged, None));
         assert_eq!(Phase::of(&copy), Some(Phase::Staged));
-        copy.config["subjects"] = json!(["a"]);
+        copy.config.edit(|it| it["subjects"] = json!(["a"]));
         assert_eq!(Phase::of(&copy), None);
     }
 
@@ -243,13 +251,13 @@ mod tests {
         ]});
         let source = stream(fenced(&stream(original.clone())));
         let mut copy = stream(target(&source, Phase::Done, None));
-        start_sources_after(&mut copy.config, |_| Some(7));
+        copy.config.edit(|it| start_sources_after(it, |_| Some(7)));
         let [changed] = &changed_starts(&source, &copy)[..] else {
-            panic!("{}", copy.config);
+            panic!("{}", copy.config.json());
         };
         assert_eq!((changed.origin, changed.start_seq), ("A", 8));
-        changed.revert(&mut copy.config);
-        assert_eq!(copy.config, original);
+        copy.config.edit(|it| changed.revert(it));
+        assert_eq!(*copy.config.json(), original);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 use anyhow::{Context as _, Result};
 use client::progress::say;
 use client::{ConsumerInfo, Endpoint, forget_server_metadata};
+use jetstream_api::consumer::config::AckPolicy;
 use serde_json::{Value, json};
 
 use crate::Migration;
@@ -25,17 +26,13 @@ pub async fn moving(endpoint: &Endpoint, stream: &str) -> Result<Vec<ConsumerInf
 
 /// Ordered consumers and watchers are recreated by their clients, and those of mirrors and sources by the server.
 fn moves(consumer: &ConsumerInfo) -> bool {
-    let is_durable = consumer.config["durable_name"]
-        .as_str()
-        .is_some_and(|name| !name.is_empty());
-    let is_internal = consumer.config["direct"] == true
-        || consumer.config["sourcing"] == true
-        || consumer.config["ack_policy"] == "flow_control";
-    !is_internal && (is_durable || consumer.config["ack_policy"] != "none")
+    let config = &consumer.config;
+    let is_internal = config.is_copying() || config.ack_policy == AckPolicy::FlowControl;
+    !is_internal && (config.is_durable() || config.json()["ack_policy"] != "none")
 }
 
 fn is_held(consumer: &ConsumerInfo) -> bool {
-    consumer.config["pause_until"] == PAUSED_UNTIL
+    consumer.config.json()["pause_until"] == PAUSED_UNTIL
 }
 
 /// Keeps workers from getting messages on the source that the target will deliver too.
@@ -71,10 +68,11 @@ pub async fn resume(endpoint: &Endpoint, stream: &str) -> Result<()> {
 /// A resumed consumer can keep the API level that its pause required, and then differs from the one that an application
 /// creates. An update makes the server compute the level again.
 pub async fn forget_pauses(endpoint: &Endpoint, stream: &str) -> Result<()> {
-    for ConsumerInfo { name, config, .. } in moving(endpoint, stream).await? {
-        if config["pause_until"].is_null() && config["metadata"]["_nats.req.level"] == PAUSE_LEVEL {
+    for ConsumerInfo { config, status } in moving(endpoint, stream).await? {
+        let level = config.metadata.get("_nats.req.level");
+        if config.pause_until.is_none() && level.is_some_and(|it| it == PAUSE_LEVEL) {
             let body = json!({"stream_name": stream, "config": config, "action": "update"});
-            let call = format!("CONSUMER.CREATE.{stream}.{name}");
+            let call = format!("CONSUMER.CREATE.{stream}.{}", status.name);
             endpoint.act(&call, &body).await?;
         }
     }
@@ -136,7 +134,7 @@ async fn carry_one(migration: &Migration, stream: &str, consumer: &ConsumerInfo)
 }
 
 fn config(consumer: &ConsumerInfo, replicas: Option<u32>) -> Value {
-    let mut config = consumer.config.clone();
+    let mut config = consumer.config.json().clone();
     forget_server_metadata(&mut config);
     // A push consumer would deliver from its start at once.
     if !consumer.paused {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use client::StreamInfo;
 use client::progress::say;
+use jetstream_api::config::Retention;
 use serde_json::Value;
 
 use crate::config::{self, Phase};
@@ -93,7 +94,7 @@ async fn switch(
 async fn fence(migration: &Migration, name: &str) -> Result<StreamInfo> {
     let source = &migration.source;
     let stream = source.stream(name).await?;
-    if stream.has("sealed") {
+    if stream.config.sealed {
         return Ok(stream);
     }
     source.update_stream(name, &config::fenced(&stream)).await?;
@@ -118,20 +119,20 @@ async fn by_backup(
 ) -> Result<()> {
     let name = original.name();
     // Schedules are restored only together with their subjects, and a stream with origins starts to consume them.
-    let is_staged = !original.has_origins() && !original.has("allow_msg_schedules");
+    let is_staged = !original.has_origins() && !original.config.allow_msg_schedules;
     let phase = if is_staged {
         Phase::Staged
     } else {
         Phase::Promoted
     };
-    if original.config["retention"] == "workqueue" {
+    if original.config.retention == Retention::WorkQueue {
         derived::await_acknowledgements(migration, step).await?;
     }
     let config = target_config(migration, original, phase).await?;
     let (before, copy) = backup::transfer(migration, original, &config, chunk_bytes).await?;
     let verified = async {
         derived::delete_restored_readers(migration, step).await?;
-        verify::restored(migration, name, before, copy).await
+        verify::restored(migration, name, &before, &copy).await
     };
     let verified = verified.await;
     let samples = match is_staged {
@@ -158,7 +159,7 @@ async fn promote(migration: &Migration, original: &StreamInfo) -> Result<()> {
     let now = migration.source.stream(name).await?;
     let is_unchanged = now.state.last_seq == original.state.last_seq || now.grows_by_itself();
     ensure!(
-        is_unchanged && (config::is_fenced(&now) || now.has("sealed")),
+        is_unchanged && (config::is_fenced(&now) || now.config.sealed),
         "the source was changed during the cut-over; is something resetting its subjects?"
     );
     let config = target_config(migration, original, Phase::Promoted).await?;
@@ -185,7 +186,7 @@ pub async fn finish(migration: &Migration, name: &str) -> Result<()> {
     let finished = async {
         let (original, copy) = tokio::try_join!(source.stream(name), target.stream(name))?;
         let mut config = config::target(&original, Phase::Done, migration.choices.replicas);
-        if let Some(sources) = copy.config.get("sources") {
+        if let Some(sources) = copy.config.json().get("sources") {
             config["sources"] = sources.clone();
         }
         target.update_stream(name, &config).await

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use client::progress::say;
 use client::{ConsumerInfo, Endpoint, SourceInfo, codes, unless};
+use jetstream_api::config::Retention;
 use serde_json::Value;
 
 use crate::Migration;
@@ -27,9 +28,10 @@ async fn readers(endpoint: &Endpoint, step: &Step) -> Result<Vec<ConsumerInfo>> 
     }
     let mut consumers = endpoint.consumers(&step.name).await?;
     consumers.retain(|consumer| {
-        let metadata = &consumer.config["metadata"];
+        let metadata = &consumer.config.metadata;
         let is_reader = |name: &String| {
-            metadata["_nats.mirror.stream"] == *name || metadata["_nats.src.stream"] == *name
+            metadata.get("_nats.mirror.stream") == Some(name)
+                || metadata.get("_nats.src.stream") == Some(name)
         };
         step.dependants.iter().any(is_reader)
     });
@@ -69,7 +71,7 @@ pub async fn await_on_source(migration: &Migration, name: &str) -> Result<()> {
         for origin in &stream.sources {
             // A lag of 0 counts only if the origin was heard after this began.
             let is_fresh =
-                u128::try_from(origin.active).is_ok_and(|ago| ago < began.elapsed().as_nanos());
+                u128::try_from(origin.active_ns).is_ok_and(|ago| ago < began.elapsed().as_nanos());
             if (origin.lag > 0 || !is_fresh)
                 && stream.local_origins().any(|local| local == origin.name)
                 && migration.source.find_stream(&origin.name).await?.is_some()
@@ -114,8 +116,7 @@ pub async fn await_on_target(migration: &Migration, name: &str) -> Result<()> {
             if progress > reached {
                 (reached, since) = (progress, Instant::now());
             }
-            let error =
-                statuses().find_map(|status| status.error.as_ref()?["description"].as_str());
+            let error = statuses().find_map(|status| Some(&*status.error.as_ref()?.description));
             ensure!(
                 since.elapsed() < STALL_MAX,
                 "it does not catch up with {origin} on the target: {}",
@@ -129,7 +130,7 @@ pub async fn await_on_target(migration: &Migration, name: &str) -> Result<()> {
 }
 
 fn is_attached(status: &SourceInfo) -> bool {
-    status.active >= 0 && status.error.is_none()
+    status.active_ns >= 0 && status.error.is_none()
 }
 
 /// Describes the messages that the origins have stored since their cut-over, and may have removed before this stream
@@ -144,12 +145,14 @@ pub async fn gaps(migration: &Migration, name: &str) -> Result<Vec<String>> {
         else {
             continue;
         };
-        let replaces_too = stream.limit("max_msgs_per_subject").is_some()
-            && now.limit("max_msgs_per_subject").is_some();
-        let last_seq = match now.config["retention"].as_str() {
+        let replaces_too =
+            stream.config.max_msgs_per_subject > 0 && now.config.max_msgs_per_subject > 0;
+        let last_seq = match now.config.retention {
             // Its cut-over was finished without this stream.
-            Some("interest") => now.state.last_seq,
-            Some("limits") if !replaces_too => now.state.first_seq.saturating_sub(1),
+            Retention::Interest => now.state.last_seq,
+            _ if now.has_limits_retention() && !replaces_too => {
+                now.state.first_seq.saturating_sub(1)
+            }
             _ => continue,
         };
         let first_seq = before.state.last_seq + 1;
@@ -167,9 +170,9 @@ pub async fn gaps(migration: &Migration, name: &str) -> Result<Vec<String>> {
 pub async fn revert_config(migration: &Migration, name: &str) -> Result<Vec<String>> {
     let Migration { source, target, .. } = migration;
     let (original, copy) = tokio::try_join!(source.stream(name), target.stream(name))?;
-    let mut config = copy.config.clone();
+    let mut config = copy.config.json().clone();
     let mut kept = Vec::new();
-    if copy.has("sealed") {
+    if copy.config.sealed {
         return Ok(kept);
     }
     if Phase::of(&copy) == Some(Phase::Done) {
@@ -181,7 +184,7 @@ pub async fn revert_config(migration: &Migration, name: &str) -> Result<Vec<Stri
             false => kept.push(start.origin.to_owned()),
         }
     }
-    if config != copy.config {
+    if config != *copy.config.json() {
         target.update_stream(name, &config).await?;
     }
     Ok(kept)

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use client::StreamInfo;
 use client::progress::{Progress, say};
+use jetstream_api::config::Retention;
 
 use crate::config::{self, Phase};
 use crate::survey::Link;
@@ -76,16 +77,16 @@ pub async fn complete(
     );
     // Expiry moves the first sequence all the time, so the gaps after it are compared.
     let gaps = |stream: &StreamInfo| {
-        let state = stream.state;
+        let state = &stream.state;
         (state.last_seq + 1)
             .saturating_sub(state.first_seq.max(1))
             .saturating_sub(state.messages)
     };
     let is_equal = now.state.messages == copy.state.messages
-        || now.limit("max_age").is_some() && gaps(&now) == gaps(&copy);
+        || now.config.max_age_ns > 0 && gaps(&now) == gaps(&copy);
     // Acknowledged messages that an interest stream has dropped since are dropped again once it has its consumers.
     let is_superset =
-        now.config["retention"] == "interest" && copy.state.messages >= now.state.messages;
+        now.config.retention == Retention::Interest && copy.state.messages >= now.state.messages;
     if !is_equal && !is_superset {
         say(
             name,
@@ -118,10 +119,7 @@ async fn catch_up(migration: &Migration, original: &StreamInfo, stall_max: Durat
         } else if since.elapsed() > stall_max {
             let next = migration.source.first_from(name, reached + 1).await?;
             let why = match (copy.mirror.and_then(|mirror| mirror.error), next) {
-                (Some(error), _) => error["description"]
-                    .as_str()
-                    .unwrap_or("unknown error")
-                    .to_owned(),
+                (Some(error), _) => error.description.into_owned(),
                 (None, None) => {
                     format!("the source's last messages were deleted; pass --backup {name}")
                 }

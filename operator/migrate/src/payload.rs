@@ -21,7 +21,7 @@ pub async fn check(migration: &Migration, plan: &Plan) -> Result<usize> {
         let sources = stream.sources.len() * SOURCE_OVERHEAD_BYTES;
         let mut bytes = encode(&config::fenced(&stream)).len() + sources;
         for consumer in consumers::moving(source, &step.name).await? {
-            bytes = bytes.max(encode(&consumer.config).len());
+            bytes = bytes.max(encode(consumer.config.json()).len());
         }
         least = least.max(bytes + step.name.len() + REQUEST_OVERHEAD_BYTES);
         if matches!(step.method, Method::Backup(_)) {

@@ -4,8 +4,8 @@ mod text;
 
 use anyhow::{Result, bail, ensure};
 use client::{ConsumerInfo, StreamInfo, StreamState, is_local};
+use jetstream_api::config::{Placement, Retention, Storage};
 use jetstream_api::keys;
-use serde_json::Value;
 
 use crate::config::{self, Phase};
 use crate::consumers::PAUSE_VERSION;
@@ -162,7 +162,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         let next = next.or_else(|| waiting.iter().position(is_ready));
         // In a cycle none is first, and each is blocked by its origin.
         let stream = waiting.remove(next.unwrap_or(0));
-        let is_interest = stream.config["retention"] == "interest";
+        let is_interest = stream.config.retention == Retention::Interest;
         let dependants = Vec::from_iter(
             source
                 .streams
@@ -190,7 +190,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
             name: stream.name().to_owned(),
             dependants: dependants.iter().map(|it| it.name().to_owned()).collect(),
             is_interest,
-            state: stream.state,
+            state: stream.state.clone(),
             consumers: source.consumers_of(stream).len(),
             notes: match method {
                 Method::Live | Method::Backup(_) => notes(stream, &method, survey),
@@ -222,7 +222,7 @@ fn blocked(reason: impl Into<String>, remedy: impl Into<String>) -> Method {
 
 /// Whether the target has taken over. Applications that update the stream afterwards may remove its mark.
 pub fn is_cut_over(source: &StreamInfo, copy: &StreamInfo) -> bool {
-    let takes_no_publishes = config::is_fenced(source) || source.has("sealed");
+    let takes_no_publishes = config::is_fenced(source) || source.config.sealed;
     match Phase::of(copy) {
         Some(Phase::Mirroring | Phase::Staged) => false,
         Some(Phase::Promoted | Phase::Done) => takes_no_publishes,
@@ -256,7 +256,7 @@ fn method(stream: &StreamInfo, survey: &Survey, choices: &Choices, earlier: &[St
     }
     let is_mirrored = phase == Some(Phase::Mirroring);
     let can_back_up =
-        stream.config["storage"] != "memory" || survey.source.version >= MEMORY_BACKUP_VERSION;
+        stream.config.storage != Storage::Memory || survey.source.version >= MEMORY_BACKUP_VERSION;
     // A mirror of a stream that is empty but used may never learn its last sequence.
     let is_emptied = stream.state.messages == 0 && stream.state.last_seq > 0;
     let reason = why_not_live(stream, survey, choices, is_mirrored)
@@ -283,7 +283,7 @@ fn obstacle(
     let replicas = choices
         .replicas
         .map(u64::from)
-        .or(stream.limit("num_replicas"));
+        .or(client::limit(stream.config.num_replicas));
     if replicas > Some(1) && !survey.target.is_clustered {
         return Some(blocked(
             "it is replicated, and the target is a standalone server",
@@ -291,7 +291,7 @@ fn obstacle(
         ));
     }
     // The consumer would deliver to both instances of the stream over the link, and either could acknowledge.
-    if (stream.origins()).any(|origin| is_local(origin) && origin["consumer"].is_object()) {
+    if (stream.origins()).any(|origin| is_local(origin) && origin.consumer.is_some()) {
         return Some(blocked(
             "it copies a stream through a durable consumer",
             format!("pass --skip {name}, and create it on the target afterwards"),
@@ -300,7 +300,8 @@ fn obstacle(
     let original = config::unfenced(stream);
     let overlaps = |other: &&StreamInfo| {
         let is_taken = |own: &str| {
-            config::subjects(&other.config)
+            other
+                .subjects()
                 .any(|its| subject::overlaps(own.as_bytes(), its.as_bytes()))
         };
         other.name() != name && config::subjects(&original).any(is_taken)
@@ -321,7 +322,7 @@ fn obstacle(
         let is_moved = step.is_some_and(|step| !step.method.is_blocked())
             || copy.is_some_and(|copy| is_cut_over(origin, copy));
         // Both instances of such an origin go on storing messages, under different sequences.
-        let diverges = origin.grows_by_itself() && !origin.config["mirror"].is_object();
+        let diverges = origin.grows_by_itself() && origin.config.mirror.is_none();
         if diverges {
             Some(blocked(
                 format!("it copies {origin_name}, which stores messages even after its cut-over"),
@@ -344,23 +345,23 @@ fn why_not_live(
     choices: &Choices,
     is_mirrored: bool,
 ) -> Option<String> {
-    let is_interest = stream.config["retention"] == "interest";
+    let is_interest = stream.config.retention == Retention::Interest;
     // One for the verification, and one for the mirror.
-    let consumers = stream.state.consumer_count + if is_mirrored { 1 } else { 2 };
+    let consumers = stream.state.consumer_count as u64 + if is_mirrored { 1 } else { 2 };
     let reasons = [
         (
-            stream.config["retention"] == "workqueue",
+            stream.config.retention == Retention::WorkQueue,
             "a mirror would consume the work queue",
         ),
         (
-            stream.has("allow_msg_counter"),
+            stream.config.allow_msg_counter,
             "counters cannot be mirrored",
         ),
         (
-            stream.has("allow_msg_schedules"),
+            stream.config.allow_msg_schedules,
             "a mirror does not run schedules",
         ),
-        (stream.has("sealed"), "it is sealed"),
+        (stream.config.sealed, "it is sealed"),
         (
             stream.has_origins(),
             "it has a mirror or sources of its own",
@@ -374,18 +375,15 @@ fn why_not_live(
             "a mirror would consume an interest stream without consumers",
         ),
         (
-            stream
-                .limit("max_consumers")
-                .is_some_and(|limit| consumers > limit),
+            client::limit(stream.config.max_consumers).is_some_and(|limit| consumers > limit),
             "max_consumers allows no consumer for the copy",
         ),
         (
-            stream.config["consumer_limits"]["max_ack_pending"].as_i64() > Some(0),
+            stream.config.consumer_limits.max_ack_pending > 0,
             "consumer_limits.max_ack_pending allows no consumer for a mirror",
         ),
         (
-            stream.config["consumer_limits"]["inactive_threshold"]
-                .as_u64()
+            client::limit(stream.config.consumer_limits.inactive_threshold_ns)
                 .is_some_and(|ns| (1..MIRROR_INACTIVE_NS).contains(&ns)),
             "consumer_limits.inactive_threshold allows no consumer for a mirror",
         ),
@@ -411,7 +409,6 @@ fn why_consumer_not_live(
     is_mirrored: bool,
 ) -> Option<String> {
     let name = &consumer.name;
-    let deliver_subject = consumer.config["deliver_subject"].as_str();
     // One slow job must not discard a mirror. The cut-over waits for it, or stops.
     let is_stuck =
         !is_mirrored && (survey.source.stuck).contains(&(stream.name().to_owned(), name.clone()));
@@ -429,7 +426,7 @@ fn why_consumer_not_live(
             "{} (see --accept-repeats)",
             describe_repeats(consumer)
         ))
-    } else if deliver_subject.is_some_and(|subject| stream.captures(subject)) {
+    } else if consumer.config.is_push() && stream.captures(&consumer.config.deliver_subject) {
         Some(format!(
             "consumer {name} delivers to a subject of its stream, which no new consumer may"
         ))
@@ -442,7 +439,7 @@ fn why_consumer_not_live(
 fn leftovers(stream: &StreamInfo, survey: &Survey) -> Option<String> {
     let copy = survey.target.stream(stream.name())?;
     let differs = Phase::of(copy).is_some() || !config::changed_starts(stream, copy).is_empty();
-    (differs && !copy.has("sealed"))
+    (differs && !copy.config.sealed)
         .then(|| "its configuration differs from the original: run with --cut-over".to_owned())
 }
 
@@ -466,19 +463,15 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
     );
     let is_owner = |key: &String| key == keys::OWNER || key.starts_with("io.nats.nack");
     note(
-        stream.config["metadata"]
-            .as_object()
-            .is_some_and(|metadata| metadata.keys().any(is_owner)),
+        stream.config.metadata.keys().any(is_owner),
         "an operator manages it: stop that first, or it will give the subjects back to the source",
     );
     note(
-        stream.config["placement"]
-            .as_object()
-            .is_some_and(|placement| {
-                placement
-                    .values()
-                    .any(|value| value != "" && value != &Value::Null)
-            }),
+        stream
+            .config
+            .placement
+            .iter()
+            .any(|it| *it != Placement::default()),
         "its placement is dropped",
     );
     note(
@@ -486,7 +479,7 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
         "the target must reach its external origins under the same API prefixes",
     );
     note(
-        stream.config["sources"].is_array() && stream.local_origins().next().is_some(),
+        !stream.config.sources.is_empty() && stream.local_origins().next().is_some(),
         "its sources get an opt_start_seq until they have a position on the target",
     );
     if *method == Method::Live {

@@ -58,8 +58,8 @@ impl<'a> Reader<'a> {
         });
         let mut body = json!({"stream_name": stream, "config": config});
         // A stream's own limit for this, if it has one, is the default.
-        let limits = endpoint.stream(stream).await?.config["consumer_limits"].take();
-        if limits["inactive_threshold"].as_u64().unwrap_or(0) == 0 {
+        let config = endpoint.stream(stream).await?.config;
+        if config.consumer_limits.inactive_threshold_ns <= 0 {
             body["config"]["inactive_threshold"] = nanoseconds(INACTIVE_THRESHOLD);
         }
         let created: Value = endpoint

@@ -13,8 +13,8 @@ use async_nats::HeaderMap;
 use bytes::Bytes;
 use client::{Endpoint, REDRIVE_AGE_MIN, REDRIVE_ID_PREFIX};
 use futures::future::join_all;
+use jetstream_api::config::{Retention, StreamConfig};
 use serde::Deserialize;
-use serde_json::Value;
 
 pub use letter::Letter;
 
@@ -67,7 +67,7 @@ struct Return {
 
 /// What decides whether a stream would keep a message.
 struct Origin {
-    config: Value,
+    config: client::Document<StreamConfig>,
     /// The filters of its consumers, if it keeps only what they want.
     interest: Option<Vec<String>>,
 }
@@ -108,7 +108,7 @@ impl Redrive<'_> {
         let stream = self.endpoint.find_stream(name).await?;
         let stream = stream.with_context(|| format!("stream {name} does not exist"))?;
         ensure!(
-            self.dry_run || stream.config["deny_delete"] != true,
+            self.dry_run || !stream.config.deny_delete,
             "stream {name} does not allow deleting messages, so every run would send them again"
         );
         let last_seq = stream
@@ -191,8 +191,8 @@ impl Redrive<'_> {
         guarded.insert("Nats-Msg-Id", id);
         let max_msg_size = origins[name]
             .as_ref()
-            .and_then(|origin| origin.config["max_msg_size"].as_u64());
-        let max_msg_size = max_msg_size.filter(|size| *size > 0).unwrap_or(u64::MAX);
+            .and_then(|origin| client::limit(origin.config.max_msg_size.into()));
+        let max_msg_size = max_msg_size.unwrap_or(u64::MAX);
         let limit = max_msg_size.min(self.endpoint.client.max_payload() as u64);
         let fits = |headers: &HeaderMap| {
             let size = letter::encoded_size(headers);
@@ -275,16 +275,10 @@ impl Origin {
             return Ok(None);
         };
         let mut interest = None;
-        if stream.config["retention"] == "interest" {
+        if stream.config.retention == Retention::Interest {
             let consumers = endpoint.consumers(name).await?;
             let filters = consumers.iter().flat_map(|consumer| {
-                let config = &consumer.config;
-                let mut filters = Vec::from_iter(texts(&config["filter_subjects"]));
-                filters.extend(
-                    config["filter_subject"]
-                        .as_str()
-                        .filter(|filter| !filter.is_empty()),
-                );
+                let filters = Vec::from_iter(consumer.config.filters());
                 if filters.is_empty() {
                     vec![">"]
                 } else {
@@ -301,17 +295,14 @@ impl Origin {
     /// publish to subjects that no stream stores.
     fn obstacle(&self, subject: &str) -> Option<&'static str> {
         let has = |filter: &str| matches(filter, subject);
-        let transform = &self.config["subject_transform"];
-        let transformed = transform["src"]
-            .as_str()
-            .filter(|source| !source.is_empty());
+        let transform = self.config.subject_transform.as_ref();
         if !subject::is_valid_publish(subject.as_bytes())
-            || !texts(&self.config["subjects"]).any(has)
+            || !self.config.subjects.iter().any(|filter| has(filter))
         {
             Some("takes no publishes on the original subject")
-        } else if transform.is_object() && transformed.is_none_or(has) {
+        } else if transform.is_some_and(|it| it.src.is_empty() || has(&it.src)) {
             Some("would transform the subject again")
-        } else if self.config["no_ack"] == true {
+        } else if self.config.no_ack {
             Some("does not acknowledge publishes")
         } else if (self.interest.as_ref())
             .is_some_and(|filters| !filters.iter().any(|filter| has(filter)))
@@ -321,13 +312,6 @@ impl Origin {
             None
         }
     }
-}
-
-fn texts(list: &Value) -> impl Iterator<Item = &str> {
-    list.as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
 }
 
 fn matches(filter: &str, subject: &str) -> bool {

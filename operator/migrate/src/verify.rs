@@ -133,8 +133,8 @@ impl Gone<'_> {
 pub async fn restored(
     migration: &Migration,
     name: &str,
-    before: StreamState,
-    copy: StreamState,
+    before: &StreamState,
+    copy: &StreamState,
 ) -> Result<u64> {
     let Migration { source, target, .. } = migration;
     // Acknowledgements and expiry go on, and so may a mirror.
@@ -188,8 +188,13 @@ pub async fn restored(
 }
 
 /// Whether a restored stream has stored new messages already, for which its limits may have removed old ones.
-fn may_have_displaced(copy: &StreamInfo, before: StreamState) -> bool {
-    let limits = ["max_msgs", "max_bytes", "max_msgs_per_subject"];
+fn may_have_displaced(copy: &StreamInfo, before: &StreamState) -> bool {
+    let config = &copy.config;
+    let limits = [
+        config.max_msgs,
+        config.max_bytes,
+        config.max_msgs_per_subject,
+    ];
     copy.state.last_seq > before.last_seq
-        && (copy.has("allow_rollup_hdrs") || limits.iter().any(|name| copy.limit(name).is_some()))
+        && (copy.config.allow_rollup_hdrs || limits.iter().any(|limit| *limit > 0))
 }

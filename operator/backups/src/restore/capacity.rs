@@ -4,6 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use client::Document;
+use jetstream_api::account::AccountInfo;
+use jetstream_api::config::{Storage, StreamConfig};
+use jetstream_api::consumer::config::ConsumerConfig;
 use serde_json::Value;
 
 use crate::format::Index;
@@ -33,12 +37,13 @@ impl Consumers {
         let (mut count, mut max_ack_pending) = (0, 0);
         for (_, raw) in &index.consumers {
             let consumer: Value = serde_json::from_str(raw.get())?;
+            let config = Document::<ConsumerConfig>::from(consumer["config"].clone());
             // The consumers of mirrors and sources do not count.
-            if consumer["config"]["sourcing"] == true || consumer["config"]["direct"] == true {
+            if config.is_copying() {
                 continue;
             }
             count += 1;
-            max_ack_pending = number(&consumer["config"]["max_ack_pending"]).max(max_ack_pending);
+            max_ack_pending = number(config.max_ack_pending).max(max_ack_pending);
         }
         Ok(Consumers {
             count,
@@ -47,41 +52,32 @@ impl Consumers {
     }
 }
 
-/// The name of a storage type in configurations, and in account information.
-type Storage = (&'static str, &'static str);
-const FILE: Storage = ("file", "storage");
-const MEMORY: Storage = ("memory", "memory");
-
 impl Footprint {
-    pub fn of(config: &Value, bytes: u64, consumers: Consumers) -> Footprint {
+    pub fn of(config: &StreamConfig, bytes: u64, consumers: Consumers) -> Footprint {
         Footprint {
-            name: config["name"].as_str().unwrap_or_default().to_owned(),
-            storage: if config["storage"] == MEMORY.0 {
-                MEMORY
-            } else {
-                FILE
-            },
-            replicas: number(&config["num_replicas"]).max(1),
+            name: config.name.clone(),
+            storage: config.storage,
+            replicas: number(config.num_replicas).max(1),
             bytes,
-            reserved_bytes: number(&config["max_bytes"]),
+            reserved_bytes: number(config.max_bytes),
             consumers,
         }
     }
 }
 
-/// 0 if it is absent or negative.
-fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or(0)
+/// 0 if it is negative.
+fn number(value: i64) -> u64 {
+    value.try_into().unwrap_or(0)
 }
 
 /// `info` is the response to `$JS.API.INFO`. The `removed` streams are deleted to make way for the `added` ones.
 pub(super) fn obstacles(
-    info: &Value,
+    info: &AccountInfo,
     is_standalone: bool,
     added: &[Footprint],
     removed: &[Footprint],
 ) -> Vec<String> {
-    let is_tiered = info["tiers"].as_object().is_some_and(|it| !it.is_empty());
+    let is_tiered = !info.tiers.is_empty();
     let tier_of = |stream: &Footprint| is_tiered.then(|| format!("R{}", stream.replicas));
     let mut tiers: BTreeMap<_, Vec<&Footprint>> = BTreeMap::new();
     for stream in added {
@@ -89,7 +85,9 @@ pub(super) fn obstacles(
     }
     let mut found = Vec::new();
     for (name, added) in tiers {
-        let tier = name.as_ref().map_or(info, |name| &info["tiers"][name]);
+        let tier = name
+            .as_ref()
+            .map_or(Some(&info.total), |name| info.tiers.get(name));
         let removed: Vec<_> = removed.iter().filter(|it| tier_of(it) == name).collect();
         let mut refuse = |problem: &str, is_affected: &dyn Fn(&Footprint) -> bool| {
             let names = added.iter().filter(|it| is_affected(it)).map(|it| &it.name);
@@ -98,42 +96,48 @@ pub(super) fn obstacles(
                 found.push(format!("{problem}: {names}"));
             }
         };
-        let limits = &tier["limits"];
-        if let (Some(name), Value::Null) = (&name, limits) {
+        let Some(tier) = tier else {
+            let name = name.unwrap_or_default();
             refuse(&format!("it has no tier {name}"), &|_| true);
             continue;
-        }
+        };
+        let limits = &tier.limits;
         refuse("a standalone server needs 1 replica", &|it| {
             is_standalone && it.replicas > 1
         });
         refuse("it requires max_bytes", &|it| {
-            limits["max_bytes_required"] == true && it.reserved_bytes == 0
+            limits.max_bytes_required && it.reserved_bytes == 0
         });
-        let max = number(&limits["max_consumers"]);
+        let max = number(limits.max_consumers);
         refuse(&format!("it allows {max} consumers"), &|it| {
             max > 0 && it.consumers.count > max
         });
-        let max = number(&limits["max_ack_pending"]);
+        let max = number(limits.max_ack_pending);
         refuse(&format!("it allows a max_ack_pending of {max}"), &|it| {
             max > 0 && it.consumers.max_ack_pending > max
         });
-        let max = number(&limits["max_streams"]);
-        let total =
-            number(&tier["streams"]).saturating_sub(removed.len() as u64) + added.len() as u64;
+        let max = number(limits.max_streams);
+        let total = (tier.streams.saturating_sub(removed.len()) + added.len()) as u64;
         refuse(
             &format!("it allows {max} streams and would have {total}"),
             &|_| max > 0 && total > max,
         );
-        for storage @ (kind, field) in [FILE, MEMORY] {
-            let max = number(&limits[format!("{field}_max_stream_bytes")]);
+        for (storage, kind, used, reserved) in [
+            (Storage::File, "file", tier.storage, tier.reserved_storage),
+            (Storage::Memory, "memory", tier.memory, tier.reserved_memory),
+        ] {
+            let max = number(match storage {
+                Storage::File => limits.storage_max_stream_bytes,
+                Storage::Memory => limits.memory_max_stream_bytes,
+            });
             refuse(
                 &format!("it allows {max} bytes for a {kind} stream"),
                 &|it| it.storage == storage && max > 0 && it.reserved_bytes > max,
             );
-            let Some(max) = limits[format!("max_{field}")].as_u64() else {
+            let Ok(max) = u64::try_from(limits.max_bytes(storage)) else {
                 continue;
             };
-            let total = |now: &Value, size: fn(&Footprint) -> u64| {
+            let total = |now: u64, size: fn(&Footprint) -> u64| {
                 let sum = |streams: &[&Footprint]| {
                     let streams = streams.iter().filter(|it| it.storage == storage);
                     // A tier counts each stream once.
@@ -141,11 +145,11 @@ pub(super) fn obstacles(
                     let sizes = streams.map(|it| size(it).saturating_mul(copies(it)));
                     sizes.fold(0, u64::saturating_add)
                 };
-                let kept = number(now).saturating_sub(sum(&removed));
+                let kept = now.saturating_sub(sum(&removed));
                 kept.saturating_add(sum(&added))
             };
-            let used = total(&tier[field], |it| it.bytes);
-            let reserved = total(&tier[format!("reserved_{field}")], |it| it.reserved_bytes);
+            let used = total(used, |it| it.bytes);
+            let reserved = total(reserved, |it| it.reserved_bytes);
             let needed = used.max(reserved);
             let problem = match max {
                 0 => format!("it has no {kind} storage"),
@@ -168,13 +172,18 @@ mod tests {
     fn stream(name: &str, storage: &str, replicas: u32, bytes: u64) -> [Footprint; 1] {
         let config =
             json!({"name": name, "storage": storage, "num_replicas": replicas, "max_bytes": -1});
-        [Footprint::of(&config, bytes, Consumers::default())]
+        [Footprint::of(
+            &Document::from(config),
+            bytes,
+            Consumers::default(),
+        )]
     }
 
     #[test]
     fn replaced_streams_make_room_and_replicas_count_outside_tiers() {
         let limits = json!({"max_storage": 100, "max_memory": 0, "max_streams": -1});
         let flat = json!({"storage": 60, "streams": 1, "limits": limits});
+        let flat: AccountInfo = serde_json::from_value(flat).unwrap();
         let (old, new) = (stream("A", "file", 3, 20), stream("A", "file", 3, 30));
         assert!(obstacles(&flat, false, &new, &old).is_empty());
         assert_eq!(
@@ -190,7 +199,7 @@ mod tests {
             obstacles(&flat, false, &cache, &[]),
             ["it has no memory storage: CACHE"]
         );
-        let tiered = json!({"tiers": {"R3": flat}});
+        let tiered = serde_json::from_value(json!({"tiers": {"R3": flat}})).unwrap();
         assert!(obstacles(&tiered, false, &new, &[]).is_empty());
         assert_eq!(
             obstacles(&tiered, false, &cache, &[]),

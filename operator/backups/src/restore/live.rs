@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use client::snapshot::{Download, Upload};
 use client::{RequestError, code, codes};
-use jiff::Timestamp;
+use jetstream_api::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::plan::Step;
@@ -58,17 +58,12 @@ pub(super) async fn find(account: &Account, name: &str) -> Result<Option<StreamI
 
 /// The creation time of a stream that holds only restored messages. nats-server keeps those of an unfinished restore.
 async fn remnant(account: &Account, name: &str) -> Option<String> {
-    let call = format!("STREAM.INFO.{name}");
-    let info: Value = account.api.call(&call, &Value::Null).await.ok()?;
-    let time = |field: &Value| field.as_str()?.parse::<Timestamp>().ok();
-    let is_remnant = info["state"]["messages"].as_u64() > Some(0)
-        && time(&info["state"]["last_ts"])? < time(&info["created"])?
+    let info = account.stream(name).await.ok()??;
+    let is_remnant = info.state.messages > 0
+        && info.state.last_ts < Timestamp::parse(&info.created)?
         // A new mirror has old messages too.
-        && !info["config"]["mirror"].is_object();
-    info["created"]
-        .as_str()
-        .filter(|_| is_remnant)
-        .map(str::to_owned)
+        && info.config.mirror.is_none();
+    is_remnant.then_some(info.created)
 }
 
 impl Former {
@@ -83,7 +78,7 @@ impl Former {
                 "its consumers take more than {EMPTY_SNAPSHOT_BYTES_MAX} bytes"
             );
         }
-        Ok(Former::Empty(info.config, snapshot))
+        Ok(Former::Empty(info.config.json().clone(), snapshot))
     }
 
     pub async fn put_back(&self, repository: &Repository, step: &Step<'_>) -> Result<()> {
@@ -143,11 +138,11 @@ pub(super) async fn clear(account: &Account, name: &str, approved: Option<&str>)
         return account.api.delete_stream(name).await;
     }
     ensure!(!is_used(&found), GOT_MESSAGES);
-    if !found.config["subjects"].is_array() || found.config["sealed"] == true {
+    if found.config.subjects.is_empty() || found.config.sealed {
         return account.api.delete_stream(name).await;
     }
     // Without its subjects, it cannot acknowledge a message between the check and the deletion.
-    let mut fenced = found.config.clone();
+    let mut fenced = found.config.json().clone();
     fenced["subjects"] = json!([account.api.client.new_inbox()]);
     fenced["subject_transform"] = Value::Null;
     fenced["republish"] = Value::Null;
@@ -160,7 +155,7 @@ pub(super) async fn clear(account: &Account, name: &str, approved: Option<&str>)
     let Err(error) = deletion.await else {
         return Ok(());
     };
-    let unfenced = account.api.update_stream(name, &found.config).await;
+    let unfenced = account.api.update_stream(name, found.config.json()).await;
     unfenced.with_context(|| format!("{error:#}; cannot give it its subjects back"))?;
     Err(error)
 }

@@ -48,7 +48,7 @@ pub(super) async fn expired(
     index: &Index,
     end_seq: u64,
 ) -> Result<u64> {
-    let Some(age_ns) = index.config["max_age"].as_i64().filter(|age| *age > 0) else {
+    let Some(age_ns) = Some(index.config.max_age_ns).filter(|age| *age > 0) else {
         return Ok(0);
     };
     let oldest = Until::TimeNs(now_ns().saturating_sub(age_ns));
@@ -97,8 +97,7 @@ pub(super) async fn deleted_since(
 
 /// The sequence before a stream's configured first one.
 fn unused_seq(index: &Index) -> u64 {
-    let first_seq = index.config["first_seq"].as_u64();
-    first_seq.unwrap_or(0).saturating_sub(1)
+    index.config.first_seq.saturating_sub(1)
 }
 
 /// Counts the sequences up to `last_seq` that are not in `live`. Returns how many of them are in `known`, and how many

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use serde_json::Value;
+use client::Document;
+use jetstream_api::config::StreamConfig;
 
 use super::capacity::{self, Consumers, Footprint};
 use super::{
@@ -59,7 +60,7 @@ pub(super) struct Step<'a> {
     pub existing: Option<StreamInfo>,
     messages: u64,
     expired: u64,
-    pub config: Value,
+    pub config: Document<StreamConfig>,
     consumers: Consumers,
     /// The largest chunk that the account's limits allow.
     pub chunk_bytes: usize,
@@ -175,7 +176,7 @@ impl<'a> Restore<'a> {
                 existing,
                 messages: 0,
                 expired: 0,
-                config: Value::Null,
+                config: Document::default(),
                 consumers: Consumers::default(),
                 chunk_bytes: CHUNK_BYTES_MAX,
             });
@@ -231,7 +232,7 @@ impl<'a> Restore<'a> {
                     .min(step.stream.origin_seq.unwrap_or(u64::MAX));
             }
             if let (Some(found), Some(run_id)) = (&step.existing, &options.run_id)
-                && let Some(mark) = found.config["metadata"][RUN_KEY].as_str()
+                && let Some(mark) = found.config.metadata.get(RUN_KEY)
                 && mark.split(' ').next() == Some(run_id)
                 && found.state.last_seq >= step.last_seq
             {
@@ -244,7 +245,7 @@ impl<'a> Restore<'a> {
             self.find_losses(chosen, &step, &index).await?;
             step.messages = count_through(&index.live, step.last_seq);
             step.expired = moment::expired(repository, &step.stream, &index, step.last_seq).await?;
-            if index.config["sources"][0].is_object()
+            if !index.config.sources.is_empty()
                 && step.messages < step.last_seq
                 && positions(&step.stream, &index, step.last_seq).is_none()
             {
@@ -254,9 +255,10 @@ impl<'a> Restore<'a> {
                 ));
             }
             (step.consumers, step.config) = (Consumers::of(&index)?, index.config);
-            if let (Some(replicas), Some(config)) = (options.replicas, step.config.as_object_mut())
+            if let Some(replicas) = options.replicas
+                && step.config.json().is_object()
             {
-                config.insert("num_replicas".to_owned(), replicas.into());
+                step.config.edit(|it| it["num_replicas"] = replicas.into());
             }
             self.steps.push(step);
         }
@@ -401,8 +403,7 @@ impl<'a> Restore<'a> {
         let mut names = BTreeSet::new();
         for step in &steps {
             names.insert(&step.stream.name);
-            let subjects = step.config["subjects"].as_array().into_iter().flatten();
-            for subject in subjects.filter_map(Value::as_str) {
+            for subject in &step.config.subjects {
                 let owners = account.streams_on(subject).await?;
                 if let Some(other) = owners.iter().find(|name| !names.contains(name)) {
                     let name = &step.stream.name;
@@ -437,7 +438,7 @@ impl<'a> Restore<'a> {
 
     fn put_in_order(&mut self) {
         let nodes = self.steps.iter();
-        let nodes = nodes.map(|step| (&*step.account.name, &*step.stream.name, &step.config));
+        let nodes = nodes.map(|step| (&*step.account.name, &*step.stream.name, &*step.config));
         let ranks = order::for_restore(&nodes.collect::<Vec<_>>());
         let mut ranked: Vec<_> = ranks.into_iter().zip(self.steps.drain(..)).collect();
         // Streams that shrink come first, so that the others fit.
@@ -468,14 +469,14 @@ impl Step<'_> {
     fn request_bytes(&self) -> usize {
         let live = self.existing.as_ref().map(|found| &found.config);
         let sizes = live.into_iter().chain([&self.config]);
-        let sizes = sizes.map(|config| config.to_string().len());
+        let sizes = sizes.map(|config| config.json().to_string().len());
         sizes.max().unwrap_or(0) + REQUEST_EXTRA_BYTES
     }
 
     /// The estimated size of the snapshot that follows that request.
     fn snapshot_bytes(&self) -> u64 {
-        let live = self.existing.as_ref().map(|found| found.state);
-        let live = live.map_or(0, |it| it.bytes + it.consumer_count * CONSUMER_BYTES);
+        let live = self.existing.as_ref().map(|found| &found.state);
+        let live = live.map_or(0, |it| it.bytes + it.consumer_count as u64 * CONSUMER_BYTES);
         live.max(self.stream.bytes + self.stream.index.bytes)
     }
 }

@@ -42,9 +42,8 @@ pub fn nanoseconds(time: &str) -> i64 {
 /// Whether a publish may expect a last message ID. A replicated stream of nats-server 2.15 takes a mismatch for a
 /// write error and stops, and any stream of a cluster can become replicated. Weir names its groups `S-HEX`.
 pub fn tolerates_wrong_last_id(info: &StreamInfo) -> bool {
-    let text = |field: &str| info.cluster[field].as_str().unwrap_or_default();
-    let is_standalone = info.limit("num_replicas") <= Some(1) && text("name").is_empty();
-    let group = text("raft_group").strip_prefix("S-");
+    let is_standalone = info.config.num_replicas <= 1 && info.cluster.name.is_empty();
+    let group = info.cluster.raft_group.strip_prefix("S-");
     is_standalone || group.is_some_and(|number| u64::from_str_radix(number, 16).is_ok())
 }
 
@@ -104,9 +103,12 @@ impl Connection {
 
     /// The largest message, with its headers, that a stream can store.
     pub fn size_limit(&self, stream: &StreamInfo) -> usize {
-        ["max_msg_size", "max_bytes"]
-            .into_iter()
-            .filter_map(|option| usize::try_from(stream.limit(option)?).ok())
-            .fold(self.client.max_payload(), usize::min)
+        [
+            i64::from(stream.config.max_msg_size),
+            stream.config.max_bytes,
+        ]
+        .into_iter()
+        .filter_map(|bytes| usize::try_from(client::limit(bytes)?).ok())
+        .fold(self.client.max_payload(), usize::min)
     }
 }

@@ -79,7 +79,7 @@ mod tests {
         };
         message.outgoing.target = subject.into();
         let info = StreamInfo {
-            config: serde_json::json!({"subjects": ["in.*"]}),
+            config: serde_json::json!({"subjects": ["in.*"]}).into(),
             ..StreamInfo::default()
         };
         chain.link(&mut message, &info).ok_or(message.state)

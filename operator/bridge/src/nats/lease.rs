@@ -288,7 +288,7 @@ impl Lease {
             .stream_info(&self.stream)
             .await
             .with_context(|| format!("stream {}", self.stream))?;
-        let config = state_stream_config(info.limit("num_replicas").unwrap_or(1));
+        let config = state_stream_config(client::limit(info.config.num_replicas).unwrap_or(1));
         let created = connection
             .call::<IgnoredAny>(format!("STREAM.CREATE.{}", state_stream()), config)
             .await;

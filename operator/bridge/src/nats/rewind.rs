@@ -147,7 +147,7 @@ impl Written<'_> {
 
     /// Other retention policies remove what was processed, so a refill would have it processed again.
     fn can_be_refilled(&self) -> bool {
-        self.info.config["retention"] == "limits"
+        self.info.has_limits_retention()
     }
 
     /// Moves each position back to what the stream holds. If that is not known, the log keeps its position and is

@@ -211,9 +211,9 @@ async fn removed_since_creation(
     is_consumer_new: bool,
 ) -> Result<Option<u128>> {
     let first = info.state.first_seq;
-    let own_first = info.config["first_seq"].as_u64().unwrap_or(0).max(1);
+    let own_first = info.config.first_seq.max(1);
     // Other retention policies keep a message for a consumer that exists.
-    let may_remove = is_consumer_new || info.config["retention"] == "limits";
+    let may_remove = is_consumer_new || info.has_limits_retention();
     if first <= own_first || !may_remove || !keeps_all_revisions(info) {
         return Ok(None);
     }
@@ -236,7 +236,7 @@ fn report_removed(
 ) {
     let (state, first) = (&info.state, u128::from(info.state.first_seq));
     // Other retention policies also remove what other consumers, or a bridge that then crashed, have acknowledged.
-    let keeps_acknowledged = info.config["retention"] == "limits";
+    let keeps_acknowledged = info.has_limits_retention();
     let is_conclusive = keeps_acknowledged || sink_tells || log.refill.is_some();
     let mut last = (log.next < first && is_conclusive).then(|| first - 1);
     // They also remove from the middle, where the consumer finds nothing amiss.
@@ -279,5 +279,5 @@ fn apply_edit(
 
 /// In a bucket, a later value replaces a message by design.
 fn keeps_all_revisions(info: &StreamInfo) -> bool {
-    info.limit("max_msgs_per_subject").is_none()
+    info.config.max_msgs_per_subject <= 0
 }

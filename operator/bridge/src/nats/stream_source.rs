@@ -88,7 +88,7 @@ impl StreamSource {
         let consumer = format!("{}.{}", spec.name, id.consumer());
         let mut config = start_policy(start, &info);
         // One acknowledgement for a whole window is safe if the sink's position can undo that of a displaced instance.
-        let can_rewind = delivered.is_some() && info.config["retention"] == "limits";
+        let can_rewind = delivered.is_some() && info.has_limits_retention();
         config["ack_policy"] = if can_rewind { "all" } else { "explicit" }.into();
         let (config, is_new) = declare(&connection, &consumer, id, spec, config).await?;
         // Messages that the sink holds and that are not acknowledged come again, or a work queue would keep them.
@@ -359,7 +359,7 @@ async fn declare(
     let is_new = existing.is_none();
     match existing {
         Some(existing) => {
-            config = existing.config;
+            config = existing.config.json().clone();
             if Vec::<String>::deserialize(&config["filter_subjects"]).unwrap_or_default()
                 == spec.subjects
             {

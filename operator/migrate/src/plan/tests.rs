@@ -1,4 +1,4 @@
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::survey::System;
@@ -11,7 +11,7 @@ fn stream(name: &str, options: Value) -> StreamInfo {
         .unwrap()
         .extend(options.as_object().unwrap().clone());
     StreamInfo {
-        config,
+        config: config.into(),
         created: "earlier".to_owned(),
         ..StreamInfo::default()
     }
@@ -19,18 +19,15 @@ fn stream(name: &str, options: Value) -> StreamInfo {
 
 fn copy(config: Value) -> StreamInfo {
     StreamInfo {
-        config,
+        config: config.into(),
         ..StreamInfo::default()
     }
 }
 
 /// Gives the source's first stream a consumer.
 fn with_consumer(mut survey: Survey, policy: &str) -> Survey {
-    let consumer = ConsumerInfo {
-        name: "c".to_owned(),
-        config: json!({"deliver_policy": policy}),
-        ..ConsumerInfo::default()
-    };
+    let consumer = json!({"name": "c", "config": {"deliver_policy": policy}});
+    let consumer = serde_json::from_value(consumer).unwrap();
     let stream = survey.source.streams[0].name().to_owned();
     survey.source.consumers.insert(stream, vec![consumer]);
     survey
@@ -182,7 +179,7 @@ fn a_copy_through_a_durable_consumer_is_blocked() {
 fn the_targets_own_streams_are_left_alone() {
     let source = stream("S", json!({}));
     for other in [
-        copy(source.config.clone()),
+        copy(source.config.json().clone()),
         copy(json!({"name": "OTHER", "subjects": ["*"]})),
         copy(config::target(&source, Phase::Done, None)),
         source.clone(),
@@ -197,7 +194,7 @@ fn the_targets_own_streams_are_left_alone() {
 #[test]
 fn a_run_continues_from_the_state_on_the_servers() {
     let mut source = stream("S", json!({}));
-    source.config = config::fenced(&source);
+    source.config = config::fenced(&source).into();
     for (config, expected) in [
         (config::mirror(&source, "$JS.old.API", None), "S:Live"),
         (config::target(&source, Phase::Promoted, None), "S:Finish"),
@@ -246,11 +243,15 @@ fn a_scheduled_consumer_moves_by_backup_unless_it_may_repeat_messages() {
         plan(survey, &choices).unwrap().steps[0].notes.join("; ")
     };
     let consumer = &mut survey.source.consumers.get_mut("S").unwrap()[0];
-    consumer.config["metadata"] = json!({"weir.dev/order-by": "subject"});
+    consumer
+        .config
+        .edit(|it| it["metadata"] = json!({"weir.dev/order-by": "subject"}));
     // The source ignores the setting, so there is one position.
     assert_eq!(by_default(&survey), "S:Live");
 
-    survey.source.consumers.get_mut("S").unwrap()[0].scheduling = Some(json!({}));
+    survey.source.consumers.get_mut("S").unwrap()[0]
+        .status
+        .scheduling = Some(Default::default());
     let mut choices = Choices::default();
     assert_eq!(methods(&survey, &choices), "S:Backup");
     assert!(notes(&survey, choices.clone()).ends_with("Weir at feature level 3"));
