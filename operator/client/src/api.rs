@@ -49,12 +49,20 @@ pub async fn request(
 
 /// Decodes the response to a request on `subject`, or the error in it.
 pub fn parse<T: DeserializeOwned>(subject: &str, payload: &[u8]) -> Result<T, RequestError> {
-    let invalid = |error: serde_json::Error| RequestError::NotUnderstood {
+    let response = serde_json::from_slice(payload).map_err(|error| invalid(subject, error))?;
+    decode(subject, check(response)?)
+}
+
+/// Decodes a successful response to a request on `subject`, or an item of it.
+pub fn decode<T: DeserializeOwned>(subject: &str, response: Value) -> Result<T, RequestError> {
+    serde_json::from_value(response).map_err(|error| invalid(subject, error))
+}
+
+fn invalid(subject: &str, error: serde_json::Error) -> RequestError {
+    RequestError::NotUnderstood {
         subject: subject.to_owned(),
         reason: error.to_string(),
-    };
-    let response = serde_json::from_slice(payload).map_err(invalid)?;
-    serde_json::from_value(check(response)?).map_err(invalid)
+    }
 }
 
 /// Returns the response, or the error in it.

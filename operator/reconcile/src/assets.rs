@@ -1,25 +1,20 @@
 //! Applies plans to assets: streams, buckets, object stores and consumers.
 
-use api::consumer::DeadLetterStatus;
-use api::status::{Moving, ReplicaStatus};
-use api::stream::{SourceGap, SourceStatus};
-use api::{
-    ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Reason, ResourceId,
-    StreamStatus,
-};
-use jetstream_api::keys::DEAD_LETTER_STREAM;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+mod info;
+
+use api::{FieldDiff, Kind, Reason, ResourceId};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
+use self::info::{observed, status};
 use crate::broker::{RequestError, call};
 use crate::config::{Config, compare};
 use crate::heir::{Claim, Deletion, RENAME_GRACE};
 use crate::objection::check_deletion;
-use crate::observe::{Freshness, Observer};
+use crate::observe::{Freshness, Info, Observer};
 use crate::owner::{Mark, OwnerId};
 use crate::permit::Permit;
-use crate::plan::{Blocked, Contents, History, Observed, Plan, Why, plan, plan_deletion};
+use crate::plan::{Blocked, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, scheduling};
@@ -164,7 +159,7 @@ async fn try_reconcile(
 
 /// The asset's info from the server, and the plan derived from it.
 enum Seen {
-    Asset(Option<Value>, Plan),
+    Asset(Option<Info>, Plan),
     /// The consumer's stream does not exist.
     NoStream(Verdict),
 }
@@ -193,7 +188,9 @@ async fn observe(
     if let (Some(found), Some(stream)) = (&found, &stream_config) {
         follow_stream_replicas(&mut desired.config, &found.config, stream);
     }
-    if let (Some(found), Some(consumer), Some(stream)) = (&mut found, &info, &stream_info) {
+    if let (Some(found), Some(Info::Consumer(consumer)), Some(Info::Stream(stream))) =
+        (&mut found, &info, &stream_info)
+    {
         found.contents.add_exhausted(consumer, stream);
     }
     if let Some(found) = &mut found
@@ -254,17 +251,19 @@ async fn act(
 fn settled(
     session: Session<'_>,
     desired: &ValidatedAsset,
-    info: Option<Value>,
+    info: Option<Info>,
     verdict: Verdict,
 ) -> Reconciled {
     let mut status = status(desired.id.kind, info.as_ref());
     let verdict = match &info {
-        Some(info) => scheduling::require_active(&desired.config, info, verdict),
-        None => verdict,
+        Some(Info::Consumer(info)) => scheduling::require_active(&desired.config, info, verdict),
+        _ => verdict,
     };
     // A stream with another owner is not recorded, so its disappearance is not reported as this resource's loss.
-    if !matches!(verdict, Verdict::Conflict(_) | Verdict::Contested(_)) {
-        status.sync_mut().last_seen = session.history.record(info.as_ref());
+    if !matches!(verdict, Verdict::Conflict(_) | Verdict::Contested(_))
+        && let Some(Info::Stream(info)) = &info
+    {
+        status.sync_mut().last_seen = session.history.record(&info.created);
     }
     Reconciled {
         verdict,
@@ -276,7 +275,7 @@ fn settled(
 /// Stalls the resource if the server accepted a change but did not apply it. Otherwise the change would be retried forever.
 fn confirm(
     desired: &ValidatedAsset,
-    info: Option<&Value>,
+    info: Option<&Info>,
     verdict: Verdict,
     diff: Vec<FieldDiff>,
 ) -> (Verdict, Vec<FieldDiff>) {
@@ -321,12 +320,14 @@ async fn try_delete(
             .map_or("no resource".to_owned(), |mark| mark.to_string());
         return skipped(format!("it is owned by {owner}"));
     }
-    if let (Address::Consumer { stream, .. }, Some(consumer)) = (&desired.address, &info) {
+    if let (Address::Consumer { stream, .. }, Some(Info::Consumer(consumer))) =
+        (&desired.address, &info)
+    {
         let address = Address::Stream(stream.clone());
         let stream = session.observer.info(&address, Freshness::Now).await?;
-        found
-            .contents
-            .add_exhausted(consumer, &stream.unwrap_or_default());
+        if let Some(Info::Stream(stream)) = &stream {
+            found.contents.add_exhausted(consumer, stream);
+        }
     }
     let messages = found.contents.messages;
     let objection = match deletion.claim(messages > 0).await {
@@ -367,7 +368,7 @@ impl Session<'_> {
         is_new && config.and_then(|config| self.other_owner(config)).is_some()
     }
 
-    async fn create(&self, desired: &ValidatedAsset) -> Result<Value, RequestError> {
+    async fn create(&self, desired: &ValidatedAsset) -> Result<Info, RequestError> {
         let config = desired.config.marked(None, self.mark, desired.fields);
         let sealed = config.get("sealed") == Some(&Value::Bool(true));
         let first = if sealed {
@@ -389,7 +390,7 @@ impl Session<'_> {
         over: Option<&Config>,
         diff: &[FieldDiff],
         _: Permit,
-    ) -> Result<Value, RequestError> {
+    ) -> Result<Info, RequestError> {
         let config = desired.config.marked(over, self.mark, desired.fields);
         let info = self.write(&desired.address, "UPDATE", &config).await?;
         if let Address::Consumer { stream, name } = &desired.address
@@ -411,7 +412,7 @@ impl Session<'_> {
         address: &Address,
         verb: &str,
         config: &Map<String, Value>,
-    ) -> Result<Value, RequestError> {
+    ) -> Result<Info, RequestError> {
         let (request, body) = match address {
             Address::Stream(name) => (format!("STREAM.{verb}.{name}"), json!(config)),
             Address::Consumer { stream, name } => (
@@ -424,7 +425,7 @@ impl Session<'_> {
             ),
         };
         self.observer.invalidate(address).await;
-        self.call(&request, &body).await
+        Info::decode(address, self.call(&request, &body).await?)
     }
 
     async fn delete(&self, address: &Address, _: Permit) -> Result<Action, RequestError> {
@@ -448,223 +449,4 @@ impl Session<'_> {
 fn unsealed(mut config: Map<String, Value>) -> Map<String, Value> {
     config.insert("sealed".to_owned(), false.into());
     config
-}
-
-/// Extracts the fields that planning needs from an info response.
-fn observed(info: &Value) -> Observed {
-    let empty = Map::new();
-    let state = &info["state"];
-    let number = |name: &str| state[name].as_u64().unwrap_or_default();
-    let count = |value: &Value| value.as_u64().unwrap_or_default();
-    let unacknowledged = count(&info["num_ack_pending"]);
-    let first_time = state["first_ts"]
-        .as_str()
-        .and_then(|time| time.parse::<Timestamp>().ok());
-    Observed {
-        config: Config::from_map(info["config"].as_object().unwrap_or(&empty)),
-        contents: Contents {
-            messages: state["messages"]
-                .as_u64()
-                .unwrap_or(count(&info["num_pending"]).saturating_add(unacknowledged)),
-            unacknowledged,
-            dead_letters: count(&info["dead_letter"]["pending"]),
-            has_position: count(&info["delivered"]["consumer_seq"]) > 0,
-            bytes: number("bytes"),
-            subjects: number("num_subjects"),
-            first_time_ns: first_time.map(Timestamp::as_nanosecond),
-        },
-    }
-}
-
-fn status(kind: Kind, info: Option<&Value>) -> Status {
-    let Some(info) = info else {
-        return Status::empty(kind);
-    };
-    let state = &info["state"];
-    let leader = leader(&info["cluster"]);
-    let moving = moving(&info["cluster"]["desired"]);
-    match kind {
-        Kind::Consumer => Status::Consumer(ConsumerStatus {
-            stream: info["stream_name"].as_str().map(str::to_owned),
-            pending: info["num_pending"].as_u64(),
-            ack_pending: info["num_ack_pending"].as_u64(),
-            redelivered: info["num_redelivered"].as_u64(),
-            waiting: info["num_waiting"].as_u64(),
-            ack_floor: info["ack_floor"]["stream_seq"].as_u64(),
-            paused: Some(info["paused"].as_bool().unwrap_or_default()),
-            dead_letter: dead_letter(info),
-            scheduling: scheduling::status(info),
-            leader,
-            ..ConsumerStatus::default()
-        }),
-        Kind::KVBucket => Status::KVBucket(KVBucketStatus {
-            values: state["messages"].as_u64(),
-            bytes: state["bytes"].as_u64(),
-            leader,
-            moving,
-            mirror: mirror(info),
-            sources: sources(info),
-            ..KVBucketStatus::default()
-        }),
-        Kind::ObjectStore => Status::ObjectStore(ObjectStoreStatus {
-            bytes: state["bytes"].as_u64(),
-            leader,
-            moving,
-            ..ObjectStoreStatus::default()
-        }),
-        _ => Status::Stream(StreamStatus {
-            messages: state["messages"].as_u64(),
-            bytes: state["bytes"].as_u64(),
-            first_sequence: state["first_seq"].as_u64(),
-            last_sequence: state["last_seq"].as_u64(),
-            consumers: state["consumer_count"].as_u64(),
-            leader,
-            replicas: replicas(&info["cluster"]["replicas"]),
-            moving,
-            mirror: mirror(info),
-            sources: sources(info),
-            created: info["created"]
-                .as_str()
-                .and_then(|time| time.parse().ok())
-                .map(Time),
-            ..StreamStatus::default()
-        }),
-    }
-}
-
-fn dead_letter(info: &Value) -> Option<DeadLetterStatus> {
-    let stream = info["config"]["metadata"][DEAD_LETTER_STREAM].as_str()?;
-    let found = &info["dead_letter"];
-    let count = |name: &str| found[name].as_u64().unwrap_or_default();
-    let error = match found.is_object() {
-        true => found["error"].as_str(),
-        false => Some("the server does not support dead letters and ignores the setting"),
-    };
-    Some(DeadLetterStatus {
-        pending: count("pending"),
-        copied: count("copied"),
-        dropped: count("dropped"),
-        error: error.map(|error| format!("cannot copy dead letters to {stream}: {error}")),
-    })
-}
-
-/// The leader's name, or `None` on a standalone server, which names itself as leader in some responses but not in others.
-fn leader(cluster: &Value) -> Option<String> {
-    cluster["name"].as_str()?;
-    cluster["leader"].as_str().map(str::to_owned)
-}
-
-fn replicas(list: &Value) -> Vec<ReplicaStatus> {
-    let replica = |found: &Value| ReplicaStatus {
-        name: found["name"].as_str().unwrap_or_default().to_owned(),
-        current: found["current"].as_bool().unwrap_or_default(),
-        lag: found["lag"].as_u64().unwrap_or_default(),
-    };
-    list.as_array().into_iter().flatten().map(replica).collect()
-}
-
-/// The target servers of a move in progress, and the reason why it has not finished.
-fn moving(desired: &Value) -> Option<Moving> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let desired = desired.as_object()?;
-    let servers = desired.get("replicas").and_then(Value::as_array);
-    let status = desired.get("status").unwrap_or(&Value::Null);
-    let reasons = [text(&status["description"]), text(&status["err"])];
-    let reasons: Vec<String> = reasons
-        .into_iter()
-        .filter(|text| !text.is_empty())
-        .collect();
-    Some(Moving {
-        servers: servers
-            .into_iter()
-            .flatten()
-            .map(|server| text(&server["name"]))
-            .collect(),
-        reason: reasons.join(": "),
-    })
-}
-
-fn mirror(info: &Value) -> Option<SourceStatus> {
-    info["mirror"].is_object().then(|| copied(&info["mirror"]))
-}
-
-fn sources(info: &Value) -> Vec<SourceStatus> {
-    let sources = info["sources"].as_array().into_iter().flatten();
-    sources.map(copied).collect()
-}
-
-fn copied(origin: &Value) -> SourceStatus {
-    let of_gap = |field: &str| origin["gap"][field].as_u64().unwrap_or_default();
-    SourceStatus {
-        name: origin["name"].as_str().unwrap_or_default().to_owned(),
-        lag: origin["lag"].as_u64().unwrap_or_default(),
-        error: origin["error"]["description"].as_str().map(str::to_owned),
-        gap: origin["gap"].is_object().then(|| SourceGap {
-            first_sequence: of_gap("first_seq"),
-            last_sequence: of_gap("last_seq"),
-            missing: of_gap("missing"),
-        }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn all_responses_of_a_standalone_server_give_the_same_status() {
-        let listed = json!({"state": {"messages": 1}});
-        let mut requested = listed.clone();
-        requested["cluster"] = json!({"leader": "NALONE"});
-        assert_eq!(
-            status(Kind::Stream, Some(&listed)),
-            status(Kind::Stream, Some(&requested))
-        );
-        requested["cluster"]["name"] = "shop".into();
-        let Status::Stream(status) = status(Kind::Stream, Some(&requested)) else {
-            panic!("another status");
-        };
-        assert_eq!(status.leader.as_deref(), Some("NALONE"));
-    }
-
-    #[test]
-    fn a_moving_stream_reports_its_target_and_reason() {
-        let moving = |desired: Value| {
-            let info = json!({"cluster": {"name": "shop", "desired": desired}});
-            match status(Kind::Stream, Some(&info)) {
-                Status::Stream(status) => status.moving,
-                other => panic!("{other:?}"),
-            }
-        };
-        assert_eq!(moving(Value::Null), None);
-        let under_way = moving(json!({
-            "replicas": [{"name": "a-0", "peer": "1"}, {"name": "a-3", "peer": "4"}],
-            "status": {"type": "membership", "description": "adding peer a-3"},
-        }));
-        let under_way = under_way.expect("it moves");
-        assert_eq!(under_way.servers, ["a-0", "a-3"]);
-        assert_eq!(under_way.reason, "adding peer a-3");
-        let status =
-            json!({"type": "blocked", "description": "waiting", "err": "no server has the tag"});
-        let blocked = moving(json!({ "status": status })).expect("it should move");
-        assert!(blocked.servers.is_empty());
-        assert_eq!(blocked.reason, "waiting: no server has the tag");
-    }
-
-    #[test]
-    fn mirrors_and_sources_report_their_lag() {
-        let gap = json!({"first_seq": 2, "last_seq": 9, "missing": 5});
-        let info = json!({
-            "sources": [{"name": "A", "lag": 7, "gap": gap}, {"name": "B", "error": {"description": "away"}}],
-        });
-        let gap = json!({"firstSequence": 2, "lastSequence": 9, "missing": 5});
-        for kind in [Kind::Stream, Kind::KVBucket] {
-            assert_eq!(
-                json!(Vec::from_iter(status(kind, Some(&info)).origins())),
-                json!([{"name": "A", "lag": 7, "gap": gap}, {"name": "B", "lag": 0, "error": "away"}])
-            );
-        }
-    }
 }

@@ -95,7 +95,7 @@ pub async fn export(
                 _ => Of::Name(&name),
             };
             let config = observer
-                .info(&Address::Stream(name.clone()), Freshness::Now)
+                .info_json(&Address::Stream(name.clone()), Freshness::Now)
                 .await?
                 .map(|info| info["config"].clone());
             let stream = config.unwrap_or_default();

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Pager;
+use client::{ConsumerInfo, Pager, StreamInfo};
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -25,6 +25,21 @@ pub(crate) struct Observer<'a> {
     pub(crate) domain: Option<&'a str>,
     pub(crate) listings: &'a Listings,
     pub(crate) now: Timestamp,
+}
+
+/// A server's description of an asset.
+pub(crate) enum Info {
+    Stream(Box<StreamInfo>),
+    Consumer(ConsumerInfo),
+}
+
+impl Info {
+    pub(crate) fn decode(address: &Address, info: Value) -> Result<Info, RequestError> {
+        match address {
+            Address::Stream(_) => client::decode("STREAM.INFO", info).map(Info::Stream),
+            Address::Consumer { .. } => client::decode("CONSUMER.INFO", info).map(Info::Consumer),
+        }
+    }
 }
 
 /// How stale an observation may be.
@@ -70,6 +85,15 @@ impl Observer<'_> {
 
     /// The server's info for an asset, or `None` if it does not exist.
     pub(crate) async fn info(
+        &self,
+        address: &Address,
+        freshness: Freshness,
+    ) -> Result<Option<Info>, RequestError> {
+        let info = self.info_json(address, freshness).await?;
+        info.map(|info| Info::decode(address, info)).transpose()
+    }
+
+    pub(crate) async fn info_json(
         &self,
         address: &Address,
         freshness: Freshness,

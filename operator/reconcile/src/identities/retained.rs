@@ -105,10 +105,11 @@ async fn contents(
         let from = json!({ "offset": offset });
         let page = call(registry.broker, caller, "$JS.API.STREAM.LIST", &from).await?;
         for info in pager.read(page, "streams") {
-            let messages = info["state"]["messages"].as_u64().unwrap_or_default();
+            let info: client::StreamInfo = client::decode("STREAM.LIST", info)?;
+            let messages = info.state.messages;
             total += messages;
-            if messages > 0 && info["config"]["metadata"][OWNER].is_string() {
-                let stream = info["config"]["name"].as_str().unwrap_or_default();
+            if messages > 0 && info.config.metadata.contains_key(OWNER) {
+                let stream = info.name();
                 return Ok((
                     total,
                     Some(format!(

@@ -4,7 +4,9 @@
 mod tests;
 
 use api::FieldDiff;
+use client::{ConsumerInfo, StreamInfo, StreamState};
 use data_encoding::HEXLOWER;
+use jetstream_api::config::Retention;
 use jetstream_api::keys::DEAD_LETTER_STREAM;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -33,17 +35,34 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
+    pub(crate) fn of_stream(state: &StreamState) -> Contents {
+        Contents {
+            messages: state.messages,
+            bytes: state.bytes,
+            subjects: state.num_subjects,
+            first_time_ns: (!state.first_ts.is_unset()).then_some(state.first_ts.0.into()),
+            ..Contents::default()
+        }
+    }
+
+    pub(crate) fn of_consumer(info: &ConsumerInfo) -> Contents {
+        Contents {
+            messages: info.num_pending.saturating_add(info.num_ack_pending),
+            unacknowledged: info.num_ack_pending,
+            dead_letters: info.dead_letter.as_ref().map_or(0, |it| it.pending),
+            has_position: info.delivered.consumer_seq > 0,
+            ..Contents::default()
+        }
+    }
+
     /// An interest stream keeps the messages that reached a consumer's `max_deliver`, but the consumer's info does not count them.
     /// If the stream has any message that the consumer has passed, this assumes the worst case.
-    pub(crate) fn add_exhausted(&mut self, consumer: &Value, stream: &Value) {
-        let state = &stream["state"];
-        if stream["config"]["retention"] == "interest"
-            && limit(&consumer["config"]["max_deliver"]).is_some()
-            && state["first_seq"].as_u64() <= consumer["delivered"]["stream_seq"].as_u64()
+    pub(crate) fn add_exhausted(&mut self, consumer: &ConsumerInfo, stream: &StreamInfo) {
+        if stream.config.retention == Retention::Interest
+            && consumer.config.max_deliver > 0
+            && stream.state.first_seq <= consumer.delivered.stream_seq
         {
-            self.messages = self
-                .messages
-                .max(state["messages"].as_u64().unwrap_or_default());
+            self.messages = self.messages.max(stream.state.messages);
         }
     }
 }

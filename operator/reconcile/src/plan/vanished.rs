@@ -44,11 +44,11 @@ impl History {
         }
     }
 
-    /// The record to keep in the status, derived from the server's stream info.
-    pub(crate) fn record(&self, info: Option<&Value>) -> Option<SeenStream> {
+    /// The record to keep in the status, given the stream's creation time.
+    pub(crate) fn record(&self, created: &str) -> Option<SeenStream> {
         Some(SeenStream {
             location: self.location.clone()?,
-            created: info?["created"].as_str().unwrap_or_default().to_owned(),
+            created: created.to_owned(),
         })
     }
 

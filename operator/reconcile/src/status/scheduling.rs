@@ -3,6 +3,7 @@
 use api::consumer::{BlockedKey, Scheduling, SchedulingStatus};
 use api::status::DELIVERY_BLOCKED;
 use api::{ConsumerStatus, Reason, SyncStatus};
+use client::ConsumerInfo;
 use jetstream_api::keys;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -17,21 +18,19 @@ const RATE_IGNORED: &str =
     "the server ignores the delivery rate in spec.scheduling; it needs Weir 0.3.0 or later";
 
 /// Extracts the scheduling status from a consumer's info.
-pub(crate) fn status(info: &Value) -> Option<SchedulingStatus> {
-    let found = info.get("scheduling").filter(|found| found.is_object())?;
-    let count = |name: &str| found[name].as_u64().unwrap_or_default();
-    let blocked = found["oldest_blocked"].as_array().into_iter().flatten();
-    let blocked = blocked.map(|key| BlockedKey {
-        key: key["key"].as_str().unwrap_or_default().to_owned(),
-        sequence: key["stream_seq"].as_u64().unwrap_or_default(),
-        since: key["since"].as_str().and_then(whole_seconds),
+pub(crate) fn status(info: &ConsumerInfo) -> Option<SchedulingStatus> {
+    let found = info.scheduling.as_ref()?;
+    let blocked = found.oldest_blocked.iter().map(|key| BlockedKey {
+        key: key.key.clone(),
+        sequence: key.stream_seq,
+        since: whole_seconds(&key.since.to_string()),
     });
     Some(SchedulingStatus {
-        active_keys: count("active_keys"),
-        blocked_keys: count("blocked_keys"),
-        delayed: count("delayed"),
+        active_keys: found.active_keys,
+        blocked_keys: found.blocked_keys,
+        delayed: found.delayed,
         oldest_blocked: blocked.collect(),
-        error: found["error"].as_str().map(str::to_owned),
+        error: found.error.clone(),
     })
 }
 
@@ -43,7 +42,7 @@ fn whole_seconds(time: &str) -> Option<Time> {
 
 /// Replaces a verdict that would make the Consumer ready while its `scheduling` has no effect.
 /// nats-server and Weir 0.1.0 store the settings as plain metadata, so only the consumer's info shows whether they are active.
-pub(crate) fn require_active(desired: &Config, info: &Value, verdict: Verdict) -> Verdict {
+pub(crate) fn require_active(desired: &Config, info: &ConsumerInfo, verdict: Verdict) -> Verdict {
     let metadata = desired.get("metadata").unwrap_or(&Value::Null);
     let keys = Scheduling::KEYS
         .into_iter()
@@ -54,7 +53,7 @@ pub(crate) fn require_active(desired: &Config, info: &Value, verdict: Verdict) -
         verdict,
         Verdict::Synced | Verdict::Changed(_) | Verdict::Reported(_)
     );
-    if is_ready && !rates.is_empty() && !info["delivery_rate"].is_object() {
+    if is_ready && !rates.is_empty() && info.delivery_rate.is_none() {
         return Verdict::retrying(Reason::SchedulingNotActive, &RATE_IGNORED);
     }
     if others.is_empty() || !is_ready {

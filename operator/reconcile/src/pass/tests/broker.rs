@@ -154,7 +154,8 @@ impl FakeBroker {
 
     /// A page holds two streams.
     fn info(&self, config: &Value, state: &Value) -> Value {
-        let created = self.losses.load(Ordering::Relaxed).to_string();
+        let created =
+            jetstream_api::timestamp::Timestamp(self.losses.load(Ordering::Relaxed) as i64);
         let scheduling = self.scheduling.lock().clone();
         json!({"config": config, "created": created, "state": state, "scheduling": scheduling})
     }

@@ -144,9 +144,11 @@ fn messages_that_an_interest_stream_keeps_after_max_deliver_are_outstanding() {
         ("limits", 1, 1, 0),
     ] {
         let mut contents = Contents::default();
+        let consumer = json!({"config": {"max_deliver": max_deliver}, "delivered": {"consumer_seq": 5, "stream_seq": 5}});
+        let stream = json!({"config": {"retention": retention}, "state": {"messages": 5, "first_seq": first_seq}});
         contents.add_exhausted(
-            &json!({"config": {"max_deliver": max_deliver}, "delivered": {"stream_seq": 5}}),
-            &json!({"config": {"retention": retention}, "state": {"messages": 5, "first_seq": first_seq}}),
+            &serde_json::from_value(consumer).unwrap(),
+            &serde_json::from_value(stream).unwrap(),
         );
         assert_eq!(
             contents.messages, expected,
