@@ -3,8 +3,10 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use client::ConsumerInfo;
 use client::codes::NOT_EMPTY_REQUEST;
 use futures::{StreamExt as _, TryStreamExt as _};
+use jetstream_api::consumer::{config::DeliverPolicy, info::SequenceInfo};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -26,18 +28,17 @@ pub struct Consumer {
 impl Consumer {
     pub async fn detail(&self) -> Result<Value, Failure> {
         let info = self.info().await?;
-        let config = &info["config"];
-        let position = |field: &str| {
+        let config = info.config.json();
+        let position = |at: SequenceInfo| {
             // As text, since JavaScript would round large numbers.
-            let sequence = number(&info[field]["stream_seq"]).to_string();
-            json!({"sequence": sequence, "at": info[field]["last_active"]})
+            json!({"sequence": at.stream_seq.to_string(), "at": at.last_active})
         };
         Ok(json!({
             "consumer": jetstream::consumer(&info),
-            "ackFloor": position("ack_floor"),
-            "delivered": position("delivered"),
-            "waitingPulls": number(&info["num_waiting"]),
-            "isBound": info["push_bound"] == true,
+            "ackFloor": position(info.ack_floor),
+            "delivered": position(info.delivered),
+            "waitingPulls": info.num_waiting,
+            "isBound": info.push_bound,
             "filters": filters(&info),
             "settings": {
                 "deliverSubject": config["deliver_subject"],
@@ -50,7 +51,7 @@ impl Consumer {
                 "pauseUntil": config["pause_until"],
             },
             "scheduling": scheduling(&info),
-            "deliveryRate": info["delivery_rate"],
+            "deliveryRate": info.delivery_rate,
             "config": format!("{config:#}"),
         }))
     }
@@ -58,13 +59,13 @@ impl Consumer {
     /// The messages that it will deliver next, from a sequence.
     pub async fn undelivered(&self, from: u64) -> Result<Value, Failure> {
         let info = self.info().await?;
-        let first = number(&info["delivered"]["stream_seq"]).saturating_add(1);
+        let first = info.delivered.stream_seq.saturating_add(1);
         let mut page = self.matching(&info, first.max(from)..=u64::MAX).await?;
-        if info["config"]["deliver_policy"] == "last_per_subject" {
+        if info.config.deliver_policy == DeliverPolicy::LastPerSubject {
             page["note"] = json!(
                 "Of the messages that existed when it was created, this consumer gets only the last of each subject."
             );
-        } else if info["scheduling"].is_object() {
+        } else if info.scheduling.is_some() {
             page["note"] = json!(format!(
                 "In stream order from sequence {first}. Earlier messages that wait behind a key or for their turn are not listed."
             ));
@@ -79,11 +80,11 @@ impl Consumer {
             return Ok(page);
         }
         let info = self.info().await?;
-        if number(&info["num_ack_pending"]) == 0 {
+        if info.num_ack_pending == 0 {
             return Ok(json!({"rows": [], "next": null}));
         }
-        let first = number(&info["ack_floor"]["stream_seq"]).saturating_add(1);
-        let last = number(&info["delivered"]["stream_seq"]);
+        let first = info.ack_floor.stream_seq.saturating_add(1);
+        let last = info.delivered.stream_seq;
         let mut page = self.matching(&info, first.max(from)..=last).await?;
         page["note"] = json!(
             "These servers do not say which messages lack an ack. Listed are all that were delivered after the ack floor."
@@ -99,9 +100,10 @@ impl Consumer {
         page.ok_or_else(|| Failure::Unavailable(note.to_owned()))
     }
 
-    async fn info(&self) -> Result<Value, Failure> {
+    async fn info(&self) -> Result<ConsumerInfo, Failure> {
         let query = Query::Consumer(&self.stream, &self.name);
-        self.session.ask(query).await
+        let info = self.session.ask(query).await?;
+        Ok(client::decode("CONSUMER.INFO", info)?)
     }
 
     /// A page of the messages that the servers list; `None` if they do not know the request.
@@ -130,7 +132,11 @@ impl Consumer {
     }
 
     /// A page of the messages in a range that match the consumer's filters, oldest first.
-    async fn matching(&self, info: &Value, range: RangeInclusive<u64>) -> Result<Value, Failure> {
+    async fn matching(
+        &self,
+        info: &ConsumerInfo,
+        range: RangeInclusive<u64>,
+    ) -> Result<Value, Failure> {
         let filters = filters(info).into_iter().map(Filter::new);
         let filters = filters.collect::<Result<Vec<_>, _>>()?;
         if filters.len() > FILTERS_MAX {
@@ -171,8 +177,8 @@ impl Consumer {
 }
 
 /// The `scheduling` of consumer info, with sequences as text.
-fn scheduling(info: &Value) -> Value {
-    let mut scheduling = info["scheduling"].clone();
+fn scheduling(info: &ConsumerInfo) -> Value {
+    let mut scheduling = json!(info.scheduling);
     let blocked = scheduling.get_mut("oldest_blocked");
     for key in blocked.and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(sequence) = key.get_mut("stream_seq") {
@@ -183,10 +189,7 @@ fn scheduling(info: &Value) -> Value {
 }
 
 /// At least one.
-fn filters(info: &Value) -> Vec<&str> {
-    let config = &info["config"];
-    let all = items(&config["filter_subjects"]).chain([&config["filter_subject"]]);
-    let all = all.filter_map(Value::as_str).filter(|it| !it.is_empty());
-    let all: Vec<&str> = all.collect();
+fn filters(info: &ConsumerInfo) -> Vec<&str> {
+    let all: Vec<&str> = info.config.filters().collect();
     if all.is_empty() { vec![">"] } else { all }
 }

@@ -1,5 +1,6 @@
 //! Gathers what the `doctor` crate's checks need, through a login.
 
+use std::convert::identity;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use diagnostics::{Report, Usage};
 use doctor::{Listing, Observation, SAMPLE_INTERVAL, Unreachable};
 use futures::StreamExt as _;
 use futures::future::join_all;
+use jetstream_api::account::AccountInfo;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -203,31 +205,28 @@ async fn add_listing(session: &Session, observation: &mut Observation) {
 }
 
 async fn list(session: &Session, only_missing: bool, listing: &mut Listing) -> Result<(), Failure> {
-    let row: fn(&Value) -> Value = if only_missing {
-        |_| Value::Null
-    } else {
-        Value::clone
-    };
-    let streams = jetstream::list(session, Query::Streams, "streams", row).await?;
-    listing.missing_streams = streams.missing;
     if only_missing {
+        let streams = jetstream::list(session, Query::Streams, "streams", drop::<Value>).await?;
+        listing.missing_streams = streams.missing;
         return Ok(());
     }
+    let streams = jetstream::list(session, Query::Streams, "streams", identity).await?;
+    listing.missing_streams = streams.missing;
     listing.streams = streams.rows;
-    listing.quotas = quotas(&session.ask(Query::AccountInfo).await?);
+    let account = session.ask(Query::AccountInfo).await?;
+    listing.quotas = quotas(&client::decode("INFO", account)?);
     let consumed = listing
         .streams
         .iter()
-        .filter(|it| it["state"]["consumer_count"] != 0);
-    let names =
-        Vec::from_iter(consumed.filter_map(|it| Name::new(text(&it["config"]["name"])).ok()));
+        .filter(|it| it.state.consumer_count != 0);
+    let names = Vec::from_iter(consumed.filter_map(|it| Name::new(it.name()).ok()));
     let mut pages = futures::stream::iter(&names)
         .map(|name| {
             jetstream::list(
                 session,
                 move |offset| Query::Consumers(name, offset),
                 "consumers",
-                Value::clone,
+                identity::<client::ConsumerInfo>,
             )
         })
         .buffer_unordered(LISTINGS_IN_FLIGHT);
@@ -243,22 +242,22 @@ async fn list(session: &Session, only_missing: bool, listing: &mut Listing) -> R
     Ok(())
 }
 
-fn quotas(info: &Value) -> Vec<Usage> {
-    let tiers = info["tiers"].as_object().into_iter().flatten();
+fn quotas(info: &AccountInfo) -> Vec<Usage> {
+    let tiers = info.tiers.iter();
     let tiers = tiers.map(|(name, tier)| (format!(" of tier {name}"), tier));
     let usages = tiers
-        .chain([(String::new(), info)])
+        .chain([(String::new(), &info.total)])
         .flat_map(|(suffix, tier)| {
             [
-                ("file_bytes", "storage"),
-                ("memory_bytes", "memory"),
-                ("streams", "streams"),
+                ("file_bytes", tier.storage, tier.limits.max_storage),
+                ("memory_bytes", tier.memory, tier.limits.max_memory),
+                ("streams", tier.streams as u64, tier.limits.max_streams),
             ]
-            .map(|(resource, field)| Usage {
+            .map(|(resource, used, limit)| Usage {
                 account: String::new(),
                 resource: format!("{resource}{suffix}"),
-                used: number(&tier[field]),
-                limit: number(&tier["limits"][format!("max_{field}")]),
+                used,
+                limit: client::limit(limit).unwrap_or(0),
             })
         });
     usages.collect()

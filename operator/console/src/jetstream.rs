@@ -1,12 +1,14 @@
 //! Listings of an account's streams and consumers, cut down to what the pages show.
 
-use client::Pager;
+use client::{ConsumerInfo, Pager, StreamInfo, decode};
 use futures::StreamExt as _;
+use jetstream_api::cluster::ClusterInfo;
 use jetstream_api::keys::DEAD_LETTERS_FROM;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::json::{items, number};
+use crate::json::items;
 use crate::query::{Name, Query};
 use crate::session::Session;
 
@@ -26,11 +28,11 @@ const ORIGIN_SILENCE_MAX_NS: i64 = 30_000_000_000;
 const NAMED_MAX: usize = 10;
 /// Under load, a healthy follower is always a few entries behind. It counts as current up to this lag and this silence.
 const LAG_IN_FLIGHT_MAX: u64 = 100;
-const SILENCE_MAX_NS: u64 = 2_000_000_000;
+const SILENCE_MAX_NS: i64 = 2_000_000_000;
 
 #[derive(Default)]
-pub struct Listing {
-    pub rows: Vec<Value>,
+pub struct Listing<Row = Value> {
+    pub rows: Vec<Row>,
     /// Names of those that no server reported on.
     pub missing: Vec<String>,
     warnings: Vec<String>,
@@ -64,16 +66,16 @@ pub async fn streams(session: &Session) -> Result<Value, Failure> {
 
 /// One stream, with its whole configuration and its consumers.
 pub async fn detail(session: &Session, name: &Name) -> Result<Value, Failure> {
-    let info = session.ask(Query::Stream(name)).await?;
+    let info: StreamInfo = decode("STREAM.INFO", session.ask(Query::Stream(name)).await?)?;
     let consumers = consumers_of(session, name).await;
     let consumers = consumers.unwrap_or_else(|failure| Listing {
         warnings: vec![format!("Consumers are not shown. {failure}")],
         ..Listing::default()
     });
     Ok(json!({
-        "stream": stream(&info),
         // As text, since JavaScript would round large numbers.
-        "config": format!("{:#}", info["config"]),
+        "config": format!("{:#}", info.config.json()),
+        "stream": stream(info),
         "consumers": consumers.finish("consumers"),
     }))
 }
@@ -89,7 +91,7 @@ pub async fn consumers(session: &Session) -> Result<Value, Failure> {
     let mut listings = futures::stream::iter(names)
         .map(|name| async move { consumers_of(session, &name).await })
         .buffer_unordered(LISTINGS_IN_FLIGHT);
-    let mut all = Listing::default();
+    let mut all: Listing = Listing::default();
     let mut failures = Vec::new();
     while all.rows.len() < ROWS_MAX
         && let Some(listing) = listings.next().await
@@ -116,76 +118,73 @@ pub async fn consumers(session: &Session) -> Result<Value, Failure> {
 
 async fn consumers_of(session: &Session, stream: &Name) -> Result<Listing, Failure> {
     let page = |offset| Query::Consumers(stream, offset);
-    list(session, page, "consumers", consumer).await
+    list(session, page, "consumers", |info| consumer(&info)).await
 }
 
-pub async fn list<'a>(
+pub async fn list<'a, Info: DeserializeOwned, Row: Default>(
     session: &Session,
     page: impl Fn(usize) -> Query<'a>,
     field: &str,
-    row: fn(&Value) -> Value,
-) -> Result<Listing, Failure> {
+    row: fn(Info) -> Row,
+) -> Result<Listing<Row>, Failure> {
     // Every page but the last has a row or a missing name.
     let mut pager = Pager::new(ROWS_MAX);
     let mut listing = Listing::default();
     while let Some(offset) = pager.offset().filter(|offset| *offset < ROWS_MAX) {
-        let found = pager.read(session.ask(page(offset)).await?, field);
-        listing.rows.extend(found.iter().map(row));
+        for info in pager.read(session.ask(page(offset)).await?, field) {
+            listing.rows.push(row(decode(field, info)?));
+        }
     }
     listing.missing = pager.missing;
     Ok(listing)
 }
 
-fn stream(info: &Value) -> Value {
-    let (config, state) = (&info["config"], &info["state"]);
-    let subjects = items(&config["subjects"]);
+fn stream(info: StreamInfo) -> Value {
+    let (config, state) = (&info.config, &info.state);
     json!({
-        "name": config["name"],
-        "subjects": subjects.take(SUBJECTS_MAX).collect::<Vec<_>>(),
-        "origins": origins(info),
-        "findings": Vec::from_iter(doctor::of_stream(info).into_iter().take(FINDINGS_MAX)),
-        "retention": config["retention"],
-        "storage": config["storage"],
-        "history": config["max_msgs_per_subject"],
-        "deadLettersFrom": config["metadata"][DEAD_LETTERS_FROM],
-        "messages": state["messages"],
-        "bytes": state["bytes"],
-        "lastSequence": state["last_seq"],
-        "lastTime": state["last_ts"],
-        "subjectCount": number(&state["num_subjects"]),
-        "consumers": state["consumer_count"],
-        "group": group(&info["cluster"]),
+        "name": config.name,
+        "subjects": info.subjects().take(SUBJECTS_MAX).collect::<Vec<_>>(),
+        "origins": origins(&info),
+        "findings": Vec::from_iter(doctor::of_stream(&info).into_iter().take(FINDINGS_MAX)),
+        // The server's own words, which this release may not know.
+        "retention": config.json()["retention"],
+        "storage": config.json()["storage"],
+        "history": config.max_msgs_per_subject,
+        "deadLettersFrom": config.metadata.get(DEAD_LETTERS_FROM),
+        "messages": state.messages,
+        "bytes": state.bytes,
+        "lastSequence": state.last_seq,
+        "lastTime": state.last_ts,
+        "subjectCount": state.num_subjects,
+        "consumers": state.consumer_count,
+        "group": group(&info.cluster),
     })
 }
 
 /// The mirror or the sources of a stream, those that do not work first.
-fn origins(info: &Value) -> Vec<Value> {
-    let mirror = Some(&info["mirror"]).filter(|mirror| mirror.is_object());
-    let all = mirror.into_iter().chain(items(&info["sources"]));
-    let all = all.map(|origin| {
-        let silence = origin["active"].as_i64().filter(|ns| *ns >= 0);
+fn origins(info: &StreamInfo) -> Vec<Value> {
+    let all = info.mirror.iter().chain(&info.sources).map(|origin| {
+        let silence = Some(origin.active_ns).filter(|ns| *ns >= 0);
         let state = match silence {
-            _ if origin["error"].is_object() => "failing",
+            _ if origin.error.is_some() => "failing",
             None => "connecting",
             Some(ORIGIN_SILENCE_MAX_NS..) => "silent",
             Some(_) => "copying",
         };
-        let transforms = items(&origin["subject_transforms"]).map(|it| &it["src"]);
-        let filters = transforms.chain([&origin["filter_subject"]]);
-        let filters = filters.filter_map(Value::as_str).filter(|it| !it.is_empty());
-        let gap = origin["gap"].is_object().then(|| {
-            let field = |name: &str| number(&origin["gap"][name]);
-            json!({"first": field("first_seq").to_string(), "last": field("last_seq").to_string(), "missing": field("missing")})
+        let transforms = origin.subject_transforms.iter().map(|it| &it.src);
+        let filters = transforms.chain([&origin.filter_subject]).filter(|it| !it.is_empty());
+        let gap = origin.gap.map(|gap| {
+            json!({"first": gap.first_seq.to_string(), "last": gap.last_seq.to_string(), "missing": gap.missing})
         });
         json!({
-            "name": origin["name"],
-            "isMirror": mirror.is_some(),
-            "api": origin["external"]["api"],
+            "name": origin.name,
+            "isMirror": info.mirror.is_some(),
+            "api": origin.external.as_ref().map(|it| &it.api),
             "filters": filters.take(SUBJECTS_MAX).collect::<Vec<_>>(),
             "state": state,
-            "lag": number(&origin["lag"]),
+            "lag": origin.lag,
             "silence": silence,
-            "error": origin["error"]["description"],
+            "error": origin.error.as_ref().map(|it| &it.description),
             "gap": gap,
         })
     });
@@ -195,39 +194,36 @@ fn origins(info: &Value) -> Vec<Value> {
     all
 }
 
-pub fn consumer(info: &Value) -> Value {
+pub fn consumer(info: &ConsumerInfo) -> Value {
     json!({
-        "name": info["name"],
-        "stream": info["stream_name"],
-        "pending": info["num_pending"],
-        "unacknowledged": info["num_ack_pending"],
-        "redelivered": info["num_redelivered"],
-        "delivered": info["delivered"]["consumer_seq"],
-        "lastActive": info["delivered"]["last_active"],
-        "isPaused": info["paused"] == true,
-        "deadLetter": info["dead_letter"],
+        "name": info.name,
+        "stream": info.stream_name,
+        "pending": info.num_pending,
+        "unacknowledged": info.num_ack_pending,
+        "redelivered": info.num_redelivered,
+        "delivered": info.delivered.consumer_seq,
+        "lastActive": info.delivered.last_active,
+        "isPaused": info.paused,
+        "deadLetter": info.dead_letter,
         "findings": doctor::of_consumer(info),
-        "group": group(&info["cluster"]),
+        "group": info.cluster.as_ref().map(group),
     })
 }
 
 /// Null on a standalone server.
-fn group(cluster: &Value) -> Value {
-    if cluster["name"].is_null() && cluster["replicas"].is_null() {
+fn group(cluster: &ClusterInfo) -> Value {
+    if cluster.name.is_empty() && cluster.replicas.is_empty() {
         return Value::Null;
     }
-    let followers = items(&cluster["replicas"]);
-    let followers = followers.map(|replica| {
-        let lag = number(&replica["lag"]);
-        let is_heard = replica["active"]
-            .as_u64()
-            .is_some_and(|ns| (1..SILENCE_MAX_NS).contains(&ns));
+    let followers = cluster.replicas.iter().map(|replica| {
+        let is_heard = (1..SILENCE_MAX_NS).contains(&replica.active_ns);
         json!({
-            "name": replica["name"],
-            "isCurrent": replica["current"] == true || is_heard && lag <= LAG_IN_FLIGHT_MAX,
-            "isOffline": replica["offline"] == true,
-            "lag": lag,
+            "name": replica.name,
+            "isCurrent": replica.current || is_heard && replica.lag <= LAG_IN_FLIGHT_MAX,
+            "isOffline": replica.offline,
+            "lag": replica.lag,
         })
     });
-    json!({"leader": cluster["leader"], "followers": followers.collect::<Vec<_>>()})
+    let leader = Some(&cluster.leader).filter(|name| !name.is_empty());
+    json!({"leader": leader, "followers": followers.collect::<Vec<_>>()})
 }

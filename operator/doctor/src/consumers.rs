@@ -1,10 +1,12 @@
 //! Checks of consumers.
 
+use client::ConsumerInfo;
 use diagnostics::{Consumer, POISON_DELIVERIES_MIN, STALL_SECONDS_MIN};
-use serde_json::Value;
+use serde::Deserialize as _;
+use serde_json::json;
 
 use crate::accounts::RECENT_SECONDS_MAX;
-use crate::text::{counted, duration, number, string, unix_seconds};
+use crate::text::{counted, duration};
 use crate::{Check, Finding, Observation};
 
 pub fn examine(observation: &Observation) -> Vec<Finding> {
@@ -20,7 +22,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
 }
 
 /// What a consumer's info shows, the worst first. The length of a stall is an estimate.
-pub fn of_consumer(info: &Value) -> Vec<Finding> {
+pub fn of_consumer(info: &ConsumerInfo) -> Vec<Finding> {
     let found = held_up(info);
     match found.is_empty() {
         true => Vec::from_iter(estimate_stall(info).and_then(|seconds| stall(info, seconds))),
@@ -29,11 +31,13 @@ pub fn of_consumer(info: &Value) -> Vec<Finding> {
 }
 
 fn of_report(consumer: &Consumer) -> Vec<Finding> {
-    let info = &consumer.info;
+    let Ok(info) = &ConsumerInfo::deserialize(&consumer.info) else {
+        return Vec::new();
+    };
     let mut found = held_up(info);
     let is_poisoned = consumer.oldest_deliveries >= POISON_DELIVERIES_MIN;
     // If other messages wait too, the workers have stopped; otherwise they fail only on this one.
-    let waiting = number(&info["num_ack_pending"]) + number(&info["num_pending"]);
+    let waiting = info.num_ack_pending + info.num_pending;
     let stalled =
         stall(info, consumer.stalled).filter(|_| found.is_empty() && (!is_poisoned || waiting > 1));
     if is_poisoned && stalled.is_none() {
@@ -71,8 +75,8 @@ fn of_report(consumer: &Consumer) -> Vec<Finding> {
     found
 }
 
-fn about(info: &Value, check: Check, title: &str, evidence: String) -> Finding {
-    let (stream, consumer) = (string(&info["stream_name"]), string(&info["name"]));
+fn about(info: &ConsumerInfo, check: Check, title: &str, evidence: String) -> Finding {
+    let (stream, consumer) = (&info.stream_name, &info.name);
     Finding {
         stream: Some(stream.to_owned()),
         consumer: Some(consumer.to_owned()),
@@ -86,24 +90,24 @@ fn about(info: &Value, check: Check, title: &str, evidence: String) -> Finding {
 }
 
 /// Why the broker itself holds messages back.
-fn held_up(info: &Value) -> Vec<Finding> {
-    let (dead_letter, scheduling) = (&info["dead_letter"], &info["scheduling"]);
+fn held_up(info: &ConsumerInfo) -> Vec<Finding> {
+    let dead_letter = info.dead_letter.clone().unwrap_or_default();
+    let scheduling = info.scheduling.clone().unwrap_or_default();
     let mut found = Vec::new();
-    if let Some(error) = dead_letter["error"].as_str() {
+    if let Some(error) = dead_letter.error {
         found.push(about(
             info,
             Check::DeadLettersBlocked,
             "dead letters blocked",
-            format!("{}: {error}", string(&dead_letter["stream"])),
+            format!("{}: {error}", dead_letter.stream),
         ));
     }
-    if let count @ 1.. = number(&scheduling["blocked_keys"]) {
-        let oldest = &scheduling["oldest_blocked"][0];
-        let oldest = oldest["age"].as_f64().map(|ns| {
+    if let count @ 1.. = scheduling.blocked_keys {
+        let oldest = scheduling.oldest_blocked.first().map(|oldest| {
             format!(
                 "; the oldest, {}, has been blocked for {}",
-                oldest["key"],
-                duration(ns / 1e9)
+                json!(oldest.key),
+                duration(oldest.age_ns as f64 / 1e9)
             )
         });
         let evidence = format!(
@@ -117,31 +121,22 @@ fn held_up(info: &Value) -> Vec<Finding> {
             evidence,
         ));
     }
-    if let Some(error) = scheduling["error"].as_str() {
-        found.push(about(
-            info,
-            Check::DeliveryHeldBack,
-            "held back",
-            error.to_owned(),
-        ));
+    if let Some(error) = scheduling.error {
+        found.push(about(info, Check::DeliveryHeldBack, "held back", error));
     }
     found
 }
 
-fn is_at_ack_limit(info: &Value) -> bool {
-    (1..=number(&info["num_ack_pending"])).contains(&number(&info["config"]["max_ack_pending"]))
+fn is_at_ack_limit(info: &ConsumerInfo) -> bool {
+    client::limit(info.config.max_ack_pending).is_some_and(|max| info.num_ack_pending >= max)
 }
 
-fn stall(info: &Value, seconds: f64) -> Option<Finding> {
-    let (in_flight, pending) = (
-        number(&info["num_ack_pending"]),
-        number(&info["num_pending"]),
-    );
+fn stall(info: &ConsumerInfo, seconds: f64) -> Option<Finding> {
+    let (in_flight, pending) = (info.num_ack_pending, info.num_pending);
     // Workers may take the whole ack wait for a message, unless that stops all deliveries.
-    let is_working =
-        in_flight > 0 && !is_at_ack_limit(info) && number(&info["num_redelivered"]) == 0;
+    let is_working = in_flight > 0 && !is_at_ack_limit(info) && info.num_redelivered == 0;
     let allowed = if is_working {
-        number(&info["config"]["ack_wait"]) as f64 / 1e9
+        info.config.ack_wait_ns as f64 / 1e9
     } else {
         0.0
     };
@@ -162,16 +157,18 @@ fn stall(info: &Value, seconds: f64) -> Option<Finding> {
 }
 
 /// The time since the last activity, if messages wait and none can be delivered.
-fn estimate_stall(info: &Value) -> Option<f64> {
-    let has_worker = number(&info["num_waiting"]) > 0 || info["push_bound"] == true;
-    let is_stuck = is_at_ack_limit(info) || !has_worker && number(&info["num_ack_pending"]) == 0;
-    if !is_stuck || number(&info["num_pending"]) == 0 || info["paused"] == true {
+fn estimate_stall(info: &ConsumerInfo) -> Option<f64> {
+    let has_worker = info.num_waiting > 0 || info.push_bound;
+    let is_stuck = is_at_ack_limit(info) || !has_worker && info.num_ack_pending == 0;
+    if !is_stuck || info.num_pending == 0 || info.paused {
         return None;
     }
-    let delivery =
-        Some(&info["delivered"]["last_active"]).filter(|_| number(&info["num_redelivered"]) == 0);
-    let times = [&info["created"], &info["ack_floor"]["last_active"]]
-        .into_iter()
-        .chain(delivery);
-    Some(unix_seconds(&info["ts"])? - times.filter_map(unix_seconds).max_by(f64::total_cmp)?)
+    let delivery = info
+        .delivered
+        .last_active
+        .filter(|_| info.num_redelivered == 0);
+    let latest = Some(info.created)
+        .max(info.ack_floor.last_active)
+        .max(delivery)?;
+    Some(info.ts.0.checked_sub(latest.0)? as f64 / 1e9)
 }

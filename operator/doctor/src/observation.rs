@@ -65,8 +65,8 @@ impl CrashLoop {
 /// What the JetStream API shows of one account. It stands in for the reports that nats-server does not make.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    pub streams: Vec<Value>,
-    pub consumers: Vec<Value>,
+    pub streams: Vec<client::StreamInfo>,
+    pub consumers: Vec<client::ConsumerInfo>,
     pub quotas: Vec<Usage>,
     /// Streams on which no leader reported.
     pub missing_streams: Vec<String>,

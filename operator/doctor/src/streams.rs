@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use client::{SourceInfo, StreamInfo, StreamState};
 use diagnostics::{ArchiveLoss, Replica, Report, Stream};
-use serde_json::Value;
+use jetstream_api::cluster::ClusterInfo;
+use jetstream_api::config::{Discard, StreamConfig};
+use serde::Deserialize as _;
 
-use crate::text::{bytes, counted, duration, items, number, string};
+use crate::text::{bytes, counted, duration, string};
 use crate::{Check, Finding, Observation, Sample};
 
 /// An origin sends a heartbeat every second.
@@ -39,10 +42,10 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
                         .streams
                         .iter()
                         .filter(|it| key(it) == key(stream))
-                        .flat_map(|it| of_stream(&it.info)),
+                        .flat_map(of_report),
                 )
             };
-            let lasting = of_stream(&stream.info).into_iter().filter(|now| {
+            let lasting = of_report(stream).into_iter().filter(|now| {
                 sample.confirms(|earlier| before(earlier).iter().any(|it| it.check == now.check))
             });
             found.extend(lasting.map(|it| {
@@ -127,40 +130,41 @@ fn replica(sample: &Sample, replica: &Replica) -> Option<Finding> {
         .then(|| finding.note_if(is_expected))
 }
 
+fn of_report(stream: &Stream) -> Vec<Finding> {
+    StreamInfo::deserialize(&stream.info).map_or_else(|_| Vec::new(), |info| of_stream(&info))
+}
+
 /// What a stream's info shows, the worst first.
-pub fn of_stream(info: &Value) -> Vec<Finding> {
-    let name = string(&info["config"]["name"]);
-    let mirror = Some(("mirror", &info["mirror"])).filter(|(_, mirror)| mirror.is_object());
-    let origins = mirror
-        .into_iter()
-        .chain(items(&info["sources"]).map(|source| ("source", source)));
+pub fn of_stream(info: &StreamInfo) -> Vec<Finding> {
+    let name = info.name();
+    let mirror = info.mirror.iter().map(|mirror| ("mirror", mirror));
+    let origins = mirror.chain(info.sources.iter().map(|source| ("source", source)));
     let mut found =
         Vec::from_iter(origins.flat_map(|(kind, origin)| of_origin(name, kind, origin)));
-    found.extend(of_group(name, &info["cluster"]));
-    found.extend(of_limits(name, &info["config"], &info["state"]));
+    found.extend(of_group(name, &info.cluster));
+    found.extend(of_limits(name, &info.config, &info.state));
     found.sort_by_key(|it| (it.severity, it.check));
     found
 }
 
-fn of_limits(name: &str, config: &Value, state: &Value) -> Option<Finding> {
-    let (messages, size) = (number(&state["messages"]), number(&state["bytes"]));
-    let limit = |field: &str| config[field].as_i64().unwrap_or_default();
+fn of_limits(name: &str, config: &StreamConfig, state: &StreamState) -> Option<Finding> {
+    let (messages, size) = (state.messages, state.bytes);
     let is_full =
-        diagnostics::is_stream_full((messages, limit("max_msgs")), (size, limit("max_bytes")));
+        diagnostics::is_stream_full((messages, config.max_msgs), (size, config.max_bytes));
     let evidence = format!(
         "it is at its limit with {} and {}, and refuses new messages",
         counted(messages, "message"),
         bytes(size)
     );
-    (is_full && config["discard"] == "new")
+    (is_full && config.discard == Discard::New)
         .then(|| about(name, Check::StreamFull, "full", evidence))
 }
 
-fn of_group(name: &str, cluster: &Value) -> Option<Finding> {
-    if cluster["name"].is_null() && cluster["replicas"].is_null() {
+fn of_group(name: &str, cluster: &ClusterInfo) -> Option<Finding> {
+    if cluster.name.is_empty() && cluster.replicas.is_empty() {
         return None;
     }
-    if string(&cluster["leader"]).is_empty() {
+    if cluster.leader.is_empty() {
         return Some(about(
             name,
             Check::NoQuorum,
@@ -168,21 +172,22 @@ fn of_group(name: &str, cluster: &Value) -> Option<Finding> {
             "it serves nothing until a majority of its replicas is back".to_owned(),
         ));
     }
-    let behind = items(&cluster["replicas"]).filter_map(|replica| {
-        match (string(&replica["name"]), number(&replica["lag"])) {
-            (name, _) if replica["offline"] == true => Some(format!("{name} is offline")),
-            (name, lag) if lag >= LAG_MIN && replica["current"] != true => {
+    let behind = cluster
+        .replicas
+        .iter()
+        .filter_map(|replica| match (&replica.name, replica.lag) {
+            (name, _) if replica.offline => Some(format!("{name} is offline")),
+            (name, lag) if lag >= LAG_MIN && !replica.current => {
                 Some(format!("{name} is {lag} entries behind"))
             }
             _ => None,
-        }
-    });
+        });
     let behind = Vec::from_iter(behind);
     (!behind.is_empty()).then(|| about(name, Check::ReplicaLag, "degraded", behind.join("; ")))
 }
 
-fn of_origin(stream: &str, kind: &str, origin: &Value) -> Vec<Finding> {
-    let name = string(&origin["name"]);
+fn of_origin(stream: &str, kind: &str, origin: &SourceInfo) -> Vec<Finding> {
+    let name = origin.name.as_str();
     let finding = |check, state: &str, evidence: &str| {
         about(
             stream,
@@ -192,17 +197,12 @@ fn of_origin(stream: &str, kind: &str, origin: &Value) -> Vec<Finding> {
         )
         .keyed(name)
     };
-    let silence = origin["active"]
-        .as_f64()
-        .filter(|ns| *ns >= 0.0)
-        .map(|ns| ns / 1e9);
-    let lag = number(&origin["lag"]);
+    let silence = (origin.active_ns >= 0).then_some(origin.active_ns as f64 / 1e9);
+    let lag = origin.lag;
     let state = match silence {
-        _ if origin["error"].is_object() => Some(finding(
-            Check::OriginFailing,
-            "failing",
-            string(&origin["error"]["description"]),
-        )),
+        _ if let Some(error) = &origin.error => {
+            Some(finding(Check::OriginFailing, "failing", &error.description))
+        }
         None => Some(finding(
             Check::OriginFailing,
             "connecting",
@@ -221,12 +221,11 @@ fn of_origin(stream: &str, kind: &str, origin: &Value) -> Vec<Finding> {
             )
         }),
     };
-    let gap = origin["gap"].is_object().then(|| {
-        let [first, last, missing] =
-            ["first_seq", "last_seq", "missing"].map(|field| number(&origin["gap"][field]));
+    let gap = origin.gap.map(|gap| {
+        let (first, last) = (gap.first_seq, gap.last_seq);
         let evidence = format!(
             "may lack {} between sequences {first} and {last} of the origin",
-            counted(missing, "message")
+            counted(gap.missing, "message")
         );
         finding(Check::OriginGap, "has a gap", &evidence)
     });

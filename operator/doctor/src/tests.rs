@@ -32,7 +32,7 @@ fn lasting(report: &Value) -> Vec<Check> {
 fn without_b(shutdown_age: Option<f64>) -> Value {
     let members =
         json!([{"name": "a", "is_online": true}, {"name": "b", "shutdown_age": shutdown_age}]);
-    let info = json!({"config": {"name": "S"}, "cluster": {"leader": "a", "replicas": [{"name": "b", "offline": true}]}});
+    let info = json!({"config": {"name": "S"}, "state": {}, "cluster": {"leader": "a", "replicas": [{"name": "b", "offline": true}]}});
     json!({"cluster": {"has_meta_leader": true, "members": members}, "streams": [{"info": info}]})
 }
 
@@ -198,11 +198,13 @@ fn a_worker_may_use_its_whole_ack_wait_unless_deliveries_have_stopped() {
 
 #[test]
 fn a_stall_is_estimated_from_a_consumer_s_info() {
+    let findings = |info: &Value| of_consumer(&serde_json::from_value(info.clone()).unwrap());
     let mut info =
         json!({"created": "2026-01-01T00:00:00Z", "ts": "2026-01-01T01:00:00Z", "num_pending": 5});
-    assert!(of_consumer(&info)[0].evidence.starts_with("no ack for 1 h"));
-    info["ack_floor"] = json!({"last_active": "2026-01-01T00:59:59Z"});
-    assert!(of_consumer(&info).is_empty());
+    assert!(findings(&info)[0].evidence.starts_with("no ack for 1 h"));
+    info["ack_floor"] =
+        json!({"consumer_seq": 1, "stream_seq": 1, "last_active": "2026-01-01T00:59:59Z"});
+    assert!(findings(&info).is_empty());
 }
 
 #[test]

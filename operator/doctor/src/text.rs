@@ -48,10 +48,6 @@ pub fn string(field: &Value) -> &str {
     field.as_str().unwrap_or_default()
 }
 
-pub fn number(field: &Value) -> u64 {
-    field.as_u64().unwrap_or_default()
-}
-
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
