@@ -159,7 +159,7 @@ const fn row(
 }
 
 impl Field {
-    /// A field of a consumer, bucket or object store.
+    /// A field of a consumer.
     pub const fn new(api: &'static str, shown: &'static str, unit: Unit) -> Field {
         row(api, shown, unit, Free, Both)
     }

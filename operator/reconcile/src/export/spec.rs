@@ -8,7 +8,7 @@ use jetstream_api::keys::{
 };
 use serde_json::{Map, Value, json};
 
-use crate::config::dead_letter_origins;
+use crate::config::{BUCKET_FIELDS, OBJECT_STORE_FIELDS, dead_letter_origins};
 
 /// The servers' default duplicate window.
 const DUPLICATE_WINDOW_NS: u64 = 120_000_000_000;
@@ -106,9 +106,23 @@ impl<'a> SpecBuilder<'a> {
         }
     }
 
-    fn replicas(&mut self) {
-        let replicas = self.number("num_replicas");
-        self.set("replicas", replicas.max(1));
+    /// Copies the plain fields of a table, and the placement.
+    fn stream_fields(&mut self, fields: &[Field]) {
+        for field @ Field { api, shown, .. } in fields {
+            match (field.unit, default_word(field)) {
+                _ if field.change == Change::AtCreation || shown.contains(' ') => {}
+                (_, Some(default)) => self.choice(api, shown, default),
+                (Unit::Text | Unit::Texts, _) => self.text(api, shown),
+                (Unit::Flag, _) => self.flag(api, shown),
+                (Unit::Inverse, _) if self.config[api] == true => self.set(shown, false),
+                (Unit::Count | Unit::Limit, _) => self.count(api, shown),
+                (Unit::Bytes, _) => self.bytes(api, shown),
+                (Unit::Nanos, _) => self.nanos(api, shown),
+                _ => {}
+            }
+        }
+        self.set("replicas", self.number("num_replicas").max(1));
+        self.placement();
     }
 
     fn placement(&mut self) {
@@ -130,21 +144,7 @@ impl<'a> SpecBuilder<'a> {
 pub(crate) fn stream(config: &Value) -> Map<String, Value> {
     let mut builder = SpecBuilder::new(config);
     builder.text("name", "name");
-    for field @ Field { api, shown, .. } in STREAM_FIELDS {
-        match (field.unit, default_word(field)) {
-            _ if field.change == Change::AtCreation => {}
-            (_, Some(default)) => builder.choice(api, shown, default),
-            (Unit::Text | Unit::Texts, _) => builder.text(api, shown),
-            (Unit::Flag, _) => builder.flag(api, shown),
-            (Unit::Inverse, _) if config[api] == true => builder.set(shown, false),
-            (Unit::Count | Unit::Limit, _) => builder.count(api, shown),
-            (Unit::Bytes, _) => builder.bytes(api, shown),
-            (Unit::Nanos, _) => builder.nanos(api, shown),
-            _ => {}
-        }
-    }
-    builder.replicas();
-    builder.placement();
+    builder.stream_fields(STREAM_FIELDS);
     let age = builder.positive("max_age").unwrap_or(u64::MAX);
     if builder.positive("duplicate_window") == Some(DUPLICATE_WINDOW_NS.min(age)) {
         builder.block.remove("duplicateWindow");
@@ -185,16 +185,8 @@ fn rate_limits(config: &Value) -> Map<String, Value> {
 pub(super) fn kv_bucket(bucket: &str, config: &Value) -> Map<String, Value> {
     let mut builder = SpecBuilder::new(config);
     builder.set("bucket", bucket);
-    builder.text("description", "description");
+    builder.stream_fields(BUCKET_FIELDS);
     builder.set("history", builder.number("max_msgs_per_subject").max(1));
-    builder.bytes("max_msg_size", "maxValueSize");
-    builder.bytes("max_bytes", "maxBytes");
-    builder.nanos("max_age", "ttl");
-    builder.nanos("subject_delete_marker_ttl", "limitMarkerTTL");
-    builder.choice("storage", "storage", "file");
-    builder.replicas();
-    builder.placement();
-    builder.choice("compression", "compression", "none");
     builder.set("mirror", bucket_source(&config["mirror"]));
     let sources = config["sources"].as_array().into_iter().flatten();
     builder.set(
@@ -210,13 +202,7 @@ pub(super) fn kv_bucket(bucket: &str, config: &Value) -> Map<String, Value> {
 pub(super) fn object_store(bucket: &str, config: &Value) -> Map<String, Value> {
     let mut builder = SpecBuilder::new(config);
     builder.set("bucket", bucket);
-    builder.text("description", "description");
-    builder.nanos("max_age", "ttl");
-    builder.bytes("max_bytes", "maxBytes");
-    builder.choice("storage", "storage", "file");
-    builder.replicas();
-    builder.placement();
-    builder.choice("compression", "compression", "none");
+    builder.stream_fields(OBJECT_STORE_FIELDS);
     builder.labels();
     builder.block
 }
@@ -230,9 +216,18 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
         .is_some_and(|subject| !subject.is_empty());
     if is_push {
         builder.set("type", "Push");
-        builder.set("push", push(config));
+        builder.text("deliver_subject", "push.subject");
+        builder.text("deliver_group", "push.group");
+        builder.flag("flow_control", "push.flowControl");
+        builder.nanos("idle_heartbeat", "push.heartbeat");
+        builder.count("rate_limit_bps", "push.rateLimit");
     } else {
-        builder.set("pull", pull(config));
+        if builder.number("max_waiting") != MAX_WAITING {
+            builder.count("max_waiting", "pull.maxWaiting");
+        }
+        builder.count("max_batch", "pull.maxBatch");
+        builder.nanos("max_expires", "pull.maxExpires");
+        builder.bytes("max_bytes", "pull.maxBytes");
     }
     match config["filter_subject"]
         .as_str()
@@ -241,7 +236,9 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
         Some(subject) => builder.set("filterSubjects", json!([subject])),
         None => builder.text("filter_subjects", "filterSubjects"),
     }
-    builder.set("deliver", deliver(config));
+    builder.choice("deliver_policy", "deliver.policy", "all");
+    builder.count("opt_start_seq", "deliver.startSequence");
+    builder.text("opt_start_time", "deliver.startTime");
     builder.set("ack", ack(config));
     if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM].as_str() {
         builder.set("deadLetter", json!({ "stream": stream }));
@@ -314,35 +311,6 @@ fn external(config: &Value) -> Map<String, Value> {
     let mut builder = SpecBuilder::new(config);
     builder.text("api", "apiPrefix");
     builder.text("deliver", "deliverPrefix");
-    builder.block
-}
-
-fn push(config: &Value) -> Map<String, Value> {
-    let mut builder = SpecBuilder::new(config);
-    builder.text("deliver_subject", "subject");
-    builder.text("deliver_group", "group");
-    builder.flag("flow_control", "flowControl");
-    builder.nanos("idle_heartbeat", "heartbeat");
-    builder.count("rate_limit_bps", "rateLimit");
-    builder.block
-}
-
-fn pull(config: &Value) -> Map<String, Value> {
-    let mut builder = SpecBuilder::new(config);
-    if builder.number("max_waiting") != MAX_WAITING {
-        builder.count("max_waiting", "maxWaiting");
-    }
-    builder.count("max_batch", "maxBatch");
-    builder.nanos("max_expires", "maxExpires");
-    builder.bytes("max_bytes", "maxBytes");
-    builder.block
-}
-
-fn deliver(config: &Value) -> Map<String, Value> {
-    let mut builder = SpecBuilder::new(config);
-    builder.choice("deliver_policy", "policy", "all");
-    builder.count("opt_start_seq", "startSequence");
-    builder.text("opt_start_time", "startTime");
     builder.block
 }
 
