@@ -213,7 +213,7 @@ impl Replica {
     async fn answer_one(&self, request: Request) -> Bytes {
         let raft = &self.raft;
         let stopped = || refuse(Refused::Stopped);
-        if matches!(request, Request::Vote(_) | Request::Transfer(_)) {
+        if matches!(request, Request::Vote(_)) {
             self.resume_election_timer();
         }
         match request {
@@ -242,8 +242,13 @@ impl Replica {
                 }
             }
             Request::Transfer(rpc) => {
-                self.note_campaign("the former leader handed over");
-                self.forget_idle_leader();
+                // In an idle group, openraft's timeout passed long ago. Another follower that resumed its timer now would
+                // campaign against the target at once, so it waits for the leader's silence.
+                if *rpc.to_node_id() == self.options.node {
+                    self.note_campaign("the former leader handed over");
+                    self.forget_idle_leader();
+                    self.resume_election_timer();
+                }
                 self.follower_lease
                     .release(rpc.from_leader().leader_id.term);
                 match Box::pin(raft.handle_transfer_leader(rpc)).await {

@@ -153,3 +153,36 @@ async fn a_former_member_that_is_silent_does_not_become_a_voter() {
     assert!(added.is_err());
     cluster.commit(leader, 3).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_reaches_its_target_whichever_follower_learns_of_it_first() {
+    for (seed, members) in [(9, 3), (10, 5)] {
+        let cluster = Cluster::start(members, seed).await;
+        let mut leader = cluster.leader().await;
+        cluster.network.worsen(0, 20);
+        for round in 0..40 {
+            sleep(REST).await;
+            let (group, next) = (cluster.server(leader).group(), leader % members + 1);
+            let term = group.term();
+            let elected = group.transfer_leader(Some(node(next))).await.unwrap();
+            assert_eq!(
+                (elected, group.term()),
+                (node(next), term + 1),
+                "round {round}"
+            );
+            leader = next;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transfer_that_never_reaches_its_target_ends_in_an_election() {
+    let (mut cluster, old) = at_rest(11).await;
+    let (group, target) = (cluster.server(old).group().clone(), old % 3 + 1);
+    let term = group.term();
+    cluster.network.isolate(node(target));
+    group.transfer_leader(Some(node(target))).await.ok();
+    until("a new term begins", || group.term() > term).await;
+    let new = cluster.leader_among(&[old, target % 3 + 1]).await;
+    cluster.commit(new, 3).await;
+}
