@@ -22,6 +22,7 @@ mod replica;
 mod resources;
 mod runtime;
 mod sole_voter;
+mod split_vote;
 mod state;
 mod to_local;
 mod to_replicated;

@@ -34,6 +34,7 @@ use super::frame::{
 
 use super::lease_claim::LeaseClaim;
 use super::runtime::watch;
+use super::split_vote::SplitVote;
 use super::state::{SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
 
@@ -59,6 +60,7 @@ pub(crate) struct Network {
     pub reachable: Reachable,
     pub unanswered: Unanswered,
     pub reversions: Arc<Reversions>,
+    pub split_vote: Arc<SplitVote>,
     /// See [`crate::Group::announced_commit`].
     pub announced_commit: Arc<AtomicU64>,
     pub lease_claim: Arc<LeaseClaim>,
@@ -265,17 +267,21 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let is_first = rpc.vote.leader_id.term == 1;
+        let own = (self.network.node, rpc.vote, rpc.last_log_id);
         let request = Request::Vote(rpc);
-        let ask = || self.call(Lane::Vote, &request, option.hard_ttl(), read_vote_answer);
-        for pause_ms in FIRST_VOTE_PAUSES_MS.into_iter().filter(|_| is_first) {
-            match ask().await {
-                Err(RPCError::Unreachable(_)) => {
+        let mut pauses_ms = FIRST_VOTE_PAUSES_MS.into_iter().filter(|_| is_first);
+        let response = loop {
+            let call = self.call(Lane::Vote, &request, option.hard_ttl(), read_vote_answer);
+            match (call.await, pauses_ms.next()) {
+                (Err(RPCError::Unreachable(_)), Some(pause_ms)) => {
                     tokio::time::sleep(Duration::from_millis(pause_ms)).await
                 }
-                answer => return answer,
+                (response, _) => break response?,
             }
-        }
-        ask().await
+        };
+        let rival = (self.to, response.vote, response.last_log_id);
+        self.network.split_vote.observe(own, rival);
+        Ok(response)
     }
 
     async fn pre_vote(

@@ -25,6 +25,7 @@ use super::frame::{
 use super::lease_claim::LeaseClaim;
 use super::network::Unanswered;
 use super::receive::Receiver;
+use super::split_vote::SplitVote;
 use super::state::{Applied, State};
 use super::types::{Command, LogId, Ticket, Types, Vote};
 use crate::checkpoint::Checkpointer;
@@ -97,7 +98,7 @@ pub(crate) struct Replica {
     /// Shared by all groups; see [`campaigns`].
     election_slots: Arc<tokio::sync::Semaphore>,
     /// Notified when a rival candidate of the same term should yield to this one.
-    split_vote: Notify,
+    split_vote: Arc<SplitVote>,
     /// Why this replica last campaigned before its election timeout, and the term that it had then.
     campaign: parking_lot::Mutex<Option<(u64, &'static str)>>,
     /// Notified when the vote, the leader or the members change.
@@ -224,9 +225,9 @@ impl Replica {
             }
             Request::Vote(rpc) => match Box::pin(self.vote_for(rpc.clone())).await {
                 Ok(response) => {
-                    if roles::wins_split_vote(self.options.node, &rpc, &response) {
-                        self.split_vote.notify_one();
-                    }
+                    let own = (self.options.node, response.vote, response.last_log_id);
+                    let rival = (rpc.vote.leader_id.voted_for, rpc.vote, rpc.last_log_id);
+                    self.split_vote.observe(own, rival);
                     vote_answer(&response)
                 }
                 Err(_) => stopped(),

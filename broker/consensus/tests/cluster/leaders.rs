@@ -521,3 +521,39 @@ async fn a_dead_follower_is_left_alone_until_it_returns() {
     tokio::time::sleep(2 * interval).await;
     assert_eq!(cluster.server(dead).ledger().len(), 3);
 }
+
+/// The second follower takes one more entry, and may refuse the first one's candidacy before it campaigns itself.
+#[tokio::test(start_paused = true)]
+async fn followers_that_abandon_a_leader_at_different_times_elect_one_without_the_timeout() {
+    for seed in 0..24 {
+        let mut cluster = Cluster::start(3, seed).await;
+        let old = cluster.leader().await;
+        cluster.commit(old, 3).await;
+        cluster.agree().await;
+        let mut others = [old % 3 + 1, (old + 1) % 3 + 1];
+        others.rotate_left(seed as usize % 2);
+        let step = Duration::from_millis(20);
+        cluster
+            .server(others[0])
+            .consensus()
+            .take_over_from(node(old));
+        tokio::time::sleep(step * 8).await;
+        let last = cluster.fresh_command();
+        cluster.server(old).group().propose(last).ok();
+        tokio::time::sleep(step).await;
+        cluster.crash(old).await;
+        tokio::time::sleep(step * seed as u32 / 2).await;
+        cluster
+            .server(others[1])
+            .consensus()
+            .take_over_from(node(old));
+        let begun = Instant::now();
+        cluster.leader_among(&others).await;
+        let timeout = timing(consensus::Blocking::Inline).election_min_ms;
+        assert!(
+            begun.elapsed() < Duration::from_millis(timeout),
+            "seed {seed}"
+        );
+        cluster.end().await;
+    }
+}

@@ -188,7 +188,7 @@ impl Replica {
     pub(super) async fn resolve_split_votes(self: Arc<Self>) {
         loop {
             let split = async {
-                self.split_vote.notified().await;
+                self.split_vote.detected().await;
                 tokio::time::sleep(TAKE_OVER_TURN + self.options.timing.slow_link_delay()).await;
             };
             tokio::select! {
@@ -396,18 +396,6 @@ impl Replica {
     }
 }
 
-/// Whether `node` refused a rival candidate of the same term, and is the one of the two that should campaign again.
-pub(super) fn wins_split_vote(
-    node: NodeId,
-    rival: &VoteRequest<Types>,
-    own: &VoteResponse<Types>,
-) -> bool {
-    let (ours, theirs) = (&own.vote.leader_id, &rival.vote.leader_id);
-    (ours.term, ours.voted_for) == (theirs.term, node)
-        && !own.vote.committed
-        && (own.last_log_id, node) > (rival.last_log_id, theirs.voted_for)
-}
-
 /// How many members have their turn before this one.
 fn turn(group: GroupId, node: NodeId, members: &BTreeSet<NodeId>) -> Option<u64> {
     let count = members.len() as u64;
@@ -431,17 +419,6 @@ fn role_of(metrics: &RaftServerMetrics<Types>) -> Role {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn one_of_two_candidates_of_a_term_tries_again() {
-        let wins = |own: u64, own_term, rival: u64| {
-            let request = VoteRequest::new(Vote::new(3, NodeId(rival)), None);
-            let response = VoteResponse::new(Vote::new(own_term, NodeId(own)), None, false);
-            wins_split_vote(NodeId(own), &request, &response)
-        };
-        assert!(wins(2, 3, 1) && !wins(1, 3, 2));
-        assert!(!wins(2, 4, 1), "the rival is of an older term");
-    }
 
     #[test]
     fn every_member_has_a_turn_of_its_own_and_the_first_differs_by_group() {
