@@ -296,6 +296,48 @@ def lagging_source(directory: Path, program: str) -> None:
         until("the older message is copied", lambda: b"older" in [message[3] for message in workload.messages(client, "ALL").values()])
 
 
+def replaced_origins(directory: Path, program: str, end: str) -> None:
+    """Sources in the same and in another account copy each message once, whether or not their origin reuses its sequences."""
+    exports = '{service: "$JS.API.CONSUMER.>", response_type: stream}, {service: "$JS.FC.>"}, {stream: "copies.>"}'
+    imports = """{service: {account: A, subject: "$JS.API.CONSUMER.>"}, to: "FAR.CONSUMER.>"}
+        {service: {account: A, subject: "$JS.FC.>"}}, {stream: {account: A, subject: "copies.>"}}"""
+    settings = ACCOUNTS.replace("A: {", f"A: {{ exports: [{exports}],").replace("B: {", f"B: {{ imports: [{imports}],")
+    origins = {"KEPT": "file", "RECREATED": "file", "MEMORY": "memory"}
+    readers = {"a": None, "b": {"api": "FAR", "deliver": "copies"}}
+    expected: list[bytes] = []
+
+    def create(name: str) -> None:
+        site.client().call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "storage": origins[name]})
+
+    def check(client: Client, stream: str) -> None:
+        def copies() -> list[bytes]:
+            return [message[3] for message in workload.messages(client, stream).values()]
+
+        until(f"{stream} has the last message", lambda: expected[-1] in copies())
+        assert copies() == expected, f"{stream}: {copies()}"
+
+    def publish_and_check(*payloads: bytes) -> None:
+        expected.extend(payloads)
+        for name, payload in itertools.product(origins, payloads):
+            site.client().call(name, payload)
+        for name, user in itertools.product(origins, readers):
+            check(site.client(user), f"{name}_{user}")
+
+    with Site(directory, program, settings=settings) as site:
+        site.start(program)
+        for name, (user, external) in itertools.product(origins, readers.items()):
+            create(name)
+            config = {"name": f"{name}_{user}", "sources": [{"name": name, "external": external}]}
+            site.client(user).call(f"$JS.API.STREAM.CREATE.{name}_{user}", config)
+        publish_and_check(b"1", b"2")
+        site.client().call("$JS.API.STREAM.DELETE.RECREATED")
+        create("RECREATED")
+        site.stop() if end == "stopped" else site.kill_when_flushed()
+        site.start(WEIR_SERVER, "--import")
+        create("MEMORY")
+        publish_and_check(b"3", b"4", b"5")
+
+
 def expiry(directory: Path, program: str) -> None:
     """Messages expire between the stop and the import. The comparison must account for each."""
     with Site(directory, program, 3) as site:
@@ -508,6 +550,8 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
         yield f"{version} unfinished job", functools.partial(unfinished_job, program=program)
         yield f"{version} killed under load", functools.partial(killed_under_load, program=program)
         yield f"{version} stale server", functools.partial(stale_server, program=program)
+    for end in ("stopped", "killed"):
+        yield f"replaced origins {end}", functools.partial(replaced_origins, program=programs[0], end=end)
     for servers in (1, 3):
         yield f"interrupted R{servers}", functools.partial(interrupted, program=programs[0], servers=servers)
     for case in (lagging_source, expiry, altered_copies, one_server_with_streams, linked_volume):

@@ -81,10 +81,13 @@ impl StreamState {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SourcePosition {
     /// The source has copied its origin at least up to here.
     pub(crate) seq: u64,
+    /// The identity of the origin that `seq` belongs to. Empty before nats-server 2.15.
+    #[serde(default)]
+    pub(crate) identity: String,
     pub(crate) is_exact: bool,
 }
 

@@ -14,6 +14,7 @@ use jetstream::StreamConfig;
 use jetstream::config::Storage;
 use jetstream::config::source::short_hash;
 use jetstream::consumer::CreateLimits;
+use jetstream::stream::Position;
 use jetstream::stream::lineages::start_time_key;
 use serde::Serialize;
 
@@ -449,25 +450,28 @@ impl<'a> Planner<'a> {
         account: &str,
         config: &StreamConfig,
         replica: &StreamReplica,
-    ) -> BTreeMap<String, u64> {
-        let (mut entries, backlog) = (BTreeMap::new(), format!("{}/>", found.label));
+    ) -> BTreeMap<String, Position> {
+        let mut entries = BTreeMap::<String, Position>::new();
+        let backlog = format!("{}/>", found.label);
         for (key, position) in &replica.sources {
-            let (origin, mut seq) = (key.split(' ').next().unwrap_or_default(), position.seq);
-            let is_lost = config.sources.iter().any(|it| {
-                it.external.is_none()
-                    && !self.keeps_sequences(account, &it.name)
-                    && it.key() == *key
-            });
+            let origin = key.split(' ').next().unwrap_or_default();
+            let (seq, identity) = (position.seq, position.identity.clone());
+            let mut entry = Position { seq, identity };
+            let source = config.sources.iter().find(|it| it.key() == *key);
+            let is_external = source.is_some_and(|it| it.external.is_some());
+            let is_lost =
+                !is_external && source.is_some_and(|it| !self.keeps_sequences(account, &it.name));
             if is_lost && seq > 0 {
-                seq = 0;
+                entry = Position::default();
                 let text = format!(
                     "the source {origin} starts again, because that stream was in memory or does not exist"
                 );
                 self.plan.warnings.push(Note::new(&found.label, text));
             } else if !position.is_exact && self.is_skipped(&backlog) && replica.last_time_ns > 0 {
-                entries.insert(start_time_key(key), replica.last_time_ns.unsigned_abs());
+                entries.entry(start_time_key(key)).or_default().seq =
+                    replica.last_time_ns.unsigned_abs();
                 // This overrides the position that a restore takes from the header of an old copy.
-                seq = 0;
+                entry = Position::default();
                 let text = format!(
                     "the source {origin} continues at the time of the stream's last message"
                 );
@@ -479,7 +483,14 @@ impl<'a> Planner<'a> {
                 );
                 self.plan.warnings.push(Note::new(&found.label, text));
             }
-            entries.insert(key.clone(), seq);
+            if is_external && entry.seq > 0 && entry.identity.is_empty() {
+                let text = format!(
+                    "the source {origin} continues after sequence {seq}, and skips messages if that stream was in memory or \
+                     is recreated during the switch"
+                );
+                self.plan.warnings.push(Note::new(&found.label, text));
+            }
+            entries.insert(key.clone(), entry);
         }
         entries
     }

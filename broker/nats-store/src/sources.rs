@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jetstream::StreamConfig;
 use jetstream::config::StreamSource;
+use jetstream::stream::Position;
 use stream_snapshot::Entry;
 use stream_snapshot::legacy::{number, take};
 
@@ -15,7 +16,7 @@ const VERSION: u8 = 1;
 /// The last sequence that was copied from each source, by the source's key.
 #[derive(Default)]
 pub struct Positions {
-    by_source: BTreeMap<String, u64>,
+    by_source: BTreeMap<String, Position>,
     /// The stream's first sequence that the positions do not reflect.
     next_seq: u64,
     /// The last sequence before `next_seq` that has left no record, and may have been a copy from any source.
@@ -37,8 +38,8 @@ impl Positions {
         let (count, next_seq) = (little_endian(&mut input, 8)?, little_endian(&mut input, 8)?);
         let mut by_source = BTreeMap::new();
         for _ in 0..count {
-            by_source.insert(text(&mut input)?, number(&mut input)?);
-            let _identity = text(&mut input)?;
+            let (key, seq, identity) = (text(&mut input)?, number(&mut input)?, text(&mut input)?);
+            by_source.insert(key, Position { seq, identity });
         }
         Ok(Positions {
             by_source,
@@ -57,13 +58,15 @@ impl Positions {
         }
         self.next_seq = self.next_seq.max(message.seq + 1);
         if let Some(header) = header.filter(|_| is_new)
-            && let [origin, seq, filters, destinations, ..] =
+            && let [origin, seq, filters, destinations, ref rest @ ..] =
                 header.split(' ').collect::<Vec<_>>()[..]
             && let Ok(seq) = seq.parse()
         {
             let key = format!("{origin} {filters} {destinations}");
             self.copied_at.insert(key.clone(), message.seq);
-            self.by_source.insert(key, seq);
+            // Since 2.15, the origin's identity follows the original subject.
+            let identity = rest.get(1).copied().unwrap_or_default().to_owned();
+            self.by_source.insert(key, Position { seq, identity });
         }
     }
 
@@ -85,7 +88,8 @@ impl Positions {
             && config.subject_delete_marker_ttl_ns == 0;
         let position = |source: &StreamSource| {
             let key = source.key();
-            let mut seq = self.by_source.get(&key).copied().unwrap_or(0);
+            let Position { mut seq, identity } =
+                self.by_source.get(&key).cloned().unwrap_or_default();
             // With one input, each message that has left no record has advanced the source by at least one.
             if has_one_input && unrecorded > 0 && (seq > 0 || source.opt_start_time.is_none()) {
                 seq = seq
@@ -94,7 +98,12 @@ impl Positions {
             }
             let copied_at = self.copied_at.get(&key).copied().unwrap_or(before_first);
             let is_exact = unrecorded == 0 && self.unrecorded_seq <= copied_at;
-            (key, SourcePosition { seq, is_exact })
+            let position = SourcePosition {
+                seq,
+                identity,
+                is_exact,
+            };
+            (key, position)
         };
         config.sources.iter().map(position).collect()
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jetstream::consumer::CreateLimits;
 use jetstream::snapshot::Restoring;
+use jetstream::stream::Position;
 use jetstream::{ApiError, StreamConfig};
 use serde_json::{Value, json};
 use stream_snapshot::legacy::ConsumerState;
@@ -54,7 +55,7 @@ pub struct PlannedStream {
     pub state: StreamState,
     /// The [`Digest`](crate::Digest) of its messages, if the store was verified.
     pub digest: u32,
-    pub source_positions: BTreeMap<String, u64>,
+    pub source_positions: BTreeMap<String, Position>,
     pub consumers: Vec<PlannedConsumer>,
 }
 
@@ -73,11 +74,11 @@ impl PlannedStream {
         format!("{}/{}", self.account, self.name)
     }
 
-    /// The source positions in the format of a backup. The identities are empty, so each source adopts its origin's.
+    /// The source positions in the format of a backup. A source without an identity adopts its origin's.
     pub fn positions(&self) -> Value {
         let positions = self.source_positions.iter();
         positions
-            .map(|(source, seq)| json!({"source": source, "seq": seq, "identity": ""}))
+            .map(|(source, at)| json!({"source": source, "seq": at.seq, "identity": at.identity}))
             .collect()
     }
 

@@ -263,6 +263,7 @@ fn a_source_skips_its_backlog_only_on_request() {
         key.clone(),
         SourcePosition {
             seq: 3,
+            identity: "old".to_owned(),
             is_exact: false,
         },
     )]
@@ -281,10 +282,14 @@ fn a_source_skips_its_backlog_only_on_request() {
             .remove(0)
             .source_positions
     };
-    assert_eq!(positions(&[]), [(key.clone(), 3)].into());
+    let at = |seq, identity: &str| Position {
+        seq,
+        identity: identity.to_owned(),
+    };
+    assert_eq!(positions(&[]), [(key.clone(), at(3, "old"))].into());
     assert_eq!(
         positions(&["A/S/>".to_owned()]),
-        [(start_time_key(&key), 7), (key, 0)].into()
+        [(start_time_key(&key), at(7, "")), (key, at(0, ""))].into()
     );
 }
 
@@ -302,6 +307,7 @@ fn a_source_starts_again_if_its_origin_will_reuse_sequences() {
             key.to_owned(),
             SourcePosition {
                 seq: 3,
+                identity: String::new(),
                 is_exact: true,
             },
         );
@@ -310,7 +316,7 @@ fn a_source_starts_again_if_its_origin_will_reuse_sequences() {
         let streams = catalog.streams.get_mut("A").unwrap();
         streams.get_mut("S").unwrap().assignment.config = config;
         streams.get_mut("FAR").unwrap().assignment.config = origin;
-        let position = |all: &[Inventory]| Plan::new(all, &[]).streams[0].source_positions[key];
+        let position = |all: &[Inventory]| Plan::new(all, &[]).streams[0].source_positions[key].seq;
         assert_eq!(position(&inventories), expected_seq);
         // A standalone server has no record of a memory stream.
         inventories[0].catalog = None;

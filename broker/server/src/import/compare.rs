@@ -153,7 +153,7 @@ fn check_positions(machine: &StreamMachine, stream: &PlannedStream) -> anyhow::R
         let planned = stream.source_positions.get(&source.key());
         let seq = machine.position(&source.key()).seq;
         ensure!(
-            planned.is_none_or(|it| *it == seq),
+            planned.is_none_or(|it| it.seq == seq),
             "the source {} has another position",
             source.name
         );
