@@ -67,6 +67,7 @@ class History:
             self.stop_nats_server()
             getattr(self, self.fault)()
             self.finish()
+            assert "no response within 120 s" not in self.site.logs(), "the import has waited for a restore that had ended"
             self.compare(self.served())
             if "sourcing_edge" in self.events:
                 self.past.edge.start(*self.random.choice([(self.past.newest,), (WEIR_SERVER, "--import")]))

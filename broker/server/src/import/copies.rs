@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use consensus::NodeId;
 use engine::meta::Assignment;
 use engine::{Engine, Replica};
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use nats_store::{Plan, PlannedStream, Store};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -163,9 +163,18 @@ impl Copies<'_> {
             }
             self.discard(&earlier).await?;
         }
-        upload::upload(self.engine, stream, &self.placement(stream), files.clone()).await?;
+        let has_ended =
+            || async { self.replica(stream).is_some() || self.is_gone(stream).await }.boxed();
+        let placement = self.placement(stream);
+        upload::upload(self.engine, stream, &placement, files.clone(), &has_ended).await?;
         let compared = compare::with_files(self.settled(stream).await?, stream, files).await;
         Ok(compared.context("the copy differs from the plan"))
+    }
+
+    /// Whether the meta leader confirms that the stream does not exist.
+    async fn is_gone(&self, stream: &PlannedStream) -> bool {
+        let is_unknown = || self.assignment(stream).is_none();
+        is_unknown() && self.engine.catch_up().await && is_unknown()
     }
 
     /// Waits until this server's replica is complete. A restore that was interrupted removes its stream instead.
@@ -175,11 +184,7 @@ impl Copies<'_> {
                 if let Some(replica) = self.replica(stream) {
                     return Ok(replica);
                 }
-                let is_gone = || self.assignment(stream).is_none();
-                ensure!(
-                    !(is_gone() && self.engine.catch_up().await && is_gone()),
-                    "the restore was abandoned"
-                );
+                ensure!(!self.is_gone(stream).await, "the restore was abandoned");
                 sleep(LOCAL_POLL_INTERVAL).await;
             }
         };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use consensus::NodeId;
+use consensus::{BoxFuture, NodeId};
 use engine::Engine;
 use engine::bus::{Bus, Handler, Incoming, Outgoing};
 use engine::listening::Listening;
@@ -14,7 +14,7 @@ use nats_store::{Messages, PlannedStream};
 use serde_json::{Value, json};
 use stream_snapshot::{BackupWriter, PADDING};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::LOG_INTERVAL;
 
@@ -26,12 +26,18 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the confirmation of a chunk. That of the last waits until the stream's limits are applied.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(120);
+/// How often a wait for a confirmation checks that the restore still runs.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Tells whether the restore is complete or abandoned. After a leader change or a timeout, no response reports that.
+type HasEnded<'a> = &'a (dyn Fn() -> BoxFuture<'a, bool> + Sync);
 
 pub(super) async fn upload(
     engine: &Engine,
     stream: &PlannedStream,
     placement: &[NodeId],
     messages: Option<Arc<Messages>>,
+    has_ended: HasEnded<'_>,
 ) -> anyhow::Result<()> {
     let mut api = Requester::new(engine.env().bus.clone(), &stream.account);
     let created = Timestamp::parse(&stream.created).filter(|_| stream.keeps_sequences());
@@ -63,7 +69,7 @@ pub(super) async fn upload(
             Err(_) => (Bytes::from_static(PADDING), 0),
         };
         while !piece.is_empty() {
-            api.confirm(WINDOW_CHUNKS - 1).await?;
+            api.confirm(WINDOW_CHUNKS - 1, has_ended).await?;
             api.send(subject, piece.split_to(chunk_bytes.min(piece.len())));
         }
         if count > 0 && logged.elapsed() >= LOG_INTERVAL {
@@ -72,9 +78,9 @@ pub(super) async fn upload(
         }
     }
     reader.await??;
-    api.confirm(0).await?;
+    api.confirm(0, has_ended).await?;
     api.send(subject, Bytes::new());
-    api.confirm(0).await
+    api.confirm(0, has_ended).await
 }
 
 /// Sends the rest of the backup in pieces of whole S2 chunks, each with the number of messages so far.
@@ -165,9 +171,25 @@ impl Requester {
     }
 
     /// Waits until no more than this many chunks are unconfirmed.
-    async fn confirm(&mut self, outstanding_max: usize) -> anyhow::Result<()> {
+    async fn confirm(
+        &mut self,
+        outstanding_max: usize,
+        has_ended: HasEnded<'_>,
+    ) -> anyhow::Result<()> {
         while self.outstanding > outstanding_max {
-            self.response(CHUNK_TIMEOUT).await?;
+            let ended = async {
+                sleep(CHECK_INTERVAL).await;
+                while !has_ended().await {
+                    sleep(CHECK_INTERVAL).await;
+                }
+                // The last response may still be on its way.
+                sleep(CHECK_INTERVAL).await;
+            };
+            tokio::select! {
+                biased;
+                response = self.response(CHUNK_TIMEOUT) => response?,
+                () = ended => bail!("the restore was interrupted"),
+            };
         }
         Ok(())
     }
