@@ -208,6 +208,47 @@ async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
 }
 
 #[tokio::test]
+async fn exhausted_messages_and_those_before_a_start_time_survive() {
+    let pair = Pair::start(true, 1).await;
+    let future =
+        json!({"deliver_policy": "by_start_time", "opt_start_time": "2200-01-01T00:00:00Z"});
+    let mut names = Vec::new();
+    for retention in ["limits", "interest"] {
+        for mut config in [json!({"max_deliver": 1}), future.clone()] {
+            let name = format!("S{}", names.len());
+            let stream = json!({"name": name, "retention": retention});
+            api(&pair.old, &format!("STREAM.CREATE.{name}"), stream).await;
+            (config["durable_name"], config["ack_policy"]) = ("c".into(), "explicit".into());
+            let verb = if config["max_deliver"] == 1 {
+                "-NAK"
+            } else {
+                "+ACK"
+            };
+            let consumer = json!({"stream_name": name, "config": config});
+            api(&pair.old, &format!("CONSUMER.CREATE.{name}.c"), consumer).await;
+            for payload in ["first", "second", "next"] {
+                pair.old
+                    .request(name.clone(), payload.into())
+                    .await
+                    .unwrap();
+            }
+            for verb in [verb, "+ACK"] {
+                let reply = next_message(&pair.old, &name).await.reply.unwrap();
+                pair.old.request(reply, verb.into()).await.unwrap();
+            }
+            let held = info(&pair.old, &name).await["state"]["messages"].take();
+            names.push((name, held));
+        }
+    }
+    pair.await_link().await;
+    pair.migrate(&["--cut-over"]).await.unwrap();
+    for (name, held) in names {
+        assert_eq!(info(&pair.new, &name).await["state"]["messages"], held);
+        assert_eq!(next_message(&pair.new, &name).await.payload, "next");
+    }
+}
+
+#[tokio::test]
 async fn finished_work_is_repeated_only_with_consent() {
     for (flags, method, pending) in [
         (&["--cut-over"][..], "backup", 0),

@@ -4,7 +4,7 @@
 
 use anyhow::{Context as _, Result};
 use client::progress::say;
-use client::{ConsumerInfo, Endpoint, forget_server_metadata};
+use client::{ConsumerInfo, Endpoint, code, codes, forget_server_metadata, unless};
 use jetstream_api::consumer::config::AckPolicy;
 use serde_json::{Value, json};
 
@@ -54,10 +54,14 @@ pub async fn pause(source: &Endpoint, stream: &str) -> Result<()> {
 }
 
 pub async fn resume(endpoint: &Endpoint, stream: &str) -> Result<()> {
+    resume_except(endpoint, stream, &[]).await
+}
+
+async fn resume_except(endpoint: &Endpoint, stream: &str, names: &[&String]) -> Result<()> {
     for consumer in moving(endpoint, stream)
         .await?
         .iter()
-        .filter(|consumer| is_held(consumer))
+        .filter(|consumer| is_held(consumer) && !names.contains(&&consumer.name))
     {
         let call = format!("CONSUMER.PAUSE.{stream}.{}", consumer.name);
         endpoint.act(&call, &Value::Null).await?;
@@ -80,25 +84,33 @@ pub async fn forget_pauses(endpoint: &Endpoint, stream: &str) -> Result<()> {
 }
 
 /// Creates the consumers that the target lacks; a backup of a replicated stream can lack some too. Returns how many the
-/// source has.
+/// source has. One that cannot move stays paused for the next run, and does not hold up the others.
 pub async fn carry_over(migration: &Migration, stream: &str) -> Result<usize> {
     let consumers = moving(&migration.source, stream).await?;
+    let (mut outcome, mut refused) = (Ok(()), Vec::new());
     for consumer in &consumers {
         let moved = carry_one(migration, stream, consumer).await;
-        moved.with_context(|| format!("cannot move consumer {}", consumer.name))?;
+        match moved.with_context(|| format!("cannot move consumer {}", consumer.name)) {
+            Err(error) if code(&error).is_some_and(|it| it != codes::TEMPORARILY_UNAVAILABLE) => {
+                refused.push(&consumer.name);
+                outcome = outcome.and(Err(error));
+            }
+            moved => moved?,
+        }
     }
     if consumers.iter().any(ConsumerInfo::wants_scheduling) {
         for warning in migration.target.scheduling_warnings(stream).await? {
             say(stream, format_args!("warning: {warning}"));
         }
     }
-    resume(&migration.target, stream).await?;
-    Ok(consumers.len())
+    let resumed = resume_except(&migration.target, stream, &refused).await;
+    outcome.and(resumed).map(|()| consumers.len())
 }
 
 async fn carry_one(migration: &Migration, stream: &str, consumer: &ConsumerInfo) -> Result<()> {
     let (target, name) = (&migration.target, &consumer.name);
     match target.find_consumer(stream, name).await? {
+        Some(copy) if copy.resume_seq() == consumer.resume_seq() => return Ok(()),
         // An interrupted run has created it, and perhaps not positioned it.
         Some(copy) if copy.paused && copy.delivered.consumer_seq == 0 => {}
         Some(_) => return Ok(()),
@@ -126,9 +138,12 @@ async fn carry_one(migration: &Migration, stream: &str, consumer: &ConsumerInfo)
         && consumer.resume_seq() > 1
     {
         let body = json!({"seq": consumer.resume_seq()});
-        target
-            .act(&format!("CONSUMER.RESET.{stream}.{name}"), &body)
-            .await?;
+        let call = format!("CONSUMER.RESET.{stream}.{name}");
+        let reset = target.act(&call, &body).await;
+        if unless(codes::INVALID_CONSUMER_RESET, reset)?.is_none() {
+            let warning = format!("warning: consumer {name} skips messages before its start time");
+            say(stream, warning);
+        }
     }
     Ok(())
 }

@@ -421,6 +421,16 @@ fn why_consumer_not_live(
         Some(format!(
             "consumer {name} has a position for each key or tenant, which only a backup keeps (see --rewrite-consumers)"
         ))
+    } else if stream.config.retention == Retention::Interest && consumer.config.max_deliver > 0 {
+        Some(format!(
+            "consumer {name} has max_deliver, and only a backup keeps the messages that reach it"
+        ))
+    } else if consumer.config.opt_start_time > Some(stream.state.last_ts)
+        && consumer.num_pending + consumer.num_ack_pending > 0
+    {
+        Some(format!(
+            "consumer {name} has messages from before its start time, which only a backup keeps"
+        ))
     } else if is_stuck && !choices.accepts_repeats_of(consumer) {
         Some(format!(
             "{} (see --accept-repeats)",
