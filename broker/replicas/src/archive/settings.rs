@@ -16,10 +16,14 @@ pub fn reads_content(config: &StreamConfig) -> bool {
         || config.subject_delete_marker_ttl_ns > 0
 }
 
-/// Whether a stream can do without having all of its segments on the local disk.
+/// Whether a stream can do without having all of its segments on the local disk. The MQTT journal cannot, because a new
+/// leader replays all of it before it serves a client.
 pub fn may_archive(config: &StreamConfig) -> bool {
     let after = config.metadata.get(AFTER_KEY).map(|text| text.trim());
-    config.storage == Storage::File && !reads_content(config) && after != Some(NEVER)
+    config.storage == Storage::File
+        && !reads_content(config)
+        && after != Some(NEVER)
+        && config.name != mqtt::limits::STREAM
 }
 
 /// Refuses an invalid value of [`AFTER_KEY`], unless the stream already has it. Earlier releases stored any value.
@@ -54,6 +58,17 @@ pub(super) fn parse_age(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mqtt_journal_stays_on_disk() {
+        let config = |name: &str| StreamConfig {
+            name: name.to_owned(),
+            storage: Storage::File,
+            ..StreamConfig::default()
+        };
+        assert!(may_archive(&config("ORDERS")));
+        assert!(!may_archive(&config(mqtt::limits::STREAM)));
+    }
 
     #[test]
     fn an_invalid_age_is_refused_unless_it_is_stored() {
