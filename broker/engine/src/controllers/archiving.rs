@@ -12,6 +12,7 @@ use budget::Backoff;
 use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, LocalMember, Registry, Servers};
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use replicas::archive::{Archive, ArchiveError, Owners};
 use replicas::env::StorageEnv;
 use replicas::replica::{Replica, archive};
@@ -60,6 +61,8 @@ pub(crate) struct Archiver {
     member: Arc<LocalMember>,
     registry: Arc<Registry>,
     cleanup: cleanup::Cleanup,
+    /// When the volume was last short of space.
+    last_shortage: Mutex<Option<Instant>>,
 }
 
 impl Archiver {
@@ -71,6 +74,7 @@ impl Archiver {
             member: cluster.member.clone(),
             registry: cluster.registry.clone(),
             cleanup: cleanup::Cleanup::new(env, cluster),
+            last_shortage: Mutex::default(),
         }
     }
 
@@ -129,6 +133,7 @@ impl Archiver {
             if replicas::blocking::spawn(move || archive::spare_bytes(&env)).await > 0 {
                 continue;
             }
+            *self.last_shortage.lock() = Some(Instant::now());
             if next_log <= Instant::now() {
                 next_log = Instant::now() + SHORTAGE_LOG_INTERVAL;
                 tracing::warn!(

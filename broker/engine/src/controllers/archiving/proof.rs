@@ -23,6 +23,9 @@ use super::{Archiver, INTERVAL_MIN, claim, interval};
 
 const FORMAT: Format = Format::new("archive ownership record", 1);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// For this long after a shortage of space, the record is renewed at the shortest interval. That shortens the wait
+/// after a restart, during which the volume fills.
+const SHORTAGE_PERIOD: Duration = Duration::from_secs(60);
 const NAME_POLL: Duration = Duration::from_millis(100);
 /// A record that stays the same for this many of its intervals has no running owner.
 const SILENT_INTERVALS: u32 = 3;
@@ -86,7 +89,10 @@ impl<'a> Prover<'a> {
         };
         self.check_name().await;
         loop {
-            self.interval = interval(self.archive).min(RENEWAL_INTERVAL_MAX);
+            self.interval = match *self.archiver.last_shortage.lock() {
+                Some(at) if at.elapsed() < SHORTAGE_PERIOD => INTERVAL_MIN,
+                _ => interval(self.archive).min(RENEWAL_INTERVAL_MAX),
+            };
             let mut pause = self.interval;
             match self.check().await {
                 Ok(verdict) => {

@@ -1,6 +1,7 @@
 //! Copied, rolled-back and misconfigured stores that use the same archive.
 
 use engine::archive::ownership::{Obstacle, Ownership};
+use engine::archive::record::Record;
 use sim::archive::{Fault, Operation, SimArchive};
 use sim::dice::Dice;
 use storage::fs::FileSystem;
@@ -397,6 +398,33 @@ fn full_disks_keep_the_ownership_and_still_hold_a_copy_off() {
             .for_each(|it| it.fs.set_capacity_bytes(None));
         resume(original).await;
         until_owner(original).await;
+    });
+}
+
+#[test]
+fn a_shortage_of_space_shortens_the_wait_after_a_restart() {
+    in_every_shape(async |cluster, _| {
+        for archive in cluster.engines_at(0).flat_map(|it| &it.env().archive) {
+            let mut rules = archive.rules();
+            rules.after = Duration::from_secs(24 * 3600);
+            archive.set_rules(rules);
+        }
+        for (capacity_bytes, seconds) in [(None, 10), (Some(1), 1)] {
+            for broker in cluster.brokers.values() {
+                broker.fs.set_capacity_bytes(capacity_bytes);
+            }
+            until(&format!("the record's interval is {seconds} s"), || {
+                cluster.world.archive.edit(|all| {
+                    all.values()
+                        .filter_map(|it| serde_json::from_slice::<Record>(it).ok())
+                        .find(|it| it.interval.as_secs() == seconds)
+                })
+            })
+            .await;
+        }
+        for broker in cluster.brokers.values() {
+            broker.fs.set_capacity_bytes(None);
+        }
     });
 }
 
