@@ -191,6 +191,7 @@ impl Pool {
         if self.shortfall() == 0 && self.has_overdrafts.swap(false, Relaxed) {
             for share in self.shares() {
                 share.overdraft.store(0, Relaxed);
+                share.state_overdraft.store(0, Relaxed);
                 share.count_emergency(i64::MIN);
             }
         }
@@ -208,6 +209,7 @@ impl Pool {
             used: Default::default(),
             stalled: AtomicU64::new(0),
             overdraft: AtomicU64::new(0),
+            state_overdraft: AtomicU64::new(0),
             emergency: AtomicU64::new(0),
             congested_at: AtomicU64::new(u64::MAX),
             state_quota: AtomicU64::new(u64::MAX),
@@ -236,6 +238,8 @@ pub struct Share {
     pub(crate) stalled: AtomicU64,
     /// The sessions and state that it has added since the pool was down to its reserve.
     overdraft: AtomicU64,
+    /// The state among that. Only this limits its state, so that clients that reconnect stop no publishes.
+    state_overdraft: AtomicU64,
     /// The sessions that it has added while it was overdrawn.
     emergency: AtomicU64,
     /// The lowest usage of the account's queues since they became congested, or `u64::MAX` if they are not congested.
@@ -289,11 +293,15 @@ impl Share {
         self.overdraft.load(Relaxed).min(self.pool.shortfall())
     }
 
+    fn state_overdraft(&self) -> u64 {
+        self.state_overdraft.load(Relaxed).min(self.overdraft())
+    }
+
     /// The growth that the pool allows: everything above the reserve, and then until the overdraft is a quarter of what
     /// remains free.
     fn pool_headroom(&self) -> u64 {
         let free = self.pool.limit().saturating_sub(self.pool.used_for_state());
-        let (reserve, overdraft) = (self.pool.reserve(), self.overdraft());
+        let (reserve, overdraft) = (self.pool.reserve(), self.state_overdraft());
         let of_reserve = free.min(reserve).saturating_sub(4 * overdraft) / 5;
         let of_floor = self.pool.floor().saturating_sub(overdraft);
         free.saturating_sub(reserve) + of_reserve.max(of_floor)
@@ -319,22 +327,24 @@ impl Share {
 
     /// Whether the overdraft exceeds what is left of the reserve, counting at most half of the reserve and at least the
     /// floor. Queues do not count, so that a burst of one account does not block others.
-    fn is_overdrawn(&self) -> bool {
+    fn is_overdrawn(&self, overdraft: u64) -> bool {
         let pool = &*self.pool;
         let left = pool.limit().saturating_sub(pool.retained.0.load(Relaxed));
-        self.overdraft() > left.min(pool.reserve() / 2).max(pool.floor())
+        overdraft > left.min(pool.reserve() / 2).max(pool.floor())
     }
 
     /// Whether the account's own growth has taken the whole reserve, and more than the pool has.
     pub fn has_overrun_pool(&self) -> bool {
-        self.pool.is_overrun() && self.overdraft() > self.pool.reserve()
+        self.pool.is_overrun() && self.state_overdraft() > self.pool.reserve()
     }
 
     pub fn pressure(&self) -> Pressure {
         let (used, quota) = (self.used(Purpose::State), self.state_quota.load(Relaxed));
         if self.headroom() > 0 {
             Pressure::None
-        } else if self.is_overdrawn() || used > quota.saturating_add(quota / 16) {
+        } else if self.is_overdrawn(self.state_overdraft())
+            || used > quota.saturating_add(quota / 16)
+        {
             Pressure::Overdrawn
         } else {
             Pressure::Exhausted
@@ -345,7 +355,8 @@ impl Share {
     /// aside for emergencies, of which each account leaves at least half to the next.
     pub fn admits_session(&self, priority: Priority) -> bool {
         let left = (self.pool.limit() / 16).saturating_sub(self.pool.emergency.load(Relaxed));
-        !self.is_overdrawn() || self.emergency.load(Relaxed) * (priority as u64) < left
+        !self.is_overdrawn(self.overdraft())
+            || self.emergency.load(Relaxed) * (priority as u64) < left
     }
 
     // Queues.
@@ -416,10 +427,13 @@ impl Share {
 
     fn count_retained(&self, purpose: Purpose, change: i64) {
         self.pool.retained.0.fetch_add(change as u64, Relaxed);
-        if add_clamped(&self.overdraft, change, self.pool.shortfall()) != 0 {
+        let shortfall = self.pool.shortfall();
+        let of_state = if purpose == Purpose::State { change } else { 0 };
+        add_clamped(&self.state_overdraft, of_state, shortfall);
+        if add_clamped(&self.overdraft, change, shortfall) != 0 {
             self.pool.has_overdrafts.store(true, Relaxed);
         }
-        if purpose == Purpose::Sessions && (change < 0 || self.is_overdrawn()) {
+        if purpose == Purpose::Sessions && (change < 0 || self.is_overdrawn(self.overdraft())) {
             self.count_emergency(change);
         }
     }
@@ -528,8 +542,10 @@ impl Holding {
     /// order in which streams open does not show which account has grown.
     pub fn restore(&self, amount: u64) {
         let overdraft = self.share.overdraft.load(Relaxed);
+        let of_state = self.share.state_overdraft.load(Relaxed);
         self.set(amount);
         self.share.overdraft.fetch_min(overdraft, Relaxed);
+        self.share.state_overdraft.fetch_min(of_state, Relaxed);
     }
 }
 

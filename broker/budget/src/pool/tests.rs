@@ -288,3 +288,31 @@ fn thousands_of_holdings_on_many_threads_are_reported_exactly_and_estimated_clos
         check(0);
     }
 }
+
+/// Sessions that have grown until this priority was refused.
+fn connected(pool: &Arc<Pool>, account: &str, priority: Priority) -> Holding {
+    let sessions = pool.share(account).holding(Purpose::Sessions);
+    while sessions.share().admits_session(priority) {
+        sessions.add(STEP);
+    }
+    sessions
+}
+
+#[test]
+fn the_sessions_of_an_account_do_not_stop_its_publishes() {
+    for limit in [48 * MIB, 176 * MIB, 752 * MIB] {
+        for own in [0, limit / 10, limit / 2] {
+            let pool = Pool::new(limit);
+            let state = pool.share("B").hold(Purpose::State, own);
+            let _full = filled(&pool, "A", Purpose::State);
+            let _clients = connected(&pool, "B", Priority::Connection);
+            assert_eq!(state.share().pressure(), Pressure::None);
+            while state.try_add(STEP) {}
+            assert_eq!(state.share().pressure(), Pressure::Exhausted);
+            while state.share().pressure() < Pressure::Overdrawn {
+                state.add(STEP);
+            }
+            assert!(!pool.is_overrun());
+        }
+    }
+}
