@@ -316,3 +316,17 @@ fn the_sessions_of_an_account_do_not_stop_its_publishes() {
         }
     }
 }
+
+#[test]
+fn a_restart_gives_the_account_that_fills_the_pool_only_its_floor() {
+    let mut stored = filled(&pool(), "A", Purpose::State).amount();
+    for _ in 0..8 {
+        let pool = pool();
+        let state = pool.share("A").holding(Purpose::State);
+        state.restore(stored);
+        while state.try_add(STEP) {}
+        assert_eq!(state.amount() - stored, pool.floor());
+        assert!(pool.share("B").headroom() > 5 * MIB);
+        stored = state.amount();
+    }
+}
