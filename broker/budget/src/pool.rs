@@ -321,6 +321,13 @@ impl Share {
         self.pool_headroom().min(self.quota_headroom())
     }
 
+    /// The memory for state that only saves time. It ends well before the pool or the quota refuses anything.
+    pub fn spare(&self) -> u64 {
+        let left = |limit: u64, used| (limit / 4 * 3).saturating_sub(used);
+        let of_quota = left(self.state_quota.load(Relaxed), self.used(Purpose::State));
+        of_quota.min(left(self.pool.state_capacity(), self.pool.used_for_state()))
+    }
+
     /// The limit that decides [`Share::headroom`].
     pub fn state_limit(&self) -> Reason {
         match self.quota_headroom() <= self.pool_headroom() {

@@ -36,6 +36,7 @@ use crate::Error;
 pub use seq_list::SeqList;
 use seq_set::SeqSet;
 pub(crate) use subjects::{Subjects, UNKNOWN_SUBJECT};
+pub use tokens::TakeSpareMemory;
 
 /// The messages of a store by sequence and by subject. `D` is what the store keeps per block.
 pub struct Index<D> {

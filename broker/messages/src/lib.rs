@@ -43,7 +43,7 @@ pub use file::{
     object_seqs,
 };
 pub use filters::Filters;
-pub use index::SeqList;
+pub use index::{SeqList, TakeSpareMemory};
 pub use journal::{Change, Journal};
 pub use memory::MemoryStore;
 pub use message::{

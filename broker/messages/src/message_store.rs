@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
     Filters, Journal, PendingIndexes, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten,
-    State, StoredMessage,
+    State, StoredMessage, TakeSpareMemory,
 };
 
 mod for_store;
@@ -198,6 +198,12 @@ pub trait MessageStore: Archival + Send + Sync {
     /// Gives back buffers and open files, except those used for reading since the last call. To be
     /// called now and then, so that thousands of idle streams stay cheap.
     fn relax(&mut self);
+
+    /// Limits the index that searches with a `*` build. A store that is emptied may forget this.
+    fn limit_token_index(&self, take_memory: &TakeSpareMemory);
+
+    /// Drops that index if no memory is spare. False if the store still has one.
+    fn release_token_index(&mut self) -> bool;
 
     /// A job that re-encodes a segment whose encoding is out of date, or `None` if there is none. The job runs without
     /// the store. Pass its result to [`repacked`](Self::repacked).

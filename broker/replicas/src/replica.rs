@@ -280,7 +280,7 @@ impl Replica {
         self.owner.read().is_merging
     }
 
-    /// Frees the read buffers and files that were not used since the last call. False if the stream is busy.
+    /// Frees the read buffers and files that were not used since the last call. False if more may be left to free.
     pub fn release_idle_buffers(&self) -> bool {
         self.owner
             .release_idle_buffers(|machine| self.charge_memory(machine))

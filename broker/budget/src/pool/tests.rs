@@ -330,3 +330,21 @@ fn a_restart_gives_the_account_that_fills_the_pool_only_its_floor() {
         stored = state.amount();
     }
 }
+
+#[test]
+fn spare_memory_ends_well_before_state_is_refused() {
+    for (quota, neighbour_mib, spare_mib) in [
+        (None, 0, 117),
+        (None, 100, 17),
+        (None, 140, 0),
+        (Some(16 * MIB), 0, 12),
+    ] {
+        let pool = pool();
+        let _neighbour = pool.share("B").hold(Purpose::State, neighbour_mib * MIB);
+        let share = pool.share("A");
+        share.set_state_quota(quota);
+        let index = share.hold(Purpose::State, share.spare());
+        assert_eq!((index.amount(), share.spare()), (spare_mib * MIB, 0));
+        assert!(share.headroom() >= 4 * MIB);
+    }
+}

@@ -71,7 +71,7 @@ pub struct Subjects {
     free: Vec<u32>,
     edges: HashTable<Edge>,
     hasher: RandomState,
-    pub(super) by_token: TokenIndex,
+    pub(crate) by_token: TokenIndex,
     len: usize,
     memory_bytes: u64,
     /// The highest [`Node::newest`]. Blocks are not loaded in order when some of them are paged.
@@ -131,8 +131,11 @@ impl Subjects {
     pub(super) fn index_tokens(&self, filter: &[u8]) {
         let nodes = (0..).zip(self.pages.iter().flatten());
         let subjects = nodes.filter(|(_, node)| node.count() > 0);
-        self.by_token
-            .build(filter, subjects.map(|(id, node)| (id, &*node.name)));
+        self.by_token.build(
+            filter,
+            self.len,
+            subjects.map(|(id, node)| (id, &*node.name)),
+        );
     }
 
     #[inline]

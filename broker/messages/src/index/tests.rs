@@ -346,6 +346,40 @@ fn a_literal_behind_a_star_costs_what_it_matches_once_it_was_searched() {
 }
 
 #[test]
+fn searches_index_only_what_fits_into_spare_memory_and_give_it_back() {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    };
+    for limit in [0, 10_000, 60_000, 110_000, 1_000_000] {
+        let mut index: Index<()> = Index::new();
+        index.open_block(1, ());
+        for seq in 1..=1000 {
+            index.append(seq, format!("{seq}.{seq}.{seq}.{seq}.{seq}").as_bytes(), 10);
+        }
+        let spare = Arc::new(AtomicU64::new(limit));
+        let left = spare.clone();
+        let take: super::TakeSpareMemory = Arc::new(move |bytes| {
+            let take = |left: u64| (bytes < left).then(|| left - bytes);
+            left.fetch_update(Relaxed, Relaxed, take).is_ok()
+        });
+        index.subjects.by_token.limit(&take);
+        let before = index.memory_bytes();
+        let search = |index: &Index<()>| {
+            for filter in ["*.7.7.7.7", "*.7.>", "*.*.*.*.7"].repeat(3) {
+                assert_eq!(index.count_matching(&Filters::one(filter), 0).unwrap(), 1);
+            }
+            index.memory_bytes() - before
+        };
+        assert!(search(&index) <= limit);
+        assert_eq!(index.subjects.by_token.release(), limit < 60_000);
+        spare.store(0, Relaxed);
+        assert!(index.subjects.by_token.release());
+        assert_eq!(search(&index), 0);
+    }
+}
+
+#[test]
 fn a_hint_never_changes_the_id_of_a_subject() {
     let mut index: Index<()> = Index::new();
     index.open_block(1, ());

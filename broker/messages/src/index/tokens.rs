@@ -1,9 +1,10 @@
 //! The subjects by their token at one position, for filters such as `orders.*.paid`, whose `*` makes the trie fan out.
 //!
 //! Few streams are searched that way, so a position is indexed only once such searches have cost as much as indexing it.
+//! The trie gives the same answers, so the index exists only while there is memory to spare.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
 use hashbrown::HashMap;
@@ -15,9 +16,15 @@ const POSITIONS: usize = 16;
 const LONG_SEARCH_STEPS: usize = 256;
 /// Ends a list. It is the id of the trie's root, which is no subject.
 const END: u32 = 0;
+/// The memory of a subject at one position while that is being built, if all tokens differ.
+const SUBJECT_BYTES: u64 = 48;
+
+/// Takes this many bytes and returns true, if more than that is spare.
+pub type TakeSpareMemory = Arc<dyn Fn(u64) -> bool + Send + Sync>;
 
 #[derive(Default)]
-pub(super) struct TokenIndex {
+pub(crate) struct TokenIndex {
+    take_memory: OnceLock<TakeSpareMemory>,
     positions: [OnceLock<Box<Lists>>; POSITIONS],
     /// Steps of long searches since a position was last indexed.
     searched: AtomicUsize,
@@ -59,6 +66,22 @@ fn literals_after_star(filter: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 }
 
 impl TokenIndex {
+    pub(crate) fn limit(&self, take_memory: &TakeSpareMemory) {
+        self.take_memory.get_or_init(|| take_memory.clone());
+    }
+
+    fn try_take(&self, bytes: u64) -> bool {
+        self.take_memory.get().is_none_or(|take| take(bytes))
+    }
+
+    /// Drops all positions if no memory is spare. Returns whether the index is empty.
+    pub(crate) fn release(&mut self) -> bool {
+        if !self.try_take(0) {
+            self.positions = Default::default();
+        }
+        self.indexed().next().is_none()
+    }
+
     /// The fewest candidates that an indexed position gives.
     pub(super) fn candidates(&self, filter: &[u8]) -> Option<Candidates<'_>> {
         literals_after_star(filter)
@@ -73,14 +96,20 @@ impl TokenIndex {
             && self.searched.fetch_add(steps, Ordering::Relaxed) + steps >= subjects
     }
 
-    /// Indexes the positions that would help this filter.
+    /// Indexes the positions that would help this filter, as far as they fit.
     pub(super) fn build<'a>(
         &self,
         filter: &[u8],
+        count: usize,
         subjects: impl Iterator<Item = (u32, &'a [u8])> + Clone,
     ) {
         self.searched.store(0, Ordering::Relaxed);
         for (position, _) in literals_after_star(filter) {
+            if self.positions[position].get().is_some()
+                || !self.try_take(count as u64 * SUBJECT_BYTES)
+            {
+                continue;
+            }
             self.positions[position].get_or_init(|| {
                 let mut lists = Box::<Lists>::default();
                 for (id, name) in subjects.clone() {

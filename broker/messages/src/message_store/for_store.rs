@@ -11,7 +11,7 @@ use crate::store::{NewMessage, Store, Totals};
 use crate::{
     Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
     Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits,
-    Repack, Repacked, Rewrite, Rewritten, State, StoredMessage,
+    Repack, Repacked, Rewrite, Rewritten, State, StoredMessage, TakeSpareMemory,
 };
 
 impl<R: Maintenance> MessageStore for Store<R>
@@ -72,6 +72,14 @@ where
 
     fn limit_buffer(&mut self, bytes: usize) {
         self.records.limit_buffer(bytes);
+    }
+
+    fn limit_token_index(&self, take_memory: &TakeSpareMemory) {
+        self.index.subjects.by_token.limit(take_memory);
+    }
+
+    fn release_token_index(&mut self) -> bool {
+        self.index.subjects.by_token.release()
     }
 
     fn buffer_bytes(&self) -> usize {

@@ -25,7 +25,9 @@ const BUFFER_STEP_BYTES: usize = 32 << 10;
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
     /// The memory charged for the replica's state.
-    pub(super) memory: Holding,
+    pub(super) memory: Arc<Holding>,
+    /// Charges a token index before it is built, so that searches of several streams cannot take the same memory.
+    take_spare: messages::TakeSpareMemory,
     /// The store's write buffer. The server chooses its size, so the account is not charged.
     buffer: Holding,
     /// The consumers that were added while the account was overdrawn, by name.
@@ -37,8 +39,16 @@ pub struct Admission {
 
 impl Admission {
     pub(super) fn new(env: &Env, account: &str) -> Admission {
+        let memory = Arc::new(env.memory.pool.share(account).holding(Purpose::State));
         Admission {
-            memory: env.memory.pool.share(account).holding(Purpose::State),
+            memory: memory.clone(),
+            take_spare: Arc::new(move |bytes| {
+                let fits = bytes < memory.share().spare();
+                if fits {
+                    memory.add(bytes);
+                }
+                fits
+            }),
             buffer: env.memory.server_share().holding(Purpose::Queues),
             emergency_consumers: Mutex::default(),
             storage: RwLock::default(),
@@ -98,6 +108,9 @@ impl Replica {
         let bytes = memory::idle_stream_bytes(self.env.is_clustered());
         self.admission.memory.set(bytes + machine.memory_bytes());
         self.admission.charge_buffer(machine);
+        machine
+            .store()
+            .limit_token_index(&self.admission.take_spare);
         self.env.memory.watch(self.memory_share());
     }
 

@@ -89,8 +89,8 @@ impl Owner {
         self.write().machine.store_mut().repair(message)
     }
 
-    /// Frees the buffers and files that were not used since the last call, and then calls `then` with the state. Does
-    /// nothing and returns false if the stream is busy.
+    /// Frees the buffers and files that were not used since the last call, and then calls `then` with the state. Returns
+    /// false if it must be called again: the stream is busy, or has a token index that may have to give way later.
     pub(in crate::replica) fn release_idle_buffers(
         &self,
         then: impl FnOnce(&StreamMachine),
@@ -100,7 +100,8 @@ impl Owner {
         };
         let machine = &mut state.untracked_mut().machine;
         machine.store_mut().relax();
+        let is_released = machine.store_mut().release_token_index();
         then(machine);
-        true
+        is_released
     }
 }
