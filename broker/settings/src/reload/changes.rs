@@ -297,6 +297,10 @@ impl Changes {
         self.note(Part::Tls, (&old.ocsp, &new.ocsp), |_| "OCSP".to_owned());
         let caches = (&old.ocsp_cache, &new.ocsp_cache);
         self.note(Part::Tls, caches, |_| "OCSP peer cache".to_owned());
+        let maps = |options: &Options| options.tls.as_ref().is_some_and(|tls| tls.verify_and_map);
+        self.note(Part::Accounts, (maps(old), maps(new)), |map| {
+            format!("verify_and_map = {map}")
+        });
         let (Some(before), Some(after)) = (&old.tls, &new.tls) else {
             let enabled = (old.tls.is_some(), new.tls.is_some());
             self.note(Part::Tls, enabled, |enabled| {
@@ -326,10 +330,6 @@ impl Changes {
         );
         self.note(Part::Tls, fallbacks, |delay| {
             format!("Client TLS handshake first fallback delay: {delay}")
-        });
-        let maps = (before.verify_and_map, after.verify_and_map);
-        self.note(Part::Accounts, maps, |map| {
-            format!("verify_and_map = {map}")
         });
         // What is left is what handshakes are made with.
         let mut rest = before.clone();

@@ -441,3 +441,24 @@ fn mqtt_is_reloaded_but_not_its_address_or_domain() {
         refused(&with(""), &with(new), &text);
     }
 }
+
+#[test]
+fn every_change_of_certificate_mapping_reloads_the_users() {
+    let mapping = TLS.replace(" }", ", verify_and_map: true }");
+    let blocks = ["", TLS, &mapping];
+    for listener in [
+        "BLOCK",
+        "websocket { port: 1, no_tls: true\nBLOCK\n}",
+        "server_name: a, jetstream: true, mqtt { port: 1\nBLOCK\n}",
+        "leafnodes { port: 1\nBLOCK\n}",
+    ] {
+        for pair in blocks.iter().flat_map(|old| blocks.map(|new| [*old, new])) {
+            let [old, new] = pair.map(|block| listener.replace("BLOCK", block));
+            assert_eq!(
+                plan(&old, &new).parts().contains(&Part::Accounts),
+                (pair[0] == mapping) != (pair[1] == mapping),
+                "{old} to {new}"
+            );
+        }
+    }
+}
