@@ -338,10 +338,7 @@ fn staple_targets(options: &Options) -> anyhow::Result<Vec<StapleTarget>> {
         (
             "Client",
             "websocket tls",
-            websocket
-                .tls
-                .as_ref()
-                .filter(|_| websocket.port.is_some() && !websocket.no_tls),
+            websocket.port.and(websocket.tls.as_ref()),
         ),
         (
             "Client",

@@ -28,7 +28,7 @@ pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) {
     if let Some(url) = url(options) {
         tracing::info!("Listening for websocket clients on {url}");
     }
-    if options.websocket.no_tls {
+    if options.websocket.tls.is_none() {
         tracing::warn!("Websocket not configured with TLS. DO NOT USE IN PRODUCTION!");
     }
     let hub = hub.clone();
@@ -47,7 +47,7 @@ pub fn hub_options(
     if configured.port.is_none() {
         return Ok(None);
     }
-    let tls = configured.tls.as_ref().filter(|_| !configured.no_tls);
+    let tls = configured.tls.as_ref();
     let tls = tls.map(|tls| transport::immediate_tls(tls, false, ocsp_registry));
     Ok(Some(WebSocketOptions {
         configured: configured.clone(),
@@ -104,7 +104,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
 
 /// `ws`, or `wss` with TLS.
 pub fn scheme(options: &Options) -> &'static str {
-    if options.websocket.no_tls {
+    if options.websocket.tls.is_none() {
         "ws"
     } else {
         "wss"
@@ -123,6 +123,19 @@ fn url(options: &Options) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_tls_does_not_disable_a_tls_block() {
+        let mut options = Options::default();
+        options.websocket.port = Some(Port::Fixed(1));
+        options.websocket.no_tls = true;
+        for (tls, expected) in [(None, "ws"), (Some(Default::default()), "wss")] {
+            options.websocket.tls = tls;
+            assert_eq!(scheme(&options), expected);
+            let served = hub_options(&options, &Registry::new(&options)).unwrap();
+            assert_eq!(served.unwrap().tls.is_some(), expected == "wss");
+        }
+    }
 
     #[test]
     fn the_default_host_does_not_follow_the_client_host() {

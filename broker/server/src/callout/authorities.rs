@@ -16,10 +16,9 @@ impl Authorities {
     pub fn read(options: &Options) -> anyhow::Result<Authorities> {
         let (websocket, mqtt, leafnodes) = (&options.websocket, &options.mqtt, &options.leafnodes);
         // The files of a block that is not in use may not exist.
-        let websocket_port = websocket.port.filter(|_| !websocket.no_tls);
         Ok(Authorities {
             clients: ClientAuthorities::read(options.tls.as_ref())?,
-            websocket: ClientAuthorities::read(websocket_port.and(websocket.tls.as_ref()))?,
+            websocket: ClientAuthorities::read(websocket.port.and(websocket.tls.as_ref()))?,
             mqtt: ClientAuthorities::read(mqtt.port.and(mqtt.tls.as_ref()))?,
             leafnodes: ClientAuthorities::read(leafnodes.port.and(leafnodes.tls.as_ref()))?,
         })

@@ -13,7 +13,7 @@ pub struct WebSocket {
     pub port: Option<Port>,
     /// `host:port` advertised to WebSocket clients in place of the listen addresses.
     pub advertise: Option<String>,
-    /// Serve without TLS, for example behind a proxy that has it.
+    /// Permits a listener without `tls`, for example behind a proxy that terminates TLS.
     pub no_tls: bool,
     pub tls: Option<Tls>,
     pub same_origin: bool,

@@ -366,7 +366,7 @@
     port: [port, "", Port on which WebSocket clients connect. Without one there is no listener.]
     advertise: [string, "", "`HOST` or `HOST:PORT` that clients are told in place of the listening address."]
     tls: ["{TLS}", "", "Required unless `no_tls` is set."]
-    no_tls: [boolean, "`false`", "Serve plaintext, for example behind a proxy that terminates TLS."]
+    no_tls: [boolean, "`false`", "Serve plaintext if `tls` is absent."]
     handshake_timeout: [seconds, "`10`", Time for the TLS handshake and the HTTP upgrade.]
     compression, compress: [boolean, "`false`", Offer per-message deflate.]
     headers: [map of strings, "", HTTP headers added to the upgrade response.]
