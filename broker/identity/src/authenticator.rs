@@ -32,6 +32,7 @@ use self::callout::{Callout, Verdict};
 pub use self::configured::{is_bcrypt, same_password};
 pub use self::leafnodes::LeafRules;
 use self::tokens::Offered;
+use crate::comparisons::Comparisons;
 use crate::jwt::{self, AccountClaims, OperatorClaims};
 use crate::{DistinguishedName, Login, MalformedDeny, Permissions, TokenGrant, nkey, token};
 
@@ -108,6 +109,17 @@ pub struct Attempt<'a> {
     pub certificate_subject: Option<&'a DistinguishedName>,
     /// Unix time in seconds.
     pub now_s: i64,
+    /// `None` computes every bcrypt hash.
+    pub comparisons: Option<&'a Comparisons>,
+}
+
+impl Attempt<'_> {
+    fn same_password(&self, configured: &str, presented: &str) -> bool {
+        match self.comparisons.filter(|_| is_bcrypt(configured)) {
+            Some(comparisons) => comparisons.matches(configured, presented),
+            None => same_password(configured, presented),
+        }
+    }
 }
 
 /// What the world knows and this crate does not.
@@ -261,34 +273,6 @@ pub struct Rules {
     pub leafnodes: LeafRules,
 }
 
-impl Rules {
-    /// Every password and token.
-    fn secrets(&self) -> impl Iterator<Item = &String> {
-        let users = self.users.iter().chain(&self.leafnodes.users);
-        let passwords = users.filter_map(|user| match &user.secret {
-            Secret::Password(password) => Some(password),
-            Secret::Nkey | Secret::Token(_) => None,
-        });
-        let listeners = self.websocket.iter().chain(&self.mqtt);
-        let of_aliases = self
-            .aliases
-            .iter()
-            .filter_map(|alias| match &alias.presented {
-                Presented::Secret(secret) => Some(secret),
-                Presented::Nkey(_) | Presented::Nothing => None,
-            });
-        let shared = self
-            .shared
-            .iter()
-            .chain(of_aliases)
-            .chain(listeners.flat_map(|rules| &rules.shared));
-        passwords.chain(shared.map(|shared| match shared {
-            SharedSecret::Token(secret) => secret,
-            SharedSecret::User { password, .. } => password,
-        }))
-    }
-}
-
 /// How one listener's clients log in, where that differs from the other clients.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ListenerRules {
@@ -360,7 +344,6 @@ pub struct Authenticator {
     by_name: HashMap<String, usize>,
     /// Keys that may sign accounts, and whether accounts may then sign users with their own key.
     trusted: HashMap<String, OwnKey>,
-    has_hashes: bool,
     callout_inputs_hash: Option<u64>,
 }
 
@@ -393,38 +376,12 @@ impl Authenticator {
                 .map(|key| (key.to_owned(), own_key(operator)));
             trusted.extend(keys);
         }
-        let has_hashes = rules.secrets().any(|secret| is_bcrypt(secret));
         Authenticator {
             by_name: by_name.collect(),
             trusted,
-            has_hashes,
             callout_inputs_hash: rules.callout_inputs_hash(),
             rules,
         }
-    }
-
-    /// Whether deciding on this attempt may compare a hash.
-    pub fn may_hash(&self, options: &ConnectOptions, kind: ConnectionKind) -> bool {
-        let is_hashed = |user: &User| matches!(&user.secret, Secret::Password(it) if is_bcrypt(it));
-        let is_meant = |shared: &SharedSecret| match shared {
-            SharedSecret::Token(token) => is_bcrypt(token),
-            SharedSecret::User { name, password } => *name == options.user && is_bcrypt(password),
-        };
-        let of_alias = |alias: &Alias| match &alias.presented {
-            Presented::Secret(SharedSecret::Token(_)) if options.auth_token.is_empty() => false,
-            Presented::Secret(shared) => is_meant(shared),
-            Presented::Nkey(_) | Presented::Nothing => false,
-        };
-        let named = self
-            .by_name
-            .get(&options.user)
-            .map(|at| &self.rules.users[*at]);
-        self.has_hashes
-            && (self.maps_certificates(kind)
-                || named.is_some_and(is_hashed)
-                || self.shared(kind).is_some_and(is_meant)
-                || self.rules.aliases.iter().any(of_alias)
-                || kind.is_leafnode() && self.rules.leafnodes.users.iter().any(is_hashed))
     }
 
     /// Whether clients must authenticate at all.

@@ -12,6 +12,7 @@
 //! claims come from the caller. It must not know connections or streams. Start with [`Login`].
 
 pub mod authenticator;
+pub mod comparisons;
 pub mod creds;
 mod distinguished;
 pub mod jwt;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use budget::Rates;
 
 use crate::Permissions;
+use crate::comparisons::HashResults;
 use crate::jwt::UserClaims;
 use crate::token::Verified;
 
@@ -39,6 +40,8 @@ pub struct Login {
     pub callout: Option<Arc<CalloutGrant>>,
     /// Set if the token of a trusted issuer selected the user.
     pub token: Option<Arc<TokenGrant>>,
+    /// The bcrypt comparisons that led to this login.
+    pub hash_results: HashResults,
     /// The key of the proxy that vouches for it.
     pub proxy: Option<String>,
     /// The client proved that it has the key of the account's management user. It has reserved capacity, so that the
@@ -140,6 +143,7 @@ impl Login {
             public_jwt: None,
             callout: None,
             token: None,
+            hash_results: HashResults::default(),
             proxy: None,
             is_management: false,
             has_direct_api: false,

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use hub::{AuthFailure, ConnectRequest, Rejection};
 use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
+use identity::comparisons::Comparisons;
 use identity::jwt::UserClaims;
 use identity::{DistinguishedName, Login};
 use pki::now_s;
@@ -21,7 +22,7 @@ use resolver::Resolver;
 use wire::ConnectOptions;
 
 use self::failures::{Applicant, Failures, UNKNOWN_ACCOUNT};
-use self::hashing::HashQueue;
+use self::hashing::{HashQueue, Permit};
 use crate::callout::Callouts;
 use crate::token_issuers::TokenIssuers;
 
@@ -103,30 +104,28 @@ impl Gate {
         authenticator: &Arc<Authenticator>,
         request: &Arc<ConnectRequest>,
     ) -> Verdict {
+        let on_thread = |permit: Option<Permit>| {
+            let (authenticator, request) = (authenticator.clone(), request.clone());
+            let accounts = self.accounts.clone();
+            // The thread owns the permit, because the hash is computed even if the connection ends meanwhile.
+            tokio::task::spawn_blocking(move || {
+                verdict(&authenticator, &request, &accounts, permit)
+            })
+        };
         // Without hashes and account lookups this is quick, and a burst of logins must not start a thread for each.
-        let may_hash = authenticator.may_hash(&request.options, request.kind);
-        if !may_hash && !authenticator.is_operator_mode() {
-            return verdict(authenticator, request, &self.accounts);
-        }
-        let (authenticator, request) = (authenticator.clone(), request.clone());
-        let accounts = self.accounts.clone();
-        let mut permit = None;
-        if may_hash {
-            permit = self
-                .hashing
-                .acquire(&request.options.user, request.login.is_none())
-                .await;
-            if permit.is_none() {
+        let mut decided = match authenticator.is_operator_mode() {
+            true => on_thread(None).await,
+            false => Ok(verdict(authenticator, request, &self.accounts, None)),
+        };
+        if matches!(decided, Ok(None)) {
+            let is_new = request.login.is_none();
+            let Some(permit) = self.hashing.acquire(&request.options.user, is_new).await else {
                 return Verdict::Decided(Err(AuthError::Overloaded));
-            }
+            };
+            decided = on_thread(Some(permit)).await;
         }
-        let decided = tokio::task::spawn_blocking(move || {
-            // The hash is computed even if the connection ends meanwhile.
-            let _permit = permit;
-            verdict(&authenticator, &request, &accounts)
-        });
-        let refused = |_| Verdict::Decided(Err(AuthError::Refused));
-        decided.await.unwrap_or_else(refused)
+        let refused = Verdict::Decided(Err(AuthError::Refused));
+        decided.ok().flatten().unwrap_or(refused)
     }
 
     /// The trusted proxy that a client connected through.
@@ -296,21 +295,28 @@ fn complete_from_password(options: &mut ConnectOptions) {
     }
 }
 
+/// `None` if a hash has to be computed and there is no permit.
 fn verdict(
     authenticator: &Authenticator,
     request: &ConnectRequest,
     accounts: &Resolver,
-) -> Verdict {
+    permit: Option<Permit>,
+) -> Option<Verdict> {
+    let current = request.login.as_ref();
+    let known = current.map(|login| login.hash_results.clone());
+    let comparisons = Comparisons::new(known.unwrap_or_default(), permit.is_some());
     let certificate = CertificateIdentity::new(authenticator, request);
-    let attempt = attempt(request, &certificate);
-    match request
-        .login
-        .as_ref()
-        .and_then(|login| login.token.as_ref())
-    {
+    let mut attempt = attempt(request, &certificate);
+    attempt.comparisons = Some(&comparisons);
+    let mut verdict = match current.and_then(|login| login.token.as_ref()) {
         Some(grant) => authenticator.decide_again(grant, &attempt, accounts),
         None => authenticator.decide(&attempt, accounts),
+    };
+    let results = comparisons.finish()?;
+    if let Verdict::Decided(Ok(login)) = &mut verdict {
+        login.hash_results = results;
     }
+    Some(verdict)
 }
 
 fn attempt<'a>(request: &'a ConnectRequest, certificate: &'a CertificateIdentity) -> Attempt<'a> {
@@ -322,6 +328,7 @@ fn attempt<'a>(request: &'a ConnectRequest, certificate: &'a CertificateIdentity
         certificate_names: &certificate.names,
         certificate_subject: certificate.subject.as_ref(),
         now_s: now_s(),
+        comparisons: None,
     }
 }
 
@@ -447,6 +454,23 @@ mod tests {
             assert_eq!(outcome.err(), Some(expected));
         }
         assert_eq!(Vec::from_iter(clusters.try_iter()), ["east"]);
+    }
+
+    #[tokio::test]
+    async fn a_connected_client_is_hashed_again_only_if_its_hash_changes() {
+        let same = gate("$2a$04$bCRyqzs1oZfwJZeCqV/C0eEgEBWdpuz/Rq8kNIAHMsJizz6Uz2m4y").await;
+        let mut request = anonymous_request();
+        request.options.auth_token = "s3cr3t".to_owned();
+        request.login = Some(same.resolve_login(request.clone()).await.unwrap());
+        let cores = std::thread::available_parallelism().unwrap().get();
+        let _others =
+            futures::future::join_all((0..cores).map(|_| same.hashing.acquire("", true))).await;
+        for _ in 0..2 {
+            let login = futures::FutureExt::now_or_never(same.resolve_login(request.clone()));
+            request.login = Some(login.expect("no wait for a permit").unwrap());
+        }
+        let changed = gate(HASH).await.resolve_login(request).await;
+        assert_eq!(changed.err(), Some(AuthError::Refused));
     }
 
     #[test]

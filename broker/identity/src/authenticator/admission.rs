@@ -4,7 +4,7 @@
 //! [`Candidate`]. [`Candidate::admit`] is the one place that turns it into a [`Login`].
 
 use super::time_and_place::end_of_stay;
-use super::{AccountLookup, Attempt, AuthError, ConnectionKind, same_password};
+use super::{AccountLookup, Attempt, AuthError, ConnectionKind};
 use crate::jwt::UserLimits;
 use crate::{Login, nkey};
 
@@ -82,7 +82,7 @@ impl Proof<'_> {
             Proof::Secret {
                 configured,
                 presented,
-            } => match same_password(configured, presented) {
+            } => match attempt.same_password(configured, presented) {
                 true => Ok(()),
                 false => Err(AuthError::Refused),
             },

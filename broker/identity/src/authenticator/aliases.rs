@@ -3,7 +3,7 @@
 //! Usernames and tokens are one namespace for the whole server, so they are in its configuration and not in any account's JWT.
 //! Permissions, expiry and revocation stay with the account.
 
-use super::{Attempt, AuthError, SharedSecret, same_password};
+use super::{Attempt, AuthError, SharedSecret};
 use crate::nkey;
 
 #[derive(Clone, Debug)]
@@ -45,13 +45,13 @@ pub(super) fn find<'a>(
     let Some(alias) = aliases.iter().find(is_named) else {
         let has_token = |alias: &&Alias| {
             matches!(&alias.presented, Presented::Secret(SharedSecret::Token(token))
-                if !options.auth_token.is_empty() && same_password(token, &options.auth_token))
+                if !options.auth_token.is_empty() && attempt.same_password(token, &options.auth_token))
         };
         return Ok(aliases.iter().find(has_token));
     };
     match &alias.presented {
         Presented::Secret(SharedSecret::User { password, .. })
-            if !same_password(password, &options.pass) =>
+            if !attempt.same_password(password, &options.pass) =>
         {
             return Err(AuthError::Refused);
         }

@@ -48,6 +48,10 @@ pub struct Callout {
 
 /// What comes of credentials before any service was asked.
 #[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "never stored, and usually the large variant"
+)]
 pub enum Verdict {
     Decided(Result<Login, AuthError>),
     /// A service has to be asked.

@@ -47,6 +47,7 @@ fn attempt(options: &ConnectOptions) -> Attempt<'_> {
         certificate_names: &[],
         certificate_subject: None,
         now_s: NOW_S,
+        comparisons: None,
     }
 }
 

@@ -36,8 +36,26 @@ fn passwords() {
         ..Rules::default()
     };
     let authenticator = Authenticator::new(rules.clone());
-    let may_hash = |name| authenticator.may_hash(&options(name, "x"), ConnectionKind::Standard);
-    assert_eq!(["ann", "bob", "eve"].map(may_hash), [false, true, false]);
+    let decide = |name, pass, comparisons: Comparisons| {
+        let options = options(name, pass);
+        let attempt = Attempt {
+            comparisons: Some(&comparisons),
+            ..attempt(&options)
+        };
+        let login = authenticator.authenticate(&attempt, &Accounts::default());
+        comparisons.finish().map(|results| (login.is_ok(), results))
+    };
+    let needs_hash = |name| decide(name, "x", Comparisons::default()).is_none();
+    assert_eq!(["ann", "bob", "eve"].map(needs_hash), [false, true, false]);
+    for first in ["s3cr3t", "x"] {
+        let hashing = Comparisons::new(Default::default(), true);
+        let (_, known) = decide("bob", first, hashing).expect("a verdict");
+        for second in ["s3cr3t", "x"] {
+            let again = decide("bob", second, Comparisons::new(known.clone(), false));
+            let expected = (first == second).then_some(first == "s3cr3t");
+            assert_eq!(again.map(|(is_admitted, _)| is_admitted), expected);
+        }
+    }
     let login = login(&rules, options("ann", "a")).expect("a login");
     assert_eq!((login.account.as_str(), login.user.as_str()), ("A", "ann"));
     assert!(super::login(&rules, options("bob", "s3cr3t")).is_ok());

@@ -66,6 +66,7 @@ impl World {
             peer: None,
             certificate_names: &[],
             certificate_subject: None,
+            comparisons: None,
             now_s: self.clock.load(Ordering::Relaxed),
         };
         authenticator.authenticate(&attempt, &*self.broker).ok()
