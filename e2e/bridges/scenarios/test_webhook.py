@@ -79,6 +79,13 @@ def test_webhook_signatures(rig: Rig) -> None:
     assert len({request.headers["webhook-id"] for request in requests}) == 20
 
 
+def test_webhook_always_sends_a_length(rig: Rig) -> None:
+    stream, receiver = rig.stream(), Receiver(rig, [])
+    stream.write([Record(b""), Record(b"", {"Content-Length": b"7"}), Record(b"abc")])
+    rig.bridge(stream.source(), {"http": {"url": receiver.url}})
+    assert [request.headers.get("content-length") for request in receiver.first(3)] == ["0", "0", "3"]
+
+
 def test_webhook_retries(rig: Rig) -> None:
     stream = rig.stream()
     receiver = Receiver(rig, [(429, {"Retry-After": "4"}), (500, {}), (401, {}), (307, {"Location": "/elsewhere"})])

@@ -131,6 +131,8 @@ impl Webhook {
                 signatures(&self.signing_keys, &id, timestamp, &body).try_into()?,
             );
         }
+        // The client omits it for an empty body, which some servers answer with status 411.
+        headers.insert(header::CONTENT_LENGTH, body.len().into());
         headers.insert("webhook-id", id.try_into()?);
         headers.insert("webhook-timestamp", timestamp.into());
         headers
