@@ -54,6 +54,18 @@ def test_endpoint_tokens(rig: Rig) -> None:
     assert endpoint.post("/publish/a").status == 401
 
 
+def test_endpoint_tokens_rotate_without_a_sink(rig: Rig) -> None:
+    endpoint = Endpoint(rig, rig.stream().sink())
+    endpoint.bridge.stop()
+    rig.broker.kill()
+    endpoint.bridge.start(endpoint.port)
+    endpoint.bridge.reaches("Retrying")
+    assert endpoint.post("/request/a").status == 404
+    rig.secret("http", {"tokens": "second\n"})
+    until("the removed token is refused", lambda: endpoint.post("/request/a").status == 401)
+    assert endpoint.post("/request/a", token="second").status == 404
+
+
 def test_endpoint_idempotency_key(rig: Rig) -> None:
     stream = rig.stream()
     endpoint = Endpoint(rig, stream.sink())

@@ -41,6 +41,7 @@ const MAX_TOTAL_BYTES: usize = 32 << 20;
 const MAX_CHUNKED_BYTES: usize = 1 << 20;
 const MAX_IDEMPOTENCY_KEY: usize = 256;
 const QUERY_HEADER: &str = "Http-Query";
+const SECRET_RELOAD: Duration = Duration::from_secs(2);
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -122,6 +123,14 @@ impl Endpoint {
     pub async fn listen(&self, address: SocketAddr) -> Result<()> {
         // The first probe reports a missing Secret.
         let _ = self.0.reload();
+        // The endpoint also serves while the pipeline waits for its sink and does not probe.
+        let inner = self.0.clone();
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(SECRET_RELOAD).await;
+                let _ = inner.reload();
+            }
+        });
         let router = Router::new()
             .route("/publish", post(publish))
             .route("/publish/{*subject}", post(publish))
