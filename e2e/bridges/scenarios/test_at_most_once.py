@@ -9,7 +9,7 @@ from weirkit import Process, until
 
 from rig.bridge import MAX_RSS_MIB
 from rig.broker import wait
-from rig.flow import FEW, number_of, numbered
+from rig.flow import FEW, collect, number_of, numbered
 from rig.place import LOGIN, Record, Server
 from rig.setup import Rig
 from rig.valkey import Valkey
@@ -114,6 +114,42 @@ def test_stream_to_channel_repeats_nothing(rig: Rig) -> None:
 
     until("the last message has arrived", has_last)
     assert arrived == sorted(set(arrived))
+
+
+@pytest.mark.parametrize("restart", [False, True])
+@pytest.mark.parametrize("channels", ["dddd", "aadd", "adad", "ddda"])
+def test_denied_channel_is_an_outage(rig: Rig, channels: str, restart: bool) -> None:
+    """Channel a is allowed and d denied. A restart loses only denied messages that a published one has overtaken."""
+    redis, stream = rig.far.get(Valkey), rig.stream(retention="workqueue")
+    redis.client.execute_command("ACL", "SETUSER", rig.name, "on", ">secret", "+ping", "+publish", f"&{stream.name}.a")
+    rig.secret("login", {"username": rig.name, "password": "secret"})
+    receivers = [from_redis(redis, f"{stream.name}.{channel}") for channel in "ad"]
+    for number, channel in enumerate(channels):
+        wait(rig.broker.client.jetstream().publish(f"{stream.name}.{channel}", numbered(number).payload or b""))
+    bridge = rig.bridge(stream.source(), {"redisPubSub": {"url": redis.address, "credentials": LOGIN}})
+    bridge.fails_with("Retrying", "SinkUnavailable")
+    assert bridge.status()["delivered"] == channels.index("d")
+    if restart:
+        bridge.stop()
+    redis.client.execute_command("ACL", "SETUSER", rig.name, "allchannels")
+    if restart:
+        bridge.start()
+    until("the queue is empty", lambda: not rig.broker.api(f"STREAM.INFO.{stream.name}")["state"]["messages"])
+    expected = [number for number, channel in enumerate(channels) if not restart or channel == "a" or number > channels.rfind("a")]
+    assert sorted(number_of(record) for receive in receivers for record in receive()) == expected
+
+
+@pytest.mark.parametrize("program", ["weir", "nats-server"])
+def test_denied_subject_is_an_outage(rig: Rig, program: str) -> None:
+    rig.start_broker(program, 1, "authorization { users: [{user: u, password: p, permissions: {publish: {deny: d}}}] }\nno_auth_user: u")
+    source, stream = rig.place("redis"), rig.stream()
+    source.write([numbered(number) for number in range(20)])
+    bridge = rig.bridge(source.source(), {"nats": {"subject": "d"}})
+    assert "Permissions Violation" in bridge.fails_with("Retrying", "SinkUnavailable")
+    assert bridge.status()["delivered"] == 0
+    bridge.stop()
+    rig.bridge(source.source(), {"nats": {"subject": f"{stream.name}.a"}})
+    assert list(map(number_of, collect(stream, 20))) == list(range(20))
 
 
 def test_core_nats_overflow_is_counted(rig: Rig) -> None:

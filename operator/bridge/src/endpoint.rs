@@ -48,7 +48,7 @@ pub trait Sink: Send {
     fn window(&self) -> usize;
 
     /// What the sink holds, if it stores that together with the messages. Such a sink never confirms a message after
-    /// an unconfirmed one of the same log.
+    /// an unconfirmed one of the same log, unless it has counted a failure for that one.
     fn positions(&self) -> Option<&Positions> {
         None
     }

@@ -322,6 +322,8 @@ fn skip_unwanted(window: &mut [Message], held: Option<&Positions>) {
                 .position
                 .as_ref()
                 .is_some_and(|position| !seen.advance(position))
+            // A sink does not hold what it has rejected, even if it took a later message.
+            && message.failures == 0
         {
             message.state = State::Skipped;
         }

@@ -1,12 +1,14 @@
 //! Core NATS as a source and a sink.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Result;
 use async_trait::async_trait;
 use bridge_spec::{BridgeId, NatsSource};
 use futures::StreamExt;
 use futures::stream::select_all;
+use tokio::time::timeout;
 
 use super::connection::{Connection, Nats};
 use super::headers;
@@ -17,6 +19,9 @@ use crate::status::Status;
 use crate::subscription::Subscription;
 
 const WINDOW: usize = 1024;
+/// How long a sink waits for the server to deny its first message. The client library offers no round trip that needs
+/// no permission: its flush only writes to the socket.
+const DENIAL_WAIT: Duration = Duration::from_millis(500);
 
 /// The instances of a bridge form a queue group.
 pub async fn subscribe(
@@ -51,11 +56,19 @@ pub async fn subscribe(
     Ok(Subscription::start(messages, failure, buffer, status))
 }
 
-pub struct CoreSink(Connection);
+/// A denied message fails the sink. The next sink holds its first message back if that is denied too, so a lasting
+/// denial does not drain the source.
+pub struct CoreSink {
+    connection: Connection,
+    has_published: bool,
+}
 
 impl CoreSink {
     pub async fn open(nats: &Nats) -> Result<CoreSink> {
-        nats.shared().await.map(CoreSink)
+        Ok(CoreSink {
+            connection: nats.shared().await?,
+            has_published: false,
+        })
     }
 }
 
@@ -66,8 +79,8 @@ impl Sink for CoreSink {
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
-        self.0.check()?;
-        let client = &self.0.client;
+        self.connection.check()?;
+        let client = &self.connection.client;
         let sending = async {
             for message in pending(messages) {
                 let (headers, body) = (headers::outgoing(message), message.body());
@@ -85,14 +98,20 @@ impl Sink for CoreSink {
                 client
                     .publish_with_headers(message.outgoing.target.to_string(), headers, body)
                     .await?;
+                if !self.has_published
+                    && let Ok(error) = timeout(DENIAL_WAIT, self.connection.failed()).await
+                {
+                    return Err(error);
+                }
+                self.has_published = true;
                 message.confirm();
             }
             anyhow::Ok(client.flush().await?)
         };
-        self.0.guard(within(PEER_TIMEOUT, sending)).await
+        self.connection.guard(within(PEER_TIMEOUT, sending)).await
     }
 
     async fn probe(&mut self) -> Result<()> {
-        self.0.check()
+        self.connection.check()
     }
 }

@@ -8,11 +8,12 @@ use async_trait::async_trait;
 use bridge_spec::{RedisPubSubSink, RedisPubSubSource};
 use futures::StreamExt;
 use redis::aio::MultiplexedConnection;
+use redis::{RedisResult, Value};
 
 use super::{client, connect};
 use crate::buffer::Buffer;
 use crate::endpoint::{PEER_TIMEOUT, Sink, within};
-use crate::message::{Message, copy, pending};
+use crate::message::{Message, State, copy, pending};
 use crate::nats::Lease;
 use crate::position::Positions;
 use crate::secrets::Secrets;
@@ -93,6 +94,7 @@ impl Sink for ChannelSink {
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
         // Nothing is given up for a connection that is already lost.
         self.probe().await?;
+        let before = self.positions().cloned().unwrap_or_default();
         if let Some((lease, positions)) = &mut self.checkpoint
             && let Some(last) = messages
                 .last()
@@ -102,21 +104,43 @@ impl Sink for ChannelSink {
             lease.save_positions(positions.clone()).await?;
         }
         let mut pipeline = redis::pipe();
-        for message in pending(messages) {
+        let mut sent: Vec<_> = pending(messages).collect();
+        for message in &mut sent {
             pipeline
                 .cmd("PUBLISH")
                 .arg(&*message.outgoing.target)
-                .arg(&message.body()[..])
-                .ignore();
+                .arg(&message.body()[..]);
+            // Without a response it may have been published.
             message.confirm();
         }
         if pipeline.is_empty() {
             return Ok(());
         }
-        pipeline
-            .exec_async(&mut self.connection)
+        let responses: Vec<RedisResult<Value>> = pipeline
+            .ignore_errors()
+            .query_async(&mut self.connection)
             .await
-            .context("Redis")
+            .context("Redis")?;
+        let mut result = Ok(());
+        for (message, response) in sent.iter_mut().zip(responses) {
+            if let Err(error) = response {
+                message.state = State::Pending;
+                message.failures = message.failures.saturating_add(1);
+                result = result.and(Err(error));
+            }
+        }
+        // The position goes back to the last message that was published.
+        if result.is_err()
+            && let Some((lease, positions)) = &mut self.checkpoint
+        {
+            *positions = before;
+            let last = sent.iter().rfind(|message| !message.is_pending());
+            if let Some(last) = last.and_then(|message| message.position.as_ref()) {
+                positions.follow(last);
+            }
+            lease.save_positions(positions.clone()).await?;
+        }
+        result.context("Redis")
     }
 
     async fn probe(&mut self) -> Result<()> {
