@@ -207,7 +207,10 @@ impl Warner {
                 stats.refused_publishes,
                 "max_state_bytes or the account's file storage",
             ),
-            (stats.refused_retained, "max_retained_messages"),
+            (
+                stats.refused_retained,
+                "max_retained_messages, max_state_bytes or the account's file storage",
+            ),
             (stats.denied_messages, "the permissions of a leafnode link"),
             (
                 stats.dropped_messages,

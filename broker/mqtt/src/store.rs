@@ -8,9 +8,11 @@
 //! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
 //! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
+//! - `admission`: what a full store refuses.
 //! - `tickets`: QoS 2 from a device into a stream; `listing`: sessions, for monitoring.
 
 mod access;
+mod admission;
 mod checkpoint;
 mod delivery;
 mod domains;
@@ -37,6 +39,8 @@ use ahash::AHashMap;
 use bytes::Bytes;
 
 pub use self::access::Access;
+use self::admission::FullAt;
+pub use self::admission::Resources;
 use self::checkpoint::Checkpoint;
 use self::delivery::{Pace, Ready};
 pub use self::domains::RetainedUpdate;
@@ -153,8 +157,8 @@ fn expected_bytes(last: usize) -> usize {
 pub struct Store {
     id: u64,
     limits: Limits,
-    /// The server or the account has no storage or memory left.
-    is_starved: bool,
+    resources: Resources,
+    full_at: Option<FullAt>,
     may_issue_tickets: bool,
     now_ms: u64,
     state: State,
@@ -180,6 +184,8 @@ pub struct Store {
     local_wills: BTreeSet<SessionKey>,
     session_deadlines: BTreeSet<(u64, SessionKey)>,
     retained_deadlines: BTreeSet<(u64, MessageId)>,
+    /// The size of the packed retained messages.
+    retained_message_bytes: usize,
     /// Built when a search first needs it.
     retained_tokens: Option<TokenIndex>,
     /// Its size, whether it is built or not.
@@ -212,7 +218,8 @@ impl Store {
         let mut store = Store {
             id,
             limits,
-            is_starved: false,
+            resources: Resources::UNLIMITED,
+            full_at: None,
             may_issue_tickets: false,
             now_ms,
             stats: Stats::default(),
@@ -231,6 +238,7 @@ impl Store {
             local_wills: BTreeSet::new(),
             session_deadlines: BTreeSet::new(),
             retained_deadlines: BTreeSet::new(),
+            retained_message_bytes: 0,
             retained_tokens: None,
             retained_token_bytes: 0,
             checkpoint: None,
@@ -252,10 +260,6 @@ impl Store {
         store.index_sessions();
         store.index_messages();
         store
-    }
-
-    pub fn set_limits(&mut self, limits: Limits, is_starved: bool) {
-        (self.limits, self.is_starved) = (limits, is_starved);
     }
 
     pub fn stats(&self) -> Stats {
@@ -303,6 +307,7 @@ impl Store {
             self.begin_checkpoint();
         }
         self.expire();
+        self.update_full_at();
         while !self.is_round_full()
             && let Some(input) = inputs.pop_front()
         {
@@ -361,17 +366,6 @@ impl Store {
         self.record.0.len() + self.output_bytes >= ROUND_BYTES
             || self.search_steps >= ROUND_SEARCH_STEPS
             || self.has_repeats
-    }
-
-    /// Whether nothing more is retained, or queued for a disconnected session.
-    fn is_full(&self) -> bool {
-        self.is_starved || self.stats.state_bytes >= self.limits.max_state_bytes as u64
-    }
-
-    /// Whether everything that needs memory is refused. Until then, devices that are online can work beside full offline queues.
-    fn is_overdrawn(&self) -> bool {
-        let limit = self.limits.max_state_bytes as u64;
-        self.is_starved || self.stats.state_bytes >= limit.saturating_add(limit / 8)
     }
 
     fn charge(&mut self, bytes: usize) {

@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Purpose};
+use budget::{Holding, Pressure, Purpose};
 use mqtt::limits::Stats;
-use mqtt::store::{Input, Round, State, Store, TICK_MS};
+use mqtt::store::{Input, Resources, Round, State, Store, TICK_MS};
 use replicas::env::Env;
 use replicas::level::Feature;
 use replicas::replica::Replica;
@@ -135,15 +135,31 @@ impl Rounds {
             self.next_tick = Instant::now() + TICK;
             self.store.tick();
         }
-        let (replica, memory) = (&self.replica, &self.memory);
-        let is_starved = replica
-            .check_growth(1, jetstream::stream::Growth::State)
-            .is_err();
+        let share = self.memory.share();
+        let account_bytes = share
+            .state_quota()
+            .unwrap_or(u64::MAX)
+            .min(share.pool().limit());
         let mut limits = self.env.offer().ceilings.mqtt;
-        let ceiling = usize::try_from(memory.ceiling()).unwrap_or(usize::MAX);
-        limits.max_state_bytes = limits.max_state_bytes.min(ceiling);
-        self.store.set_limits(limits, is_starved);
-        self.store.run(&mut self.inputs, now_ms(replica))
+        limits.max_state_bytes = limits.max_state_bytes.min(account_bytes as usize / 2);
+        self.store.set_limits(limits, self.resources());
+        self.store.run(&mut self.inputs, now_ms(&self.replica))
+    }
+
+    fn resources(&self) -> Resources {
+        let (quotas, (pressure, _)) = (self.replica.quotas(), self.replica.memory_pressure());
+        let of_account = quotas.account_left().unwrap_or(i64::MAX);
+        Resources {
+            memory_bytes: match pressure {
+                Pressure::None => self.memory.ceiling() as usize,
+                _ => 0,
+            },
+            storage_bytes: match self.replica.is_full() {
+                true => i64::MIN,
+                false => of_account.min(quotas.server.left().unwrap_or(i64::MAX)),
+            },
+            is_overdrawn: pressure == Pressure::Overdrawn,
+        }
     }
 
     fn take_inputs(&mut self) {

@@ -5,13 +5,15 @@
 
 use std::ops::Bound::{self, Excluded, Unbounded};
 
-use super::Store;
 use super::state::{Change, MessageId, SessionKey};
+use super::{SESSION_BYTES, SUBSCRIPTION_BYTES, Store};
 
 /// A checkpoint begins when the journal is longer than twice the state plus this.
 const SLACK_BYTES: usize = 8 << 20;
-/// The same while storage is short.
-const STARVED_SLACK_BYTES: usize = 64 << 10;
+/// Or than twice a checkpoint plus an eighth of the free storage, which counts as at least this.
+const MIN_SLACK_BYTES: usize = 64 << 10;
+/// What a session or subscription takes in a checkpoint, besides its text.
+const JOURNALED_ENTITY_BYTES: usize = 64;
 /// What a checkpoint adds to one record, give or take an entity.
 const STEP_BYTES: usize = 256 << 10;
 
@@ -33,11 +35,13 @@ enum Cursor {
 
 impl Store {
     pub(super) fn begin_checkpoint(&mut self) {
-        let slack = match self.is_starved {
-            true => STARVED_SLACK_BYTES,
-            false => SLACK_BYTES,
-        };
-        if self.state.journal_bytes > 2 * self.stats.state_bytes as usize + slack {
+        let state_bytes = self.stats.state_bytes as usize;
+        let checkpoint_bytes = state_bytes
+            - self.state.sessions.len() * (SESSION_BYTES - JOURNALED_ENTITY_BYTES)
+            - self.stats.subscriptions as usize * (SUBSCRIPTION_BYTES - JOURNALED_ENTITY_BYTES);
+        let slack = MIN_SLACK_BYTES.max(self.resources.storage_bytes.max(0) as usize / 8);
+        let limit = (2 * state_bytes + SLACK_BYTES).min(2 * checkpoint_bytes + slack);
+        if self.state.journal_bytes > limit {
             self.force_checkpoint();
         }
     }

@@ -43,14 +43,17 @@ fn decode<'a>(subject: &'a [u8], mut payload: &'a [u8]) -> Option<Message<&'a [u
 }
 
 impl Store {
-    /// A quarter of each limit is left to the store's own devices.
+    /// A quarter of each limit is left to the store's own devices. Overwrites of a similar size may use it too.
     fn has_room_for_foreign(&self, message: &Message<&[u8]>) -> bool {
         let is_below = |used: usize, limit: usize| used < limit - limit / 4;
         let retained = &self.state.retained;
         message.payload.is_empty()
-            || is_below(self.stats.state_bytes as usize, self.limits.max_state_bytes)
+            || is_below(self.stats.state_bytes as usize, self.capacity())
                 && (is_below(retained.len(), self.limits.max_retained_messages)
                     || retained.contains_key(message.subject))
+            || self
+                .retained_size(message.subject)
+                .is_some_and(|old| message.size() <= 2 * old)
     }
 
     pub(super) fn receive_retained(&mut self, subject: &[u8], payload: &[u8], access: &Access) {
@@ -60,7 +63,6 @@ impl Store {
             }
             Some(message) if !self.has_room_for_foreign(&message) => {
                 self.stats.refused_retained += 1;
-                self.set_retained(message.subject, None);
             }
             Some(message) => {
                 self.distribute(&message, None, true, &mut Vec::new());

@@ -67,6 +67,7 @@ impl Store {
         }
         for (subject, id) in retained {
             bytes += retained_bytes(subject);
+            self.retained_message_bytes += self.packed_size(*id);
             self.retained_token_bytes += TokenIndex::bytes_for(subject);
             self.retained_deadlines.extend(self.deadline_of(*id));
         }
@@ -122,14 +123,14 @@ impl Store {
         let wants_retaining = is_retained(message, from) && !message.payload.is_empty();
         let mut queued = recipients.iter().filter(|it| it.qos > QoS::AtMostOnce);
         let lacks_space = self.is_full()
-            && (wants_retaining
+            && (wants_retaining && !self.may_retain(message)
                 || queued.any(|it| self.is_overdrawn() || self.owner(it.session).is_none()));
         let is_acknowledged = message.qos > QoS::AtMostOnce;
         if message.size() > MAX_MESSAGE_BYTES || is_acknowledged && lacks_space {
             self.stats.refused_publishes += 1;
             return Err(Refused);
         }
-        if is_acknowledged && wants_retaining && !self.may_retain(message.subject) {
+        if is_acknowledged && wants_retaining && !self.may_retain(message) {
             self.stats.refused_retained += 1;
             return Err(Refused);
         }
@@ -169,16 +170,11 @@ impl Store {
         recipients: &mut Vec<Recipient>,
     ) -> usize {
         let mut is_kept = false;
-        if retains {
-            is_kept = !message.payload.is_empty();
-            if is_kept && (self.is_full() || !self.may_retain(message.subject)) {
-                self.stats.refused_retained += 1;
-                is_kept = false;
-            }
-            if !is_kept {
-                // No value is better than an outdated one.
-                self.set_retained(message.subject, None);
-            }
+        if retains && message.payload.is_empty() {
+            self.set_retained(message.subject, None);
+        } else if retains {
+            is_kept = self.may_retain(message);
+            self.stats.refused_retained += u64::from(!is_kept);
         }
         if !is_kept && recipients.is_empty() {
             return 0;

@@ -22,10 +22,8 @@ pub(super) fn retained_bytes(subject: &[u8]) -> usize {
 }
 
 impl Store {
-    /// Whether a message for this subject may be retained.
-    pub(super) fn may_retain(&self, subject: &[u8]) -> bool {
-        self.state.retained.len() < self.limits.max_retained_messages
-            || self.state.retained.contains_key(subject)
+    pub(super) fn packed_size(&self, id: MessageId) -> usize {
+        self.state.messages.get(&id).map_or(0, |it| it.packed.len())
     }
 
     pub(super) fn set_retained(&mut self, subject: &[u8], message: Option<MessageId>) {
@@ -46,12 +44,14 @@ impl Store {
         if let Some(id) = message {
             self.charge(bytes);
             self.retained_token_bytes += token_bytes;
+            self.retained_message_bytes += self.packed_size(id);
             self.reference(id);
             self.retained_deadlines.extend(self.deadline_of(id));
         }
         if let Some(id) = old {
             self.refund(bytes);
             self.retained_token_bytes -= token_bytes;
+            self.retained_message_bytes -= self.packed_size(id);
             if let Some(deadline) = self.deadline_of(id) {
                 self.retained_deadlines.remove(&deadline);
             }
@@ -81,9 +81,8 @@ impl Store {
     /// The retained messages that match, ordered by subject.
     fn find_retained(&mut self, pattern: &[u8]) -> Vec<(&[u8], MessageId)> {
         // The index may take half of the space that is left.
-        let has_space = !self.is_starved
-            && self.stats.state_bytes as usize + 2 * self.retained_token_bytes
-                < self.limits.max_state_bytes;
+        let has_space =
+            self.stats.state_bytes as usize + 2 * self.retained_token_bytes < self.capacity();
         let may_give_up =
             (self.retained_tokens.is_some() || has_space) && TokenIndex::narrows(pattern);
         let Walk {

@@ -3,6 +3,7 @@
 mod faults;
 mod growth;
 mod permissions;
+mod pressure;
 mod rules;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -83,6 +84,7 @@ impl World {
             let stats = store.stats();
             (
                 stats.state_bytes,
+                store.retained_message_bytes,
                 stats.queued_messages,
                 stats.subscriptions,
                 stats.connected_sessions,

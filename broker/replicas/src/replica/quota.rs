@@ -84,10 +84,13 @@ impl Share {
 
     /// Whether the account may store this many bytes more.
     pub fn is_allowed(&self, bytes: u64) -> bool {
-        self.room.left().is_none_or(|left| {
-            let desired = bytes.saturating_mul(self.replicas.max(1));
-            i64::try_from(desired).is_ok_and(|desired| desired <= left)
-        })
+        self.account_left()
+            .is_none_or(|left| i64::try_from(bytes).is_ok_and(|bytes| bytes <= left))
+    }
+
+    /// How much the account's quota lets the stream grow; `None` if there is no limit.
+    pub fn account_left(&self) -> Option<i64> {
+        Some(self.room.left()?.div_euclid(self.replicas.max(1) as i64))
     }
 }
 

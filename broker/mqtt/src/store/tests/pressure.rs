@@ -1,0 +1,158 @@
+//! A store that is short of memory or storage.
+
+use super::*;
+use crate::binary::{pack, unpack};
+use crate::session::QoS::{AtLeastOnce, AtMostOnce};
+use crate::session::Will;
+use crate::store::RetainedUpdate;
+
+/// Each way to become full, and whether it also overdraws the store.
+type Shortage = (fn(&mut Store), bool);
+const SHORTAGES: [Shortage; 6] = [
+    (
+        |it| it.limits.max_state_bytes = it.stats.state_bytes as usize,
+        false,
+    ),
+    (|it| it.resources.memory_bytes = 0, false),
+    (|it| it.resources.storage_bytes = -1000, false),
+    (|it| it.limits.max_state_bytes = 1, true),
+    (|it| it.resources.is_overdrawn = true, true),
+    (|it| it.resources.storage_bytes = -(5 << 20), true),
+];
+
+fn small_world() -> (World, Device) {
+    let mut world = World::new(Limits {
+        max_state_bytes: 1 << 20,
+        ..Limits::default()
+    });
+    let writer = world.device("writer");
+    (world, writer)
+}
+
+fn value<'a>(world: &'a World, subject: &str) -> Option<&'a str> {
+    let state = &world.store.state;
+    let stored = state
+        .messages
+        .get(state.retained.get(subject.as_bytes())?)?;
+    std::str::from_utf8(unpack(&stored.packed)?.payload).ok()
+}
+
+#[test]
+fn a_full_store_overwrites_retained_messages_and_deletes_none() {
+    type Write = fn(&mut World, Message<&[u8]>);
+    let publish: Write = |world, message| {
+        let writer = world.device("writer");
+        world.send(
+            writer,
+            Request::Publish {
+                message,
+                packet_id: 1,
+            },
+        );
+    };
+    let as_will: Write = |world, message| {
+        let will = Some(Will {
+            message,
+            delay_seconds: 0,
+        });
+        let writer = world
+            .connect(
+                0,
+                Connect {
+                    will,
+                    ..persistent("writer")
+                },
+            )
+            .0;
+        world.disconnect(writer, true);
+    };
+    let from_another_domain: Write = |world, message| {
+        let (subject, payload) = RetainedUpdate(pack(&message).into()).encode().unwrap();
+        world.inputs.push_back(Input::Retained {
+            subject: subject.into(),
+            payload: payload.into(),
+            access: Access::default(),
+        });
+    };
+    let large = "x".repeat(2 << 20);
+    for (shorten, _) in SHORTAGES {
+        for write in [publish, as_will, from_another_domain] {
+            for qos in [AtMostOnce, AtLeastOnce] {
+                let (mut world, writer) = small_world();
+                world.publish(writer, retained("a", "on"));
+                shorten(&mut world.store);
+                for (subject, payload, expected) in [
+                    ("a", "off", Some("off")),
+                    ("a", "on", Some("on")),
+                    ("a", &large, Some("on")),
+                    ("new", "on", None),
+                    ("a", "", None),
+                ] {
+                    write(
+                        &mut world,
+                        Message {
+                            qos,
+                            ..retained(subject, payload)
+                        },
+                    );
+                    world.settle();
+                    assert_eq!(value(&world, subject), expected);
+                }
+                world.check_replay();
+            }
+        }
+    }
+}
+
+#[test]
+fn overwrites_cannot_grow_a_full_store_step_by_step() {
+    let (mut world, writer) = small_world();
+    world.publish(writer, retained("a", "x"));
+    world.store.resources.memory_bytes = 0;
+    for step in 1..15 {
+        world.publish(writer, retained("a", &"x".repeat(step * 100_000)));
+    }
+    assert_eq!(value(&world, "a").map(str::len), Some(1_000_000));
+}
+
+#[test]
+fn devices_connect_and_exchange_messages_until_a_full_store_is_overdrawn() {
+    for (shorten, overdraws) in SHORTAGES {
+        let (mut world, writer) = small_world();
+        world.publish(writer, retained("ballast", &"x".repeat(500_000)));
+        shorten(&mut world.store);
+        if overdraws {
+            let refused = world.open(0, persistent("reader"));
+            assert!(matches!(world.take(refused)[..], [Event::Closed(_)]));
+            continue;
+        }
+        let (reader, payload) = (world.device("reader"), "x".repeat(10_000));
+        world.subscribe(reader, "a", AtLeastOnce);
+        for _ in 0..3 {
+            let is_accepted =
+                |_: &u32| world.publish(writer, message("a", &payload)) == Outcome::Done;
+            let accepted = (0..20).take_while(is_accepted).count();
+            assert!((6..=13).contains(&accepted), "{accepted}");
+            assert_eq!(world.drain(reader).len(), accepted);
+        }
+    }
+}
+
+#[test]
+fn delivered_messages_leave_most_of_a_storage_quota_free() {
+    for (quota, sessions) in [(1 << 20, 0), (1 << 20, 800), (5 << 20, 0)] {
+        let (mut world, device) = small_world();
+        for number in 0..sessions {
+            world.device(&number.to_string());
+        }
+        world.subscribe(device, "a", AtLeastOnce);
+        for _ in 0..200 {
+            let used = world.journal.iter().map(Vec::len).sum::<usize>() as i64;
+            assert!(used < quota / 3, "{used} of {quota}");
+            world.store.resources.storage_bytes = quota - used;
+            world.publish(device, message("a", &"x".repeat(20_000)));
+            assert_eq!(world.drain(device).len(), 1);
+        }
+        world.check_replay();
+    }
+}
