@@ -8,7 +8,7 @@
 //! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
 //! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
-//! - `admission`: what a full store refuses.
+//! - `admission`: what a full store refuses; `expiry`: frees expired messages in queues.
 //! - `tickets`: QoS 2 from a device into a stream; `listing`: sessions, for monitoring.
 
 mod access;
@@ -17,6 +17,7 @@ mod checkpoint;
 mod delivery;
 mod domains;
 mod edges;
+mod expiry;
 mod id_map;
 mod late_wills;
 mod listing;
@@ -45,6 +46,7 @@ use self::checkpoint::Checkpoint;
 use self::delivery::{Pace, Ready};
 pub use self::domains::RetainedUpdate;
 use self::edges::Edge;
+use self::expiry::Sweep;
 pub use self::listing::{Listing, SessionSummary};
 use self::pinned::Pinned;
 use self::publish::Recipient;
@@ -191,6 +193,7 @@ pub struct Store {
     /// Its size, whether it is built or not.
     retained_token_bytes: usize,
     checkpoint: Option<Checkpoint>,
+    sweep: Sweep,
     pinned: Pinned,
     /// Empty; kept for its capacity.
     spare_recipients: Vec<Recipient>,
@@ -242,6 +245,7 @@ impl Store {
             retained_tokens: None,
             retained_token_bytes: 0,
             checkpoint: None,
+            sweep: Sweep::default(),
             pinned: Pinned {
                 bytes: 0,
                 after: last_message,
@@ -289,6 +293,7 @@ impl Store {
     pub fn is_dormant(&self) -> bool {
         self.edges.is_empty()
             && self.pinned.bytes == 0
+            && self.sweep.is_idle()
             && self.session_deadlines.is_empty()
             && self.retained_deadlines.is_empty()
     }
@@ -307,6 +312,9 @@ impl Store {
             self.begin_checkpoint();
         }
         self.expire();
+        if self.is_tick_due {
+            self.sweep_queues();
+        }
         self.update_full_at();
         while !self.is_round_full()
             && let Some(input) = inputs.pop_front()

@@ -94,10 +94,7 @@ impl Store {
                     self.record.put_session(key, session);
                     return Some(Cursor::Session(key));
                 }
-                for entry in self.withdraw(key, Store::is_expired) {
-                    self.stats.expired_messages += 1;
-                    self.discard(&entry);
-                }
+                self.drop_expired(key);
                 Cursor::Session(key)
             }
             Cursor::Message(after) => {

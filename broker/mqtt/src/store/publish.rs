@@ -61,6 +61,8 @@ impl Store {
             ..
         } = &self.state;
         let mut bytes: usize = (messages.values().map(|it| MESSAGE_BYTES + it.packed.len())).sum();
+        self.sweep
+            .schedule(messages.values().filter_map(|it| it.expires_ms).min());
         for entry in sessions.values().flat_map(|session| session.entries()) {
             self.stats.queued_messages += 1;
             bytes += entry_bytes(entry);
@@ -363,6 +365,7 @@ impl Store {
     pub(super) fn reference(&mut self, id: MessageId) {
         if let Some(stored) = self.state.messages.get_mut(&id) {
             stored.references += 1;
+            self.sweep.schedule(stored.expires_ms);
         }
     }
 

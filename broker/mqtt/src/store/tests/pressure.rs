@@ -156,3 +156,32 @@ fn delivered_messages_leave_most_of_a_storage_quota_free() {
         world.check_replay();
     }
 }
+
+#[test]
+fn expired_messages_free_a_full_store_wherever_they_are_queued() {
+    for first_expiry in [None, Some(1), Some(100)] {
+        for fails_over in [false, true] {
+            let (mut world, writer) = small_world();
+            for id in ["1", "2"] {
+                let away = world.device(id);
+                world.subscribe(away, "a", AtLeastOnce);
+                world.disconnect(away, false);
+            }
+            let payload = "x".repeat(50_000);
+            let expiring = |expiry_seconds| Message {
+                expiry_seconds,
+                ..message("a", &payload)
+            };
+            world.publish(writer, expiring(first_expiry));
+            while world.publish(writer, expiring(Some(2))) == Outcome::Done {}
+            if fails_over {
+                world.fail_over();
+            }
+            world.wait(3);
+            assert_eq!(world.publish(writer, message("a", "x")), Outcome::Done);
+            let each = if first_expiry == Some(1) { 1 } else { 2 };
+            assert_eq!(world.store.stats().queued_messages, 2 * each);
+            world.check_replay();
+        }
+    }
+}
