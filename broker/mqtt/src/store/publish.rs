@@ -285,6 +285,14 @@ impl Store {
         };
         let (limits, is_overdrawn) = (self.limits, self.is_overdrawn());
         // What a new subscription is sent is in memory anyway. It has a limit of its own, and displaces no live message.
+        // Entries do not tell it from live messages with the retain flag, so those get space for it besides their own.
+        let (initial_count, initial_bytes) = match entry.retain {
+            true => (
+                2 * self.state.retained.len(),
+                2 * self.retained_message_bytes,
+            ),
+            false => (0, 0),
+        };
         let is_full = |session: &Session| {
             let (count, bytes) = match entry.retain {
                 true => session.retained,
@@ -296,8 +304,8 @@ impl Store {
             match is_new_subscriber {
                 true => count >= limits.max_retained_messages.saturating_mul(2) || is_overdrawn,
                 false => {
-                    count >= limits.max_queued_messages
-                        || bytes >= limits.max_queued_bytes
+                    count.saturating_sub(initial_count) >= limits.max_queued_messages
+                        || bytes.saturating_sub(initial_bytes) >= limits.max_queued_bytes
                         || entry.share.is_some() && session.share_bytes >= MAX_SHARE_BYTES
                 }
             }

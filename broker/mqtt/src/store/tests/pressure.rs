@@ -185,3 +185,28 @@ fn expired_messages_free_a_full_store_wherever_they_are_queued() {
         }
     }
 }
+
+#[test]
+fn initial_retained_messages_displace_no_live_ones_with_retain_as_published() {
+    for (max_queued_messages, max_queued_bytes) in [(3, usize::MAX), (usize::MAX, 150)] {
+        let mut world = World::new(Limits {
+            max_queued_messages,
+            max_queued_bytes,
+            ..Limits::default()
+        });
+        let (reader, writer) = (world.device("reader"), world.device("writer"));
+        for number in 0..10 {
+            world.publish(writer, retained(&format!("r.{number}"), "old"));
+        }
+        let mut request = subscription("r.*", AtLeastOnce);
+        if let Request::Subscribe { options, .. } = &mut request {
+            options.retain_as_published = true;
+        }
+        world.ask(reader, request);
+        for _ in 0..50 {
+            world.publish(writer, retained("r.0", "new"));
+        }
+        let live = world.drain(reader).iter().filter(|it| *it == "new").count();
+        assert!((3..20).contains(&live), "{live}");
+    }
+}
