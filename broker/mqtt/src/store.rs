@@ -339,7 +339,11 @@ impl Store {
                     access,
                 } => self.receive_retained(&subject, &payload, &access),
                 Input::Message { message, confirm } => {
-                    let sessions = self.publish(&message.borrowed(), None, None).ok();
+                    let dropped = self.stats.dropped_messages;
+                    let sessions = self
+                        .publish(&message.borrowed(), None, None)
+                        .ok()
+                        .filter(|count| *count > 0 || self.stats.dropped_messages == dropped);
                     let confirmation = confirm.map(|reply| (reply, sessions));
                     self.round.confirmations.extend(confirmation);
                 }

@@ -210,3 +210,18 @@ fn initial_retained_messages_displace_no_live_ones_with_retain_as_published() {
         assert!((3..20).contains(&live), "{live}");
     }
 }
+
+#[test]
+fn a_message_that_every_queue_drops_is_not_confirmed() {
+    let (mut world, reader) = small_world();
+    world.store.limits.max_queued_messages = 1;
+    world.subscribe(reader, "a", AtLeastOnce);
+    for expected in [Some(1), None] {
+        world.inputs.push_back(Input::Message {
+            message: message("a", "x").map(|part| Bytes::copy_from_slice(part)),
+            confirm: Some("reply".into()),
+        });
+        let round = world.store.run(&mut world.inputs, 0);
+        assert_eq!(round.confirmations, [("reply".into(), expected)]);
+    }
+}
