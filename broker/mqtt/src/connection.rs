@@ -52,6 +52,10 @@ const CONTROL_BYTES: usize = 64;
 pub trait Host {
     /// Appends about `size` bytes for the device.
     fn write(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>));
+    /// Appends a stored message, whose payload other devices may be sent too.
+    fn write_publish(&mut self, publish: &encode::Publish<'_>, version: Version) {
+        self.write(publish.size(version), |out| publish.encode(out, version));
+    }
     /// A stored message is about to be written.
     fn note_delivery(&mut self, reply: &[u8], payload_size: usize);
     fn new_client_id(&mut self) -> String;

@@ -208,7 +208,8 @@ impl Connection {
         self.send_with(|out| out.prepend(encode));
     }
 
-    fn send_with(self: &Arc<Connection>, add: impl FnOnce(&mut Outbound)) {
+    /// Lets `add` append to the queue, and schedules the write.
+    pub fn send_with(self: &Arc<Connection>, add: impl FnOnce(&mut Outbound)) {
         let mut out = self.out.lock();
         add(&mut out);
         let must_flush = settle(&mut out, self);

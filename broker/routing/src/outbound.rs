@@ -224,6 +224,21 @@ impl Outbound {
         }
     }
 
+    /// Like [`Outbound::append_message`], for a stored message, which each of its recipients appends by itself.
+    #[inline]
+    pub fn append_stored(
+        &mut self,
+        head_size: usize,
+        head: impl FnOnce(&mut Vec<u8>),
+        body: &[u8],
+    ) {
+        let Some(payload) = payload::shared_by_content(body, self.share()) else {
+            return self.append_message(head_size, head, body, b"");
+        };
+        self.append(head_size, head);
+        self.append_shared(payload);
+    }
+
     #[cold]
     fn append_shared(&mut self, payload: Payload) {
         self.pending += payload.bytes().len();
@@ -520,6 +535,25 @@ mod tests {
         queues.drain(..50);
         assert_eq!((pool.used() >> 20, charged(1), charged(49)), (1, 0, 1));
         drop(queues);
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
+    fn stored_messages_share_a_copy_only_with_equal_ones_of_their_account() {
+        let pool = budget::Pool::unlimited();
+        let body = |middle: u8| [vec![7; 1 << 19], vec![middle], vec![7; 1 << 19]].concat();
+        let mut queues = Vec::new();
+        for (account, middle) in [("A", 1), ("A", 2), ("B", 2)] {
+            for _ in 0..5 {
+                let mut out = Outbound::new(&pool.share(account));
+                out.append_stored(1, |buf| buf.push(b'P'), &body(middle));
+                queues.push((out, middle));
+            }
+        }
+        assert_eq!(pool.used() >> 20, 3);
+        for (out, middle) in &mut queues {
+            assert!(drain(out, 100_000) == [b"P", &body(*middle)[..]].concat());
+        }
         assert_eq!(pool.used(), 0);
     }
 

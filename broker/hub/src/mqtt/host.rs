@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use ::mqtt::{
     capture::{Stream, Unavailable},
     connection::{Feed, Host, Routed},
+    packet::{Version, encode},
     session::{self, Filter, Request},
 };
 use bytes::Bytes;
@@ -78,6 +79,18 @@ impl BrokerHost {
         subs.iter().for_each(|sub| self.remove(sub));
     }
 
+    fn send(&self, append: impl FnOnce(&mut Outbound)) {
+        let connection = &self.connection;
+        connection.send_with(|out| {
+            // A slow consumer's queue was dropped, perhaps in the middle of a packet.
+            if !(connection.is_closed()
+                && connection.close_reason() == wire::CloseReason::SlowConsumerPendingBytes)
+            {
+                append(out);
+            }
+        });
+    }
+
     fn remove(&self, sub: &Sub) {
         if let (true, Some(membership)) = (sub.close(), &self.membership) {
             membership.sender.account().remove(sub);
@@ -100,15 +113,13 @@ impl BrokerHost {
 
 impl Host for BrokerHost {
     fn write(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
-        let connection = &self.connection;
-        connection.send(size, |out| {
-            // A slow consumer's queue was dropped, perhaps in the middle of a packet.
-            if !(connection.is_closed()
-                && connection.close_reason() == wire::CloseReason::SlowConsumerPendingBytes)
-            {
-                encode(out);
-            }
-        });
+        self.send(|out| out.append(size, encode));
+    }
+
+    fn write_publish(&mut self, publish: &encode::Publish<'_>, version: Version) {
+        let head_size = publish.size(version) - publish.payload.len();
+        let head = |buf: &mut Vec<u8>| publish.encode_head(buf, version);
+        self.send(|out| out.append_stored(head_size, head, publish.payload));
     }
 
     fn note_delivery(&mut self, reply: &[u8], payload_size: usize) {

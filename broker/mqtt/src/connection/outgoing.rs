@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use wire::mqtt::{Marks, SOURCE, is_internal};
 
 use super::replies::Pending;
-use super::{CONTROL_BYTES, Host, Machine};
+use super::{Host, Machine};
 use crate::packet::Version;
 use crate::packet::encode::Publish;
 use crate::session::{Delivery, Filter, QoS, Request, SubscriptionOptions};
@@ -196,8 +196,7 @@ impl Machine {
                 publish,
                 |publish| {
                     host.note_delivery(message.reply, publish.payload.len());
-                    let size = CONTROL_BYTES + message.size();
-                    host.write(size, |out| publish.encode(out, self.format.version));
+                    host.write_publish(publish, self.format.version);
                 },
             );
         // An earlier connection may have received a duplicate.

@@ -1,6 +1,12 @@
 //! One copy of a message for all of its recipients, in whatever account.
 
-use std::{cell::RefCell, collections::BTreeMap, ops::Range, sync::Arc};
+use std::{
+    cell::RefCell,
+    collections::BTreeMap,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    ops::Range,
+    sync::{Arc, Weak},
+};
 
 use budget::{Holding, Purpose, Share};
 
@@ -16,11 +22,33 @@ const OVERHEAD_BYTES: usize = 96;
 /// A body of this size is always shared. Smaller ones are shared only while the account is backlogged, because a
 /// chunk of many messages is written faster.
 const LARGE_BYTES: usize = 64 * 1024;
+/// The copies that a thread remembers for [`shared_by_content`].
+const RECENT_COPIES_MAX: usize = 1024;
+/// The bytes at each end of a body by which its copy is looked up.
+const SAMPLE_BYTES: usize = 256;
 
 /// A message's body with its line end.
 struct SharedCopy {
     bytes: Box<[u8]>,
     memory: Holding,
+}
+
+impl SharedCopy {
+    fn new(body: &[u8], share: &Arc<Share>) -> Arc<SharedCopy> {
+        let bytes = [body, b"\r\n"].concat().into_boxed_slice();
+        let memory = share.hold(
+            Purpose::SharedPayload,
+            (bytes.len() + OVERHEAD_BYTES) as u64,
+        );
+        Arc::new(SharedCopy { bytes, memory })
+    }
+
+    fn hold(self: &Arc<Self>, share: &Arc<Share>) -> Arc<AccountCopy> {
+        Arc::new(AccountCopy {
+            _memory: share.hold(Purpose::PayloadReference, self.memory.amount()),
+            copy: self.clone(),
+        })
+    }
 }
 
 /// One account's reference to a shared body, and its memory charge.
@@ -60,6 +88,8 @@ impl FanOut {
 
 thread_local! {
     static CURRENT: RefCell<Option<FanOut>> = const { RefCell::new(None) };
+    /// Keyed by the address of the account's share, which a live copy keeps alive, and a hash of the body's samples.
+    static RECENT: RefCell<BTreeMap<(usize, u64), Weak<AccountCopy>>> = const { RefCell::new(BTreeMap::new()) };
 }
 
 fn addresses(bytes: &[u8]) -> Range<usize> {
@@ -114,9 +144,7 @@ fn share_current(body: &[u8], end: usize, share: &Arc<Share>) -> Option<Payload>
         let fan_out = current.as_mut()?;
         let is_shared = fan_out.contains(body)
             && std::mem::replace(&mut fan_out.has_recipient, true)
-            && (body.len() >= LARGE_BYTES || share.is_backlogged())
-            // The protocol log, which this level enables, reads whole operations from one buffer.
-            && !tracing::enabled!(tracing::Level::TRACE);
+            && should_share(body, share);
         if !is_shared {
             return None;
         }
@@ -124,22 +152,45 @@ fn share_current(body: &[u8], end: usize, share: &Arc<Share>) -> Option<Payload>
         if fan_out.copy.take_if(|it| it.bytes.len() < size).is_some() {
             fan_out.held.clear();
         }
-        let copy = fan_out.copy.get_or_insert_with(|| {
-            Arc::new(SharedCopy {
-                bytes: [body, b"\r\n"].concat().into_boxed_slice(),
-                memory: share.hold(Purpose::SharedPayload, (size + OVERHEAD_BYTES) as u64),
-            })
-        });
-        let hold = || {
-            Arc::new(AccountCopy {
-                _memory: share.hold(Purpose::PayloadReference, copy.memory.amount()),
-                copy: copy.clone(),
-            })
-        };
+        let copy = fan_out
+            .copy
+            .get_or_insert_with(|| SharedCopy::new(body, share));
         let account = fan_out.held.entry(Arc::as_ptr(share).addr());
-        let held = account.or_insert_with(hold).clone();
+        let held = account.or_insert_with(|| copy.hold(share)).clone();
         let start = held.copy.bytes.len() - size;
         let range = start as u32..(start + body.len() + end) as u32;
+        Some(Payload { held, range })
+    })
+}
+
+fn should_share(body: &[u8], share: &Share) -> bool {
+    (body.len() >= LARGE_BYTES || share.is_backlogged())
+        // The protocol log, which this level enables, reads whole operations from one buffer.
+        && !tracing::enabled!(tracing::Level::TRACE)
+}
+
+/// Like [`shared`], for recipients that are served at different times. Each thread makes one copy for an account.
+pub(super) fn shared_by_content(body: &[u8], share: &Arc<Share>) -> Option<Payload> {
+    if body.len() < SMALL_BYTES || !should_share(body, share) {
+        return None;
+    }
+    let samples = (
+        body.len(),
+        &body[..SAMPLE_BYTES],
+        &body[body.len() - SAMPLE_BYTES..],
+    );
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(samples);
+    RECENT.with_borrow_mut(|recent| {
+        if recent.len() >= RECENT_COPIES_MAX {
+            recent.clear();
+        }
+        let known = recent.entry((Arc::as_ptr(share).addr(), hash)).or_default();
+        let held = known
+            .upgrade()
+            .filter(|it| it.copy.bytes.strip_suffix(b"\r\n") == Some(body))
+            .unwrap_or_else(|| SharedCopy::new(body, share).hold(share));
+        *known = Arc::downgrade(&held);
+        let range = 0..body.len() as u32;
         Some(Payload { held, range })
     })
 }
