@@ -1,11 +1,11 @@
 //! Reads single stored messages, which consumes nothing.
 
+use client::StoredMessage;
 use client::codes::NO_MESSAGE_FOUND;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-use crate::json::{number, text};
 use crate::query::Query;
 use crate::session::Session;
 
@@ -17,47 +17,46 @@ pub const READS_IN_FLIGHT: usize = 8;
 const SHOWN_BYTES_MAX: usize = 48 * 1024;
 
 /// As `STREAM.MSG.GET` returns it.
-pub struct Message(Value);
+pub struct Message(StoredMessage);
 
 impl Message {
     /// `None` if there is no such message.
     pub async fn read(session: &Session, query: Query<'_>) -> Result<Option<Message>, Failure> {
         match session.ask_for_message(query).await {
-            Ok(mut answer) => Ok(Some(Message(answer["message"].take()))),
+            Ok(mut answer) => {
+                let message = client::decode("STREAM.MSG.GET", answer["message"].take())?;
+                Ok(Some(Message(message)))
+            }
             Err(Failure::Refused(error)) if error.code() == Some(NO_MESSAGE_FOUND) => Ok(None),
             Err(failure) => Err(failure),
         }
     }
 
     pub fn sequence(&self) -> u64 {
-        number(&self.0["seq"])
+        self.0.seq
     }
 
     pub fn subject(&self) -> &str {
-        text(&self.0["subject"])
-    }
-
-    pub fn time(&self) -> &Value {
-        &self.0["time"]
+        &self.0.subject
     }
 
     pub fn payload(&self) -> Vec<u8> {
-        decode(text(&self.0["data"]))
+        decode(&self.0.data)
     }
 
     pub fn headers(&self) -> Vec<(String, String)> {
-        parse_headers(text(&self.0["hdrs"]))
+        parse_headers(&self.0.hdrs)
     }
 
     /// For the browser.
     pub fn row(&self) -> Value {
-        let (data, size) = shown(&self.0["data"]);
-        let (headers, header_size) = shown(&self.0["hdrs"]);
+        let (data, size) = shown(&self.0.data);
+        let (headers, header_size) = shown(&self.0.hdrs);
         json!({
             // As text, since JavaScript would round large numbers.
             "sequence": self.sequence().to_string(),
             "subject": self.subject(),
-            "time": self.time(),
+            "time": self.0.time,
             "headers": parse_headers(headers),
             "hasMoreHeaders": header_size > SHOWN_BYTES_MAX,
             "data": data,
@@ -83,8 +82,7 @@ fn parse_headers(encoded: &str) -> Vec<(String, String)> {
 }
 
 /// The start of a base64 field, and the size of all of it when decoded.
-fn shown(field: &Value) -> (&str, usize) {
-    let encoded = text(field);
+fn shown(encoded: &str) -> (&str, usize) {
     let start = encoded.get(..SHOWN_BYTES_MAX / 3 * 4).unwrap_or(encoded);
     (start, encoded.trim_end_matches('=').len() * 3 / 4)
 }

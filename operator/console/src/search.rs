@@ -6,6 +6,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use client::{StreamInfo, StreamState};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use memchr::memmem;
@@ -13,7 +14,6 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::failure::Failure;
-use crate::json::number;
 use crate::messages::{Message, READS_IN_FLIGHT};
 use crate::query::{Filter, Name, Query};
 use crate::session::Session;
@@ -74,7 +74,8 @@ impl Search {
     /// The newest matches. `next` is the highest sequence that is left to search.
     pub async fn step(&self, session: &Session, stream: &Name) -> Result<Value, Failure> {
         let info = session.ask(Query::Stream(stream)).await?;
-        let state = &info["state"];
+        let info: StreamInfo = client::decode("STREAM.INFO", info)?;
+        let state = &info.state;
         let (first, mut last) = self.bounds(session, stream, state).await?.into_inner();
         let wanted = self.rows.clamp(1, STEP_ROWS_MAX);
         let deadline = Instant::now() + STEP_TIME_MAX;
@@ -104,8 +105,8 @@ impl Search {
             "rows": rows,
             "next": (first <= last).then(|| last.to_string()),
             "read": read,
-            "lastSequence": number(&state["last_seq"]).to_string(),
-            "keepsAcknowledged": info["config"]["retention"] == "limits",
+            "lastSequence": state.last_seq.to_string(),
+            "keepsAcknowledged": info.has_limits_retention(),
         }))
     }
 
@@ -114,10 +115,10 @@ impl Search {
         &self,
         session: &Session,
         stream: &Name,
-        state: &Value,
+        state: &StreamState,
     ) -> Result<RangeInclusive<u64>, Failure> {
-        let mut first = number(&state["first_seq"]).max(*self.sequences.start());
-        let mut last = number(&state["last_seq"]).min(*self.sequences.end());
+        let mut first = state.first_seq.max(*self.sequences.start());
+        let mut last = state.last_seq.min(*self.sequences.end());
         if let Some(time) = self.since {
             let found = Message::read(session, Query::MessageAt(stream, time)).await?;
             first = first.max(found.map_or(u64::MAX, |message| message.sequence()));

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use client::{ConsumerInfo, Endpoint, StreamInfo, api_prefix};
+use jetstream_api::account::AccountInfo;
 use serde_json::Value;
 
 use crate::{MAPPED_DOMAIN, Migration, consumers};
@@ -50,19 +51,18 @@ impl System {
     }
 
     async fn read(endpoint: &Endpoint) -> Result<System> {
-        let account: Value = endpoint.call("INFO", &Value::Null).await?;
+        let account: AccountInfo = endpoint.call("INFO", &Value::Null).await?;
         let streams: Vec<StreamInfo> = endpoint.list("STREAM.LIST", "streams").await?;
         let mut consumers = BTreeMap::new();
         for stream in streams.iter().filter(|it| it.state.consumer_count > 0) {
             let name = stream.name();
             consumers.insert(name.to_owned(), consumers::moving(endpoint, name).await?);
         }
-        let domain = account["domain"].as_str().filter(|it| !it.is_empty());
         // A standalone server with leafnode remotes gives its own name as that of its cluster.
         let server = endpoint.client.server_info();
         Ok(System {
             version: endpoint.version(),
-            domain: domain.map(str::to_owned),
+            domain: Some(account.domain).filter(|it| !it.is_empty()),
             is_clustered: server.cluster.is_some_and(|it| it != server.server_name),
             streams,
             consumers,

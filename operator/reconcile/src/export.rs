@@ -10,13 +10,15 @@ mod tests;
 
 use api::cluster::MQTT_STREAM_PREFIX;
 use api::{AccountRef, Connection, Kind};
+use client::{ConsumerInfo, Document, StreamInfo};
+use jetstream_api::config::StreamConfig;
 use serde_json::{Map, Value, json};
 
 use crate::broker::{Broker, Caller, RequestError};
 use crate::config::{Config, compare};
 use crate::dereference::{AckCeilings, Place, References};
-use crate::observe::{Freshness, Listings, Observer};
-use crate::validate::{Address, Validated, complete_consumer, validate};
+use crate::observe::{Listings, Observer};
+use crate::validate::{Validated, complete_consumer, validate};
 use names::Names;
 
 /// An upper bound on the pages of one listing.
@@ -70,42 +72,26 @@ pub async fn export(
     };
     let mut names = Names::default();
     let mut found = Vec::new();
-    for info in pages(observer, "STREAM.LIST", "streams").await? {
+    let streams = observer.list_pages::<StreamInfo>("STREAM.LIST", "streams", PAGES_MAX);
+    for StreamInfo { config, .. } in streams.await? {
         // Servers manage the streams of MQTT sessions, and their consumers.
-        let name = info["config"]["name"].as_str().unwrap_or_default();
-        if name.starts_with(MQTT_STREAM_PREFIX) {
+        if config.name.starts_with(MQTT_STREAM_PREFIX) {
             continue;
         }
-        let stream = export_stream(export, &info["config"], &mut names);
+        let stream = export_stream(export, &config, &mut names);
         let (kind, name) = (stream.kind, stream.found.clone());
         let resource = stream.document["metadata"]["name"].clone();
         found.push(stream);
         let list = format!("CONSUMER.LIST.{name}");
-        for info in pages(observer, &list, "consumers").await? {
-            // Ephemeral consumers belong to the clients that created them.
-            if info["config"]["durable_name"]
-                .as_str()
-                .unwrap_or_default()
-                .is_empty()
-            {
-                continue;
-            }
+        let consumers = observer.list_pages::<ConsumerInfo>(&list, "consumers", PAGES_MAX);
+        // Ephemeral consumers belong to the clients that created them.
+        for info in consumers.await?.iter().filter(|it| it.config.is_durable()) {
             let of = match kind {
                 Kind::Stream => Of::Resource(resource.as_str().unwrap_or_default()),
                 _ => Of::Name(&name),
             };
-            let config = observer
-                .info_json(&Address::Stream(name.clone()), Freshness::Now)
-                .await?
-                .map(|info| info["config"].clone());
-            let stream = config.unwrap_or_default();
-            found.push(export_consumer(
-                export,
-                &of,
-                &stream,
-                &info["config"],
-                &mut names,
-            ));
+            let consumer = export_consumer(export, &of, config.json(), info, &mut names);
+            found.push(consumer);
         }
     }
     Ok(found)
@@ -117,20 +103,8 @@ enum Of<'a> {
     Name(&'a str),
 }
 
-async fn pages(
-    observer: Observer<'_>,
-    request: &str,
-    field: &str,
-) -> Result<Vec<Value>, RequestError> {
-    let (mut pager, mut all) = (client::Pager::new(PAGES_MAX), Vec::new());
-    while let Some(offset) = pager.offset() {
-        all.extend(pager.read(observer.page(request, offset).await?, field));
-    }
-    Ok(all)
-}
-
-fn export_stream(export: &Export, config: &Value, names: &mut Names) -> Exported {
-    let name = config["name"].as_str().unwrap_or_default();
+fn export_stream(export: &Export, config: &Document<StreamConfig>, names: &mut Names) -> Exported {
+    let (name, config) = (config.name.as_str(), config.json());
     for (kind, prefix) in [(Kind::KVBucket, "KV_"), (Kind::ObjectStore, "OBJ_")] {
         let Some(bucket) = name.strip_prefix(prefix) else {
             continue;
@@ -154,10 +128,10 @@ fn export_consumer(
     export: &Export,
     of: &Of<'_>,
     stream: &Value,
-    config: &Value,
+    info: &ConsumerInfo,
     names: &mut Names,
 ) -> Exported {
-    let name = config["durable_name"].as_str().unwrap_or_default();
+    let (name, config) = (info.config.consumer_name(), info.config.json());
     let mut spec = spec::consumer(config);
     match of {
         Of::Resource(stream) => spec.insert("streamRef".to_owned(), json!({ "name": stream })),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::{ConsumerInfo, Pager, StreamInfo};
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, Caller, RequestError, call};
@@ -89,19 +90,10 @@ impl Observer<'_> {
         address: &Address,
         freshness: Freshness,
     ) -> Result<Option<Info>, RequestError> {
-        let info = self.info_json(address, freshness).await?;
-        info.map(|info| Info::decode(address, info)).transpose()
-    }
-
-    pub(crate) async fn info_json(
-        &self,
-        address: &Address,
-        freshness: Freshness,
-    ) -> Result<Option<Value>, RequestError> {
         if let (Address::Stream(name), Freshness::Listed) = (address, freshness)
             && let Some(info) = self.listed(name).await?
         {
-            return Ok(Some(info));
+            return Info::decode(address, info).map(Some);
         }
         let request = match address {
             Address::Stream(name) => format!("STREAM.INFO.{name}"),
@@ -115,7 +107,7 @@ impl Observer<'_> {
         )
         .await
         {
-            Ok(info) => Ok(Some(info)),
+            Ok(info) => Info::decode(address, info).map(Some),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
@@ -148,7 +140,7 @@ impl Observer<'_> {
         }
         listing.requests = listing.requests.saturating_add(1);
         if listing.requests == REQUESTS_BEFORE_LIST {
-            let all = self.list("STREAM.LIST", "streams").await?;
+            let all: Vec<Value> = self.list("STREAM.LIST", "streams").await?;
             let named = |info: &Value| {
                 Some((
                     info["config"]["name"].as_str()?.to_owned(),
@@ -163,21 +155,29 @@ impl Observer<'_> {
     }
 
     /// The items in `field` of a paged listing, from at most [`PAGES_MAX`] pages.
-    pub(crate) async fn list(
+    pub(crate) async fn list<T: DeserializeOwned>(
         &self,
         request: &str,
         field: &str,
-    ) -> Result<Vec<Value>, RequestError> {
-        let (mut pager, mut items) = (Pager::new(PAGES_MAX), Vec::new());
-        while let Some(offset) = pager.offset() {
-            items.extend(pager.read(self.page(request, offset).await?, field));
-        }
-        Ok(items)
+    ) -> Result<Vec<T>, RequestError> {
+        self.list_pages(request, field, PAGES_MAX).await
     }
 
-    pub(crate) async fn page(&self, request: &str, offset: usize) -> Result<Value, RequestError> {
-        let from = json!({ "offset": offset });
-        call(self.broker, self.caller, &self.subject(request), &from).await
+    pub(crate) async fn list_pages<T: DeserializeOwned>(
+        &self,
+        request: &str,
+        field: &str,
+        pages_max: usize,
+    ) -> Result<Vec<T>, RequestError> {
+        let (mut pager, mut items) = (Pager::new(pages_max), Vec::new());
+        while let Some(offset) = pager.offset() {
+            let from = json!({ "offset": offset });
+            let page = call(self.broker, self.caller, &self.subject(request), &from).await?;
+            for item in pager.read(page, field) {
+                items.push(client::decode(request, item)?);
+            }
+        }
+        Ok(items)
     }
 
     fn listing(&self) -> SharedListing {

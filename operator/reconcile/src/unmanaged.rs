@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::status::SYNCED;
 use api::{Account, Resource, ResourceId, Unmanaged, UnmanagedList};
-use client::codes;
+use client::{ConsumerInfo, StreamInfo, codes};
 use jetstream_api::keys::OWNER;
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ impl Survey<'_> {
         self,
         account: &ResourceId,
     ) -> Result<Option<UnmanagedList>, RequestError> {
-        let streams = self.observer.list("STREAM.LIST", "streams").await?;
+        let streams = self.streams().await?;
         let members = self.lookup.select(Selection::AssetsOf(account));
         let (mut managed, mut synced_consumers) = (BTreeSet::new(), BTreeMap::new());
         for (address, resource) in members.iter().filter_map(|it| Some((address(it)?, it))) {
@@ -42,21 +42,16 @@ impl Survey<'_> {
             managed.insert(address);
         }
         let (mut found, mut lists) = (Vec::new(), 0..CONSUMER_LISTS_MAX);
-        for info in streams
-            .iter()
-            .filter(|info| !is_internal_stream(name(info)))
-        {
-            let stream = name(info);
-            let address = Address::Stream(stream.to_owned());
-            let expected = synced_consumers.get(stream).copied().unwrap_or(0);
-            if !managed.contains(&address) {
-                found.extend(self.unmanaged(account, &address, info));
-            } else if info["state"]["consumer_count"].as_u64() > Some(expected)
-                && lists.next().is_some()
-            {
-                for (address, info) in self.consumers(stream).await? {
-                    if !managed.contains(&address) && is_lasting_consumer(&info) {
-                        found.extend(self.unmanaged(account, &address, &info));
+        for info in streams.iter().filter(|it| !is_internal_stream(it.name())) {
+            let (name, stream) = (info.name(), Asset::stream(info));
+            let expected = synced_consumers.get(name).copied().unwrap_or(0);
+            if !managed.contains(&stream.address) {
+                found.extend(self.unmanaged(account, &stream));
+            } else if info.state.consumer_count > expected && lists.next().is_some() {
+                for info in self.consumers(name).await? {
+                    let consumer = Asset::consumer(name, &info);
+                    if !managed.contains(&consumer.address) && is_lasting_consumer(&info) {
+                        found.extend(self.unmanaged(account, &consumer));
                     }
                 }
             }
@@ -70,19 +65,26 @@ impl Survey<'_> {
         refused: &ValidatedAsset,
         error: &RequestError,
     ) -> Option<String> {
-        let (others, field) = match (&refused.address, error.code()?) {
+        let own = |field: &str| {
+            let listed = refused.config.get(field).and_then(Value::as_array);
+            Vec::from_iter(listed.into_iter().flatten().filter_map(Value::as_str))
+        };
+        let (others, ours) = match (&refused.address, error.code()?) {
             (Address::Stream(_), codes::SUBJECTS_OVERLAP) => {
-                let streams = self.observer.list("STREAM.LIST", "streams").await.ok()?;
-                let addressed = |info| (Address::Stream(name(&info).to_owned()), info);
+                let streams = self.streams().await.ok()?;
                 (
-                    Vec::from_iter(streams.into_iter().map(addressed)),
-                    "subjects",
+                    Vec::from_iter(streams.iter().map(Asset::stream)),
+                    own("subjects"),
                 )
             }
             (
                 Address::Consumer { stream, .. },
                 codes::SEVERAL_UNFILTERED_CONSUMERS | codes::FILTER_NOT_UNIQUE,
-            ) => (self.consumers(stream).await.ok()?, "filter_subjects"),
+            ) => {
+                let consumers = self.consumers(stream).await.ok()?;
+                let others = consumers.iter().map(|it| Asset::consumer(stream, it));
+                (others.collect(), or_all(own("filter_subjects")))
+            }
             (
                 _,
                 codes::TOO_MANY_CONSUMERS
@@ -97,20 +99,14 @@ impl Survey<'_> {
             }
             _ => return None,
         };
-        let own = json!({field: refused.config.get(field)});
-        let overlaps = |config: &Value| {
-            let (ours, theirs) = (subjects(&own, field), subjects(config, field));
-            ours.iter().any(|a| {
-                theirs
-                    .iter()
-                    .any(|b| subject::overlaps(a.as_bytes(), b.as_bytes()))
-            })
+        let overlaps = |theirs: &String| {
+            ours.iter()
+                .any(|it| subject::overlaps(it.as_bytes(), theirs.as_bytes()))
         };
-        let (address, info) = others
-            .iter()
-            .find(|(address, info)| *address != refused.address && overlaps(&info["config"]))?;
-        let remove = removal(address);
-        Some(match (mark(info), self.former_owner(address, info)) {
+        let mut others = others.iter().filter(|it| it.address != refused.address);
+        let other = others.find(|it| it.subjects.iter().any(overlaps))?;
+        let (address, remove) = (&other.address, removal(&other.address));
+        Some(match (&other.mark, self.former_owner(other)) {
             (_, Some(former)) => format!(
                 "it overlaps {address}, which the deleted {former} left behind; to delete that, run `{remove}`"
             ),
@@ -121,39 +117,36 @@ impl Survey<'_> {
         })
     }
 
-    async fn consumers(self, stream: &str) -> Result<Vec<(Address, Value)>, RequestError> {
-        let all = self
-            .observer
-            .list(&format!("CONSUMER.LIST.{stream}"), "consumers")
-            .await?;
-        let address = |info: &Value| Address::Consumer {
-            stream: stream.to_owned(),
-            name: name(info).to_owned(),
-        };
-        Ok(all.into_iter().map(|info| (address(&info), info)).collect())
+    async fn streams(self) -> Result<Vec<StreamInfo>, RequestError> {
+        self.observer.list("STREAM.LIST", "streams").await
+    }
+
+    async fn consumers(self, stream: &str) -> Result<Vec<ConsumerInfo>, RequestError> {
+        let request = format!("CONSUMER.LIST.{stream}");
+        self.observer.list(&request, "consumers").await
     }
 
     /// The resource that created an asset, if it is gone or was created again for another asset.
-    fn former_owner(self, asset: &Address, info: &Value) -> Option<ResourceId> {
-        let id = self.owner.resource_of(&mark(info)?)?;
+    fn former_owner(self, asset: &Asset) -> Option<ResourceId> {
+        let id = self.owner.resource_of(asset.mark.as_ref()?)?;
         let current = self.lookup.find(&id).as_ref().and_then(address);
-        (self.lookup.is_gone(&id) || current.is_some_and(|it| it != *asset)).then_some(id)
+        (self.lookup.is_gone(&id) || current.is_some_and(|it| it != asset.address)).then_some(id)
     }
 
     /// Describes an unmanaged asset. `None` if its resource is in another installation, or in a namespace that is not watched.
-    fn unmanaged(self, account: &ResourceId, address: &Address, info: &Value) -> Option<Unmanaged> {
-        let former = self.former_owner(address, info);
-        if mark(info).is_some() && former.is_none() {
+    fn unmanaged(self, account: &ResourceId, asset: &Asset) -> Option<Unmanaged> {
+        let former = self.former_owner(asset);
+        if asset.mark.is_some() && former.is_none() {
             return None;
         }
         Some(Unmanaged {
-            name: address.to_string(),
+            name: asset.address.to_string(),
             former_owner: former.map(|id| id.to_string()),
             adopt: format!(
                 "apply its manifest from `kubectl weir export --account {} -n {}`",
                 account.name, account.namespace
             ),
-            remove: removal(address),
+            remove: removal(&asset.address),
         })
     }
 }
@@ -207,29 +200,40 @@ fn address(resource: &Resource) -> Option<Address> {
     })
 }
 
-fn name(info: &Value) -> &str {
-    info["name"]
-        .as_str()
-        .or(info["config"]["name"].as_str())
-        .unwrap_or_default()
+/// A stream or consumer on the server.
+struct Asset {
+    address: Address,
+    mark: Option<Mark>,
+    /// A stream's subjects, or a consumer's filters.
+    subjects: Vec<String>,
 }
 
-fn mark(info: &Value) -> Option<Mark> {
-    info["config"]["metadata"][OWNER].as_str().map(Mark::read)
+impl Asset {
+    fn stream(info: &StreamInfo) -> Asset {
+        Asset {
+            address: Address::Stream(info.name().to_owned()),
+            mark: info.config.metadata.get(OWNER).map(|it| Mark::read(it)),
+            subjects: info.config.subjects.clone(),
+        }
+    }
+
+    fn consumer(stream: &str, info: &ConsumerInfo) -> Asset {
+        let (stream, name) = (stream.to_owned(), info.name.clone());
+        let filters = or_all(info.config.filters().collect());
+        Asset {
+            address: Address::Consumer { stream, name },
+            mark: info.config.metadata.get(OWNER).map(|it| Mark::read(it)),
+            subjects: filters.into_iter().map(str::to_owned).collect(),
+        }
+    }
 }
 
-/// The subjects or filters in `field`. A consumer without a filter matches every subject.
-fn subjects<'a>(config: &'a Value, field: &str) -> Vec<&'a str> {
-    let listed = config[field]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .chain([&config["filter_subject"]]);
-    let subjects = Vec::from_iter(listed.filter_map(Value::as_str).filter(|it| !it.is_empty()));
-    if subjects.is_empty() && field != "subjects" {
+/// A consumer without a filter matches every subject.
+fn or_all(filters: Vec<&str>) -> Vec<&str> {
+    if filters.is_empty() {
         vec![">"]
     } else {
-        subjects
+        filters
     }
 }
 
@@ -238,15 +242,9 @@ fn is_internal_stream(name: &str) -> bool {
 }
 
 /// Whether a consumer is managed, or is durable and does not belong to a Bridge, a mirror or a source.
-fn is_lasting_consumer(info: &Value) -> bool {
-    let config = &info["config"];
-    let is_internal =
-        config["sourcing"] == true || config["direct"] == true || name(info).starts_with("bridge_");
-    mark(info).is_some()
-        || config["durable_name"]
-            .as_str()
-            .is_some_and(|it| !it.is_empty())
-            && !is_internal
+fn is_lasting_consumer(info: &ConsumerInfo) -> bool {
+    let is_internal = info.config.is_copying() || info.name.starts_with("bridge_");
+    info.config.metadata.contains_key(OWNER) || info.config.is_durable() && !is_internal
 }
 
 fn removal(address: &Address) -> String {

@@ -2,6 +2,7 @@
 
 use api::{Account, Bridge, Reason};
 use bridge_spec::{STATE_BUCKET, state_stream, state_stream_config};
+use client::StreamInfo;
 use client::codes::NOT_ENABLED_FOR_ACCOUNT;
 use serde_json::{Value, json};
 
@@ -25,17 +26,16 @@ impl Reconciler {
         let caller = caller.ok_or_else(|| {
             Health::waiting(Reason::AccountNotReady, "the account has no key yet")
         })?;
-        let config = self.stream_config(&caller, stream).await;
-        let config =
-            config.map_err(|error| Health::waiting(Reason::JetStreamUnavailable, error))?;
-        let Some(config) = config else {
+        let info = self.stream_info(&caller, stream).await;
+        let info = info.map_err(|error| Health::waiting(Reason::JetStreamUnavailable, error))?;
+        let Some(info) = info else {
             let message = format!("the account has no stream {stream}; create it");
             return Err(Health::waiting(Reason::StreamNotFound, message));
         };
         if !pipeline.has_state() {
             return Ok(());
         }
-        let kept = self.keep_bucket(&caller, replicas(&config)).await;
+        let kept = self.keep_bucket(&caller, replicas(&info)).await;
         kept.map_err(|error| {
             let message = format!("cannot create or update KV bucket {STATE_BUCKET}: {error}");
             Health::waiting(Reason::StateUnavailable, message)
@@ -86,10 +86,11 @@ impl Reconciler {
 
     async fn keep_bucket(&self, caller: &Caller, desired: u64) -> Result<(), RequestError> {
         let name = state_stream();
-        let (operation, config) = match self.stream_config(caller, &name).await? {
+        let (operation, config) = match self.stream_info(caller, &name).await? {
             None => ("CREATE", state_stream_config(desired)),
-            Some(config) if replicas(&config) >= desired => return Ok(()),
-            Some(mut config) => {
+            Some(info) if replicas(&info) >= desired => return Ok(()),
+            Some(info) => {
+                let mut config = info.config.json().clone();
                 config["num_replicas"] = desired.into();
                 ("UPDATE", config)
             }
@@ -100,20 +101,20 @@ impl Reconciler {
             .map(drop)
     }
 
-    async fn stream_config(
+    async fn stream_info(
         &self,
         caller: &Caller,
         stream: &str,
-    ) -> Result<Option<Value>, RequestError> {
+    ) -> Result<Option<StreamInfo>, RequestError> {
         let subject = format!("$JS.API.STREAM.INFO.{stream}");
         match call(self.broker(), caller, &subject, &Value::Null).await {
-            Ok(info) => Ok(info.get("config").filter(|it| it.is_object()).cloned()),
+            Ok(info) => client::decode(&subject, info).map(Some),
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }
 }
 
-fn replicas(config: &Value) -> u64 {
-    config["num_replicas"].as_u64().unwrap_or(1)
+fn replicas(info: &StreamInfo) -> u64 {
+    client::limit(info.config.num_replicas).unwrap_or(1)
 }

@@ -23,7 +23,8 @@ impl Broker for Lists {
         let body: Value = serde_json::from_slice(&payload).unwrap_or_default();
         let offset = body["offset"].as_u64().unwrap_or_default() as usize;
         let page = |field: &str, all: &[Value]| {
-            let infos = all.iter().map(|config| json!({ "config": config }));
+            let state = json!({"messages": 0, "bytes": 0});
+            let infos = all.iter().map(|it| json!({"config": it, "state": state}));
             let page: Vec<Value> = infos.skip(offset).take(2).collect();
             json!({ "total": all.len(), field: page })
         };
@@ -31,7 +32,7 @@ impl Broker for Lists {
             "STREAM.LIST" => page("streams", &self.streams),
             "CONSUMER.LIST.ORDERS" => page("consumers", &self.consumers),
             request if request.starts_with("CONSUMER.LIST") => page("consumers", &[]),
-            _ => json!({ "config": self.streams[0] }),
+            other => panic!("{other}"),
         };
         ready(Ok(response.to_string().into_bytes())).boxed()
     }

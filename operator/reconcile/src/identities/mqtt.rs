@@ -2,27 +2,23 @@
 
 use api::Reason;
 use api::cluster::MQTT_STREAM;
+use client::StreamInfo;
 use identity::jwt::{JetStreamLimits, OperatorLimits};
+use jetstream_api::account::Tier;
 use serde_json::Value;
 
-use super::{Registry, accounts};
+use super::{Registry, accounts, usage};
 use crate::broker::{Caller, call};
 use crate::status::MqttUnavailable;
 use crate::validate::ValidatedAccount;
 
 /// The state that the brokers reported. A field is `None` if its request failed.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Found {
     /// Replicas of the session stream, if it exists.
     replicas: Option<u64>,
-    info: Option<Counts>,
-}
-
-/// The usage of the account, or of the relevant tier.
-#[derive(Clone, Copy)]
-struct Counts {
-    streams: i64,
-    storage: i64,
+    /// The usage of the account, or of the relevant tier.
+    info: Option<Tier>,
 }
 
 /// Checks the limits that an account was granted. `replicas` is the replica count that a new session stream would have.
@@ -36,39 +32,33 @@ pub(crate) async fn check(
     if has_jetstream(limits)
         && let Ok(Some(key)) = accounts::key(registry, &desired.place).await
     {
-        let caller = Caller::Account(Box::new(key));
-        let request =
-            async |subject: &str| call(registry.broker, &caller, subject, &Value::Null).await;
-        let stream = request(&format!("$JS.API.STREAM.INFO.{MQTT_STREAM}")).await;
-        found.replicas = stream
-            .ok()
-            .and_then(|info| info["config"]["num_replicas"].as_u64());
-        found.info = request("$JS.API.INFO").await.ok().and_then(|info| {
-            let used = match limits.tiered_limits.is_empty() {
-                true => &info,
-                false => &info["tiers"][tier_name(found, replicas)],
-            };
-            Some(Counts {
-                streams: used["streams"].as_i64()?,
-                storage: used["storage"].as_i64()?,
-            })
+        let caller = Caller::Account(Box::new(key.clone()));
+        let subject = format!("$JS.API.STREAM.INFO.{MQTT_STREAM}");
+        let stream = call(registry.broker, &caller, &subject, &Value::Null).await;
+        if let Ok(info) = stream.and_then(|it| client::decode::<StreamInfo>(&subject, it)) {
+            found.replicas = client::limit(info.config.num_replicas);
+        }
+        let account = usage::jetstream(registry, key).await;
+        found.info = account.and_then(|mut info| match limits.tiered_limits.is_empty() {
+            true => Some(info.total),
+            false => info.tiers.remove(&tier_name(&found, replicas)),
         });
     }
-    check_limits(limits, replicas, found)
+    check_limits(limits, replicas, &found)
 }
 
 fn has_jetstream(limits: &OperatorLimits) -> bool {
     limits.jetstream.is_enabled() || !limits.tiered_limits.is_empty()
 }
 
-fn tier_name(found: Found, replicas: u16) -> String {
+fn tier_name(found: &Found, replicas: u16) -> String {
     format!("R{}", found.replicas.unwrap_or(replicas.into()))
 }
 
 fn check_limits(
     limits: &OperatorLimits,
     replicas: u16,
-    found: Found,
+    found: &Found,
 ) -> Result<(), MqttUnavailable> {
     let refuse = |reason, problem: &str| {
         let message = format!("MQTT needs the stream {MQTT_STREAM}, but {problem}");
@@ -91,15 +81,14 @@ fn check_limits(
             );
         }
     };
-    let reaches = |used: fn(Counts) -> i64, limit: i64| {
-        limit > 0 && found.info.is_some_and(|counts| used(counts) >= limit)
-    };
+    let used = found.info.clone().unwrap_or_default();
+    let reaches = |used: u64, limit: i64| client::limit(limit).is_some_and(|it| used >= it);
     if tier.disk_storage == 0 {
         refuse(
             Reason::NoFileStorage,
             "the account has no file storage; set fileStore",
         )
-    } else if reaches(|counts| counts.storage, tier.disk_storage) {
+    } else if reaches(used.storage, tier.disk_storage) {
         refuse(
             Reason::StorageFull,
             "the account's file storage is full; raise fileStore",
@@ -111,7 +100,7 @@ fn check_limits(
             Reason::MaxBytesRequired,
             "it has no size limit; turn maxBytesRequired off",
         )
-    } else if reaches(|counts| counts.streams, tier.streams) {
+    } else if reaches(used.streams as u64, tier.streams) {
         refuse(
             Reason::StreamLimitReached,
             "the account may have no more streams; raise streams",
@@ -131,11 +120,12 @@ mod tests {
     fn each_limit_that_prevents_the_stream_is_named() {
         let reason = |limits: Value, replicas| {
             let limits = serde_json::from_value(limits).expect("limits");
-            let info = Some(Counts {
+            let info = Some(Tier {
                 streams: 2,
                 storage: 50,
+                ..Tier::default()
             });
-            let checked = check_limits(&limits, 3, Found { replicas, info });
+            let checked = check_limits(&limits, 3, &Found { replicas, info });
             checked
                 .err()
                 .map_or("", |unavailable| unavailable.reason.as_str())

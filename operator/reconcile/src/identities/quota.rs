@@ -8,7 +8,7 @@ use api::Quantity;
 use api::cluster::NamespaceQuota;
 use identity::Rates;
 use identity::jwt::{JetStreamLimits, OperatorLimits};
-use serde_json::Value;
+use jetstream_api::account::AccountInfo;
 
 use super::{Error, Registry, access};
 
@@ -145,17 +145,16 @@ pub(super) fn clamp(limits: &mut OperatorLimits, mut left: Amounts) {
 /// The usage that exceeds an account's new limits. Recording it ensures that lowering limits frees no quota while the data
 /// remains. `info` is the response to `$JS.API.INFO`; without it, the old limits count as used.
 pub(super) fn overuse(
-    info: Option<&Value>,
+    info: Option<&AccountInfo>,
     before: Overuse,
     old: &OperatorLimits,
     new: &OperatorLimits,
 ) -> Overuse {
     let mut used = match info {
-        Some(info) => {
-            let of = |name: &str| info[name].as_u64().unwrap_or_default();
-            let file = of("storage").max(of("reserved_storage"));
-            let memory = of("memory").max(of("reserved_memory"));
-            [file, memory, of("streams"), 0]
+        Some(AccountInfo { total, .. }) => {
+            let file = total.storage.max(total.reserved_storage);
+            let memory = total.memory.max(total.reserved_memory);
+            [file, memory, total.streams as u64, 0]
         }
         None => from_fn(|at| before[at].max(charge(old)[at])),
     };

@@ -3,6 +3,7 @@
 use api::Quantity;
 use api::account::AccountUsage;
 use identity::nkey::KeyPair;
+use jetstream_api::account::AccountInfo;
 use serde_json::{Value, json};
 
 use super::{Registry, accounts};
@@ -51,23 +52,23 @@ async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
 }
 
 /// The response to `$JS.API.INFO` in an account.
-pub(super) async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<Value> {
+pub(super) async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<AccountInfo> {
     let caller = Caller::Account(Box::new(key));
     let response = call(registry.broker, &caller, "$JS.API.INFO", &Value::Null);
-    response.await.ok()
+    client::decode("INFO", response.await.ok()?).ok()
 }
 
 fn rounded_usage(
     before: Option<&AccountUsage>,
     clients: Option<(u64, u64)>,
-    jetstream: Option<&Value>,
+    jetstream: Option<&AccountInfo>,
 ) -> AccountUsage {
     let before = before.cloned().unwrap_or_default();
     let count = |former: Option<u64>, now: Option<u64>| {
         now.map_or(former, |now| Some(NUMBERS.follow(former, now)))
     };
-    let of = |name: &str| jetstream?[name].as_u64();
-    let stored = |former: Option<Quantity>, name: &str| match of(name) {
+    let used = jetstream.map(|info| &info.total);
+    let stored = |former: Option<Quantity>, now: Option<u64>| match now {
         Some(now) => {
             let bytes = BYTES.follow(former.map(Quantity::bytes), now);
             Some(Quantity::from_bytes(bytes))
@@ -77,10 +78,10 @@ fn rounded_usage(
     AccountUsage {
         connections: count(before.connections, clients.map(|clients| clients.0)),
         subscriptions: count(before.subscriptions, clients.map(|clients| clients.1)),
-        streams: count(before.streams, of("streams")),
-        consumers: count(before.consumers, of("consumers")),
-        file_store: stored(before.file_store, "storage"),
-        memory_store: stored(before.memory_store, "memory"),
+        streams: count(before.streams, used.map(|it| it.streams as u64)),
+        consumers: count(before.consumers, used.map(|it| it.consumers as u64)),
+        file_store: stored(before.file_store, used.map(|it| it.storage)),
+        memory_store: stored(before.memory_store, used.map(|it| it.memory)),
     }
 }
 
@@ -91,6 +92,7 @@ mod tests {
     #[test]
     fn unreported_usage_keeps_its_previous_value() {
         let info = json!({"streams": 3, "consumers": 2, "storage": 5, "memory": 0});
+        let info = serde_json::from_value(info).unwrap();
         let all = rounded_usage(None, Some((4, 9)), Some(&info));
         assert_eq!((all.connections, all.streams), (Some(4), Some(3)));
         assert_eq!(all.file_store, Some(Quantity::from_bytes(1 << 20)));
@@ -100,7 +102,10 @@ mod tests {
 
     #[test]
     fn small_fluctuations_do_not_change_the_usage() {
-        let info = |streams: u64, bytes: u64| json!({"streams": streams, "storage": bytes});
+        let info = |streams: u64, bytes: u64| {
+            serde_json::from_value::<AccountInfo>(json!({"streams": streams, "storage": bytes}))
+                .unwrap()
+        };
         let first = rounded_usage(None, Some((40, 200)), Some(&info(5, 9_000_000)));
         let next = rounded_usage(Some(&first), Some((39, 190)), Some(&info(5, 8_500_000)));
         assert_eq!(next, first);

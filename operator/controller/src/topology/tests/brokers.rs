@@ -125,8 +125,8 @@ fn jetstream(assets: &mut BTreeMap<String, Asset>, request: &[&str], body: Value
                 "consumer_count": below(assets, name).len(),
             });
             match name.split_once('.') {
-                Some((stream, _)) => {
-                    json!({"config": config, "num_ack_pending": messages, "stream_name": stream})
+                Some((stream, name)) => {
+                    json!({"name": name, "config": config, "num_pending": 0, "num_ack_pending": messages, "stream_name": stream})
                 }
                 None => json!({"config": config, "state": state}),
             }
