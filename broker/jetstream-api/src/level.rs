@@ -11,10 +11,10 @@ pub const VERSION: &str = "2.15.3";
 /// The prefixes of the metadata keys with which a mirror or source identifies itself on its consumer.
 const READERS: [&str; 2] = ["_nats.mirror.", "_nats.src."];
 /// The level that a stream or consumer needs; stored with it.
-const REQUIRED: &str = "_nats.req.level";
+pub const REQUIRED: &str = "_nats.req.level";
 /// The responding server's version and API level. These keys appear only in responses.
 const SERVER_VERSION: &str = "_nats.ver";
-const SERVER_LEVEL: &str = "_nats.level";
+pub const SERVER_LEVEL: &str = "_nats.level";
 /// Marks the consumer of a mirror or source of this JetStream system. It is never shown, and no client or backup sets it.
 pub const LOCAL_READER: &str = "_nats.weir.local";
 

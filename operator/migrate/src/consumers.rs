@@ -73,7 +73,7 @@ async fn resume_except(endpoint: &Endpoint, stream: &str, names: &[&String]) -> 
 /// creates. An update makes the server compute the level again.
 pub async fn forget_pauses(endpoint: &Endpoint, stream: &str) -> Result<()> {
     for ConsumerInfo { config, status } in moving(endpoint, stream).await? {
-        let level = config.metadata.get("_nats.req.level");
+        let level = config.metadata.get(jetstream_api::level::REQUIRED);
         if config.pause_until.is_none() && level.is_some_and(|it| it == PAUSE_LEVEL) {
             let body = json!({"stream_name": stream, "config": config, "action": "update"});
             let call = format!("CONSUMER.CREATE.{stream}.{}", status.name);

@@ -28,12 +28,8 @@ async fn readers(endpoint: &Endpoint, step: &Step) -> Result<Vec<ConsumerInfo>> 
     }
     let mut consumers = endpoint.consumers(&step.name).await?;
     consumers.retain(|consumer| {
-        let metadata = &consumer.config.metadata;
-        let is_reader = |name: &String| {
-            metadata.get("_nats.mirror.stream") == Some(name)
-                || metadata.get("_nats.src.stream") == Some(name)
-        };
-        step.dependants.iter().any(is_reader)
+        let copy = consumer.config.copying_stream();
+        copy.is_some_and(|copy| step.dependants.iter().any(|name| name == copy.stream))
     });
     Ok(consumers)
 }

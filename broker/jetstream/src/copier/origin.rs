@@ -95,7 +95,7 @@ impl Info {
     }
 
     pub(super) fn supports_sourcing(&self) -> bool {
-        let level = self.config.metadata.get("_nats.level");
+        let level = self.config.metadata.get(crate::level::SERVER_LEVEL);
         level.is_some_and(|level| level.parse().is_ok_and(|n: u32| n >= SOURCING_LEVEL))
     }
 
