@@ -58,6 +58,15 @@ pub fn decode<T: DeserializeOwned>(subject: &str, response: Value) -> Result<T, 
     serde_json::from_value(response).map_err(|error| invalid(subject, error))
 }
 
+/// Like [`decode`], for a response whose `counts` must not default to 0, because that could permit a deletion.
+pub fn decode_with_counts<T: DeserializeOwned>(
+    subject: &str,
+    response: Value,
+    counts: &[&'static str],
+) -> Result<T, RequestError> {
+    crate::document::with_counts(response, counts).map_err(|error| invalid(subject, error))
+}
+
 fn invalid(subject: &str, error: serde_json::Error) -> RequestError {
     RequestError::NotUnderstood {
         subject: subject.to_owned(),

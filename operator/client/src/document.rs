@@ -51,7 +51,15 @@ impl<T> Serialize for Document<T> {
 
 impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for Document<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Value::deserialize(from).map(Document::from)
+        let json = Value::deserialize(from)?;
+        if let Ok(known) = Box::<T>::deserialize(&json) {
+            return Ok(Document { json, known });
+        }
+        // Only a string can be an unknown enum value. An unreadable `mirror` or `metadata` must not count as absent.
+        let mut others = json.as_object().cloned().unwrap_or_default();
+        others.retain(|_, value| !value.is_string());
+        known_fields::<_, T>(Value::Object(others)).map_err(D::Error::custom)?;
+        Ok(json.into())
     }
 }
 
@@ -61,4 +69,14 @@ pub(crate) fn known_fields<'de, D: Deserializer<'de>, T: DeserializeOwned>(
 ) -> Result<T, D::Error> {
     json::read(Value::deserialize(from)?, Unknown::PassedOver)
         .map_err(|error| D::Error::custom(error.description))
+}
+
+pub(crate) fn with_counts<T: DeserializeOwned>(
+    json: Value,
+    counts: &[&'static str],
+) -> serde_json::Result<T> {
+    match counts.iter().find(|count| json[**count].is_null()) {
+        Some(count) => Err(serde_json::Error::missing_field(count)),
+        None => T::deserialize(json),
+    }
 }

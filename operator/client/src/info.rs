@@ -7,14 +7,15 @@ use jetstream_api::config::{External, StreamConfig, StreamSource};
 use jetstream_api::consumer::{config::ConsumerConfig, info};
 use jetstream_api::keys;
 use jetstream_api::{source::SourceInfo, stream::StreamState};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::Value;
 
-use crate::document::{Document, known_fields};
+use crate::document::{Document, known_fields, with_counts};
 
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct StreamInfo {
     pub config: Document<StreamConfig>,
+    #[serde(deserialize_with = "counted_state")]
     pub state: StreamState,
     /// The server's own text, which backups and statuses store to identify the stream.
     #[serde(default)]
@@ -26,6 +27,11 @@ pub struct StreamInfo {
     /// Without a name on a standalone server.
     #[serde(default, deserialize_with = "known_fields")]
     pub cluster: ClusterInfo,
+}
+
+/// Without its counts, a stream would look empty and safe to delete.
+fn counted_state<'de, D: Deserializer<'de>>(from: D) -> Result<StreamState, D::Error> {
+    with_counts(Value::deserialize(from)?, &["messages", "bytes"]).map_err(D::Error::custom)
 }
 
 impl StreamInfo {
@@ -219,14 +225,22 @@ mod tests {
         let origin = json!({"name": "O", "external": {"api": "A", "new": 1}, "new": 1});
         let config =
             json!({"name": "S", "retention": "new", "subjects": null, "mirror": origin, "new": 1});
-        let mut sent =
-            json!({"config": config, "state": {"messages": 5, "new": 1}, "mirror": origin});
+        let sent = json!({"config": config, "state": {"messages": 5, "bytes": 9, "new": 1}, "mirror": origin});
         let info = StreamInfo::deserialize(&sent).unwrap();
         assert_eq!((info.name(), info.state.messages), ("S", 5));
         assert!(info.has_external_origin() && !info.has_limits_retention());
         assert_eq!(json!(info.config), config);
-        sent["state"]["messages"] = "5".into();
-        assert!(StreamInfo::deserialize(&sent).is_err());
+        for (field, unreadable) in [
+            ("state", json!({"messages": "5", "bytes": 9})),
+            ("state", json!({"bytes": 9})),
+            ("state", json!({"messages": 5})),
+            ("config", json!({"mirror": {"name": 1}})),
+            ("config", json!({"metadata": {keys::OWNER: "o", "new": 1}})),
+        ] {
+            let mut sent = sent.clone();
+            sent[field] = unreadable;
+            assert!(StreamInfo::deserialize(&sent).is_err(), "{sent}");
+        }
     }
 
     #[test]

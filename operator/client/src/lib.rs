@@ -20,7 +20,9 @@ pub mod payload;
 pub mod progress;
 pub mod snapshot;
 
-pub use api::{Pager, api_prefix, check, decode, encode, parse, request, retry};
+pub use api::{
+    Pager, api_prefix, check, decode, decode_with_counts, encode, parse, request, retry,
+};
 pub use document::Document;
 pub use endpoint::Endpoint;
 pub use error::{RequestError, code, unless};

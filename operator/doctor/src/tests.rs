@@ -32,7 +32,7 @@ fn lasting(report: &Value) -> Vec<Check> {
 fn without_b(shutdown_age: Option<f64>) -> Value {
     let members =
         json!([{"name": "a", "is_online": true}, {"name": "b", "shutdown_age": shutdown_age}]);
-    let info = json!({"config": {"name": "S"}, "state": {}, "cluster": {"leader": "a", "replicas": [{"name": "b", "offline": true}]}});
+    let info = json!({"config": {"name": "S"}, "state": {"messages": 0, "bytes": 0}, "cluster": {"leader": "a", "replicas": [{"name": "b", "offline": true}]}});
     json!({"cluster": {"has_meta_leader": true, "members": members}, "streams": [{"info": info}]})
 }
 

@@ -38,7 +38,10 @@ impl Info {
     pub(crate) fn decode(address: &Address, info: Value) -> Result<Info, RequestError> {
         match address {
             Address::Stream(_) => client::decode("STREAM.INFO", info).map(Info::Stream),
-            Address::Consumer { .. } => client::decode("CONSUMER.INFO", info).map(Info::Consumer),
+            Address::Consumer { .. } => {
+                let counts = ["num_pending", "num_ack_pending"];
+                client::decode_with_counts("CONSUMER.INFO", info, &counts).map(Info::Consumer)
+            }
         }
     }
 }

@@ -60,6 +60,7 @@ pub(super) async fn find(account: &Account, name: &str) -> Result<Option<StreamI
 async fn remnant(account: &Account, name: &str) -> Option<String> {
     let info = account.stream(name).await.ok()??;
     let is_remnant = info.state.messages > 0
+        && !info.state.last_ts.is_unset()
         && info.state.last_ts < Timestamp::parse(&info.created)?
         // A new mirror has old messages too.
         && info.config.mirror.is_none();

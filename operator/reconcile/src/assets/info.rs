@@ -144,7 +144,7 @@ mod tests {
 
     fn status_of(kind: Kind, fields: &Value) -> Status {
         let mut info = fields.clone();
-        (info["config"], info["state"]) = (json!({}), json!({"messages": 1}));
+        (info["config"], info["state"]) = (json!({}), json!({"messages": 1, "bytes": 9}));
         stream_status(kind, &serde_json::from_value(info).unwrap())
     }
 
@@ -162,6 +162,16 @@ mod tests {
             panic!("another status");
         };
         assert_eq!(status.leader.as_deref(), Some("NALONE"));
+    }
+
+    #[test]
+    fn a_consumer_without_its_counts_is_not_taken_for_idle() {
+        let (stream, name) = ("S".to_owned(), "c".to_owned());
+        let address = crate::validate::Address::Consumer { stream, name };
+        let is_read = |info| Info::decode(&address, info).is_ok();
+        assert!(is_read(json!({"num_pending": 0, "num_ack_pending": 0})));
+        assert!(!is_read(json!({"num_pending": 0})));
+        assert!(!is_read(json!({"num_pending": null, "num_ack_pending": 0})));
     }
 
     #[test]

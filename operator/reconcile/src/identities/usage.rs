@@ -55,7 +55,7 @@ async fn clients(registry: Registry<'_>, account: &str) -> Option<(u64, u64)> {
 pub(super) async fn jetstream(registry: Registry<'_>, key: KeyPair) -> Option<AccountInfo> {
     let caller = Caller::Account(Box::new(key));
     let response = call(registry.broker, &caller, "$JS.API.INFO", &Value::Null);
-    client::decode("INFO", response.await.ok()?).ok()
+    client::decode_with_counts("INFO", response.await.ok()?, &["streams", "storage"]).ok()
 }
 
 fn rounded_usage(

@@ -118,9 +118,10 @@ fn stream_rule(field: &str) -> Option<Rule> {
             exceeds(contents.messages.saturating_sub(others), found)
         },
         "max_age" => |found, contents, now_ns| {
+            // Messages of unknown age may be older than any limit.
             let age = contents
                 .first_time_ns
-                .and_then(|first| u64::try_from(now_ns - first).ok());
+                .map_or(Some(u64::MAX), |first| u64::try_from(now_ns - first).ok());
             contents.messages > 0 && age.is_some_and(|age| exceeds(age, found))
         },
         // Interest retention would delete the messages that no consumer is interested in.

@@ -260,6 +260,14 @@ fn changes_that_servers_refuse_are_not_tried() {
 }
 
 #[test]
+fn an_age_limit_for_messages_of_unknown_age_waits_for_approval() {
+    let desired = stream("limits: {maxAge: 1d}");
+    let mut observed = applied(&desired, json!({"max_age": 0}));
+    observed.contents.messages = 1;
+    blocked(&decide(&desired, &observed), "LosesData");
+}
+
+#[test]
 fn changes_that_lose_data_wait_for_approval() {
     let contents = Contents {
         messages: 100,

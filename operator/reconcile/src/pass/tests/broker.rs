@@ -157,13 +157,16 @@ impl FakeBroker {
         let created =
             jetstream_api::timestamp::Timestamp(self.losses.load(Ordering::Relaxed) as i64);
         let scheduling = self.scheduling.lock().clone();
-        json!({"config": config, "created": created, "state": state, "scheduling": scheduling})
+        json!({
+            "config": config, "created": created, "state": state,
+            "scheduling": scheduling, "num_pending": 0, "num_ack_pending": 0,
+        })
     }
 
     fn list(&self, offset: u64) -> Value {
         let configs = self.configs.lock();
         let streams = configs.iter().filter(|(name, _)| !name.contains('.'));
-        let state = json!({"messages": self.messages.load(Ordering::Relaxed)});
+        let state = json!({"bytes": 0, "messages": self.messages.load(Ordering::Relaxed)});
         let infos = streams.map(|(_, config)| self.info(config, &state));
         let infos: Vec<Value> = infos.collect();
         let page: Vec<&Value> = infos.iter().skip(offset as usize).take(2).collect();
@@ -202,7 +205,7 @@ impl FakeBroker {
             }
         }
         match configs.get(name) {
-            Some(config) => self.info(config, &json!({"messages": 0})),
+            Some(config) => self.info(config, &json!({"bytes": 0, "messages": 0})),
             None => {
                 json!({"error": {"code": 404, "err_code": missing, "description": "not found"}})
             }

@@ -145,7 +145,7 @@ fn messages_that_an_interest_stream_keeps_after_max_deliver_are_outstanding() {
     ] {
         let mut contents = Contents::default();
         let consumer = json!({"config": {"max_deliver": max_deliver}, "delivered": {"consumer_seq": 5, "stream_seq": 5}});
-        let stream = json!({"config": {"retention": retention}, "state": {"messages": 5, "first_seq": first_seq}});
+        let stream = json!({"config": {"retention": retention}, "state": {"messages": 5, "bytes": 9, "first_seq": first_seq}});
         contents.add_exhausted(
             &serde_json::from_value(consumer).unwrap(),
             &serde_json::from_value(stream).unwrap(),
