@@ -17,6 +17,10 @@ mod text;
 
 use std::collections::BTreeSet;
 
+use client::{ConsumerInfo, StreamInfo};
+use diagnostics::Report;
+use serde::Deserialize as _;
+
 pub use check::{Check, Severity};
 pub use consumers::of_consumer;
 pub use finding::{Diagnosis, Finding};
@@ -74,11 +78,20 @@ pub fn diagnose(observation: &Observation) -> Diagnosis {
         }
     }
     diagnosis.brokers = Vec::from_iter(observation.answering().into_iter().map(str::to_owned));
-    for report in observation.reports().filter(|it| it.omitted > 0) {
+    for report in observation.reports().filter(|it| unexamined(it) > 0) {
         diagnosis.unseen.push(format!(
             "{} more entries of the report of broker {}",
-            report.omitted, report.server
+            unexamined(report),
+            report.server
         ));
     }
     diagnosis
+}
+
+/// The number of entries that the broker omitted, or that this release cannot read.
+fn unexamined(report: &Report) -> usize {
+    let (streams, consumers) = (report.streams.iter(), report.consumers.iter());
+    let streams = streams.filter(|it| StreamInfo::deserialize(&it.info).is_err());
+    let consumers = consumers.filter(|it| ConsumerInfo::deserialize(&it.info).is_err());
+    report.omitted + streams.count() + consumers.count()
 }

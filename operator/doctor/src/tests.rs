@@ -293,3 +293,12 @@ fn archive_findings_name_what_to_approve() {
             .all(|it| it.evidence.contains("approve archive-"))
     );
 }
+
+#[test]
+fn unreadable_entries_are_reported_as_not_examined() {
+    let report = json!({"streams": [{"info": {}}], "consumers": [{"info": {"num_pending": -1}}]});
+    assert_eq!(
+        changing(&report, &report).unseen,
+        ["2 more entries of the report of broker a"]
+    );
+}
