@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use wire::headers::Builder;
+use wire::headers::{Builder, get_number};
 
 use crate::api::{demands_higher_level, without_demand};
 use crate::command::{BatchBounds, Publish};
@@ -99,7 +99,7 @@ pub struct Place {
 impl Place {
     pub fn of(message: &Publish) -> Place {
         let id = header(message, BATCH_ID).unwrap_or_default();
-        let sequence = number(message, BATCH_SEQUENCE).unwrap_or_default();
+        let sequence = get_number(&message.headers, BATCH_SEQUENCE).unwrap_or(0u64);
         Place {
             batch: String::from_utf8_lossy(id).into_owned(),
             position: usize::try_from(sequence.saturating_sub(1)).unwrap_or(usize::MAX),
@@ -160,16 +160,13 @@ impl Staging {
 
     /// Abandons the batches that have been idle for too long.
     pub fn expire(&mut self, now_ns: i64) -> Vec<Abandoned> {
-        let all = self.batches.iter();
-        let idle = all.filter(|(_, batch)| batch.deadline_ns <= now_ns);
-        let idle: Vec<String> = idle.map(|(id, _)| id.clone()).collect();
-        idle.into_iter()
-            .map(|id| {
-                self.remove(&id);
-                let reason = "timeout";
-                Abandoned { id, reason }
-            })
-            .collect()
+        let is_idle = |_: &String, batch: &mut Batch| batch.deadline_ns <= now_ns;
+        let abandoned = self.batches.extract_if(is_idle).map(|(id, batch)| {
+            self.bytes -= batch.bytes;
+            let reason = "timeout";
+            Abandoned { id, reason }
+        });
+        abandoned.collect()
     }
 
     /// The next time at which [`expire`](Staging::expire) must be called.
@@ -195,7 +192,7 @@ impl Staging {
             let error = ApiError::ATOMIC_PUBLISH_INVALID_BATCH_ID;
             return Err(Refusal::Message(error));
         }
-        let sequence = number(&message, BATCH_SEQUENCE)
+        let sequence = get_number::<u64>(&message.headers, BATCH_SEQUENCE)
             .ok_or(Refusal::Message(ApiError::ATOMIC_PUBLISH_MISSING_SEQ))?;
         let commit = commit(&message);
         let is_part = commit != Some(Commit::WithoutThis);
@@ -287,11 +284,6 @@ fn mark_committed(message: &mut Publish) {
 
 fn header<'a>(message: &'a Publish, name: &str) -> Option<&'a [u8]> {
     wire::headers::get(&message.headers, name).filter(|value| !value.is_empty())
-}
-
-fn number(message: &Publish, name: &str) -> Option<u64> {
-    let text = std::str::from_utf8(header(message, name)?).ok()?;
-    text.parse().ok()
 }
 
 #[cfg(test)]

@@ -46,12 +46,7 @@ impl Stream {
 
     #[inline]
     pub fn ignores(&self, subject: &[u8], block: &[u8]) -> bool {
-        let mark = || {
-            std::str::from_utf8(headers::get(block, CAPTURED)?)
-                .ok()?
-                .parse::<u64>()
-                .ok()
-        };
+        let mark = || headers::get_number::<u64>(block, CAPTURED);
         wire::mqtt::is_from_device(block)
             && mark().is_some_and(|mark| mark == self.mark_of(subject))
     }

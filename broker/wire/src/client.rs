@@ -3,7 +3,7 @@
 use smart_default::SmartDefault;
 
 use crate::field::splits_into_fields;
-use crate::lexer::{self, Args, Gap, Step, Word};
+use crate::lexer::{self, Args, Gap, Step, Word, word};
 use crate::{Error, Field};
 
 /// Default of the server option `max_control_line`, in bytes.
@@ -96,17 +96,8 @@ pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, Error> {
     if let [b'P' | b'p', b'U' | b'u', b'B' | b'b', rest @ ..] = buf {
         if let Some((subject, total, len)) = lexer::subject_and_size(rest, limits.max_control_line)
         {
-            let sizes = Sizes {
-                header_len: 0,
-                total,
-            };
-            return body(
-                buf,
-                b"PUB".len() + len,
-                limits,
-                sizes,
-                Some((Field::lexed(subject), None)),
-            );
+            let address = Some((Field::lexed(subject), None));
+            return body(buf, b"PUB".len() + len, limits, 0, total, address);
         }
         return match lexer::arguments(rest, Gap::Required, 3, limits.max_control_line)? {
             Step::Ready((args, len)) => publish(buf, args, len, limits),
@@ -141,10 +132,6 @@ enum Verb {
     Info,
     Ok,
     Err,
-}
-
-const fn word(text: &'static [u8], verb: Verb, gap: Gap) -> Word<Verb> {
-    Word { text, verb, gap }
 }
 
 const WORDS: [Word<Verb>; 10] = [
@@ -206,16 +193,8 @@ fn publish<'a>(
     if split.next().is_some() {
         return Err(malformed());
     }
-    body(
-        buf,
-        line_len,
-        limits,
-        Sizes {
-            header_len: 0,
-            total,
-        },
-        address(args, subject, reply),
-    )
+    let address = address(args, subject, reply);
+    body(buf, line_len, limits, 0, total, address)
 }
 
 #[inline]
@@ -240,13 +219,8 @@ fn publish_with_headers<'a>(
     if header_len > total {
         return Err(malformed());
     }
-    body(
-        buf,
-        line_len,
-        limits,
-        Sizes { header_len, total },
-        address(args, subject, reply),
-    )
+    let address = address(args, subject, reply);
+    body(buf, line_len, limits, header_len, total, address)
 }
 
 /// Subject and reply subject.
@@ -257,24 +231,20 @@ fn address<'a>(args: &[u8], subject: &'a [u8], reply: Option<&'a [u8]>) -> Optio
     splits_into_fields(args).then(|| (Field::lexed(subject), reply.map(Field::lexed)))
 }
 
-struct Sizes {
-    header_len: usize,
-    total: usize,
-}
-
 #[inline]
 fn body<'a>(
     buf: &'a [u8],
     line_len: usize,
     limits: &Limits,
-    sizes: Sizes,
+    header_len: usize,
+    total: usize,
     address: Option<Address<'a>>,
 ) -> Result<Parsed<'a>, Error> {
     // Judged before the payload arrives, so that a client cannot make the server buffer it.
-    if limits.max_payload.is_some_and(|max| sizes.total > max) {
+    if limits.max_payload.is_some_and(|max| total > max) {
         return Err(Error::MaxPayload);
     }
-    match lexer::payload(buf, line_len, sizes.total)? {
+    match lexer::payload(buf, line_len, total)? {
         Step::Incomplete { needed } => Ok(Parsed::Incomplete { needed }),
         Step::Ready((message, consumed)) => {
             let Some((subject, reply)) = address else {
@@ -284,7 +254,7 @@ fn body<'a>(
             let publish = Publish {
                 subject,
                 reply,
-                header_len: sizes.header_len,
+                header_len,
                 message,
             };
             Ok(Parsed::Complete {

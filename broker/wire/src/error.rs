@@ -153,6 +153,10 @@ impl Error {
 
     fn denial(&self) -> String {
         const SUBSCRIPTION: &str = "Permissions Violation for Subscription to";
+        let subscription = |subject: &str, queue: &Option<String>| match queue {
+            None => format!("{SUBSCRIPTION} \"{subject}\""),
+            Some(queue) => format!("{SUBSCRIPTION} \"{subject}\" using queue \"{queue}\""),
+        };
         match self {
             Error::PublishDenied { subject } => {
                 format!("Permissions Violation for Publish to \"{subject}\"")
@@ -160,32 +164,12 @@ impl Error {
             Error::ReplyDenied { reply } => {
                 format!("Permissions Violation for Publish with Reply of \"{reply}\"")
             }
-            Error::SubscribeDenied {
-                subject,
-                queue: None,
-            } => {
-                format!("{SUBSCRIPTION} \"{subject}\"")
-            }
-            Error::SubscribeDenied {
-                subject,
-                queue: Some(queue),
-            } => {
-                format!("{SUBSCRIPTION} \"{subject}\" using queue \"{queue}\"")
-            }
+            Error::SubscribeDenied { subject, queue } => subscription(subject, queue),
             Error::SubscriptionRevoked {
                 subject,
-                queue: None,
+                queue,
                 sid,
-            } => {
-                format!("{SUBSCRIPTION} \"{subject}\" (sid \"{sid}\")")
-            }
-            Error::SubscriptionRevoked {
-                subject,
-                queue: Some(queue),
-                sid,
-            } => {
-                format!("{SUBSCRIPTION} \"{subject}\" using queue \"{queue}\" (sid \"{sid}\")")
-            }
+            } => format!("{} (sid \"{sid}\")", subscription(subject, queue)),
             Error::TooManyTokens { subject } => {
                 format!("{SUBSCRIPTION} \"{subject}\", too many tokens")
             }

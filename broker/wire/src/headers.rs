@@ -22,35 +22,26 @@ pub fn get<'a>(block: &'a [u8], name: &str) -> Option<&'a [u8]> {
         .map(|(_, value)| value)
 }
 
+/// The value that [`get`] finds, if it is a number.
+pub fn get_number<T: std::str::FromStr>(block: &[u8], name: &str) -> Option<T> {
+    str::from_utf8(get(block, name)?).ok()?.parse().ok()
+}
+
 /// Names and values in order. Values come without leading spaces; lines without a colon are
 /// skipped.
-pub fn iter(block: &[u8]) -> Headers<'_> {
-    Headers {
-        rest: next_line(block).map_or(&[], |(_, rest)| rest),
-    }
+pub fn iter(block: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
+    let rest = next_line(block).map_or(&[][..], |(_, rest)| rest);
+    let headers = lines(rest).filter_map(split_colon);
+    headers.map(|(name, value)| (name, trim_start(value)))
 }
 
-/// Iterator over the headers of a block; see [`iter`].
-#[derive(Clone, Debug)]
-pub struct Headers<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Iterator for Headers<'a> {
-    type Item = (&'a [u8], &'a [u8]);
-
-    fn next(&mut self) -> Option<(&'a [u8], &'a [u8])> {
-        loop {
-            let (line, rest) = next_line(self.rest)?;
-            self.rest = rest;
-            if line.is_empty() {
-                return None;
-            }
-            if let Some((name, value)) = split_colon(line) {
-                return Some((name, trim_start(value)));
-            }
-        }
-    }
+/// The lines before the first empty one.
+fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+    std::iter::from_fn(move || {
+        let (line, after) = next_line(rest)?;
+        rest = after;
+        (!line.is_empty()).then_some(line)
+    })
 }
 
 /// The status of a block that has one: `NATS/1.0 503` or `NATS/1.0 404 No Messages`.
@@ -169,17 +160,13 @@ impl Builder {
 /// A copy of `block` without the headers that `unwanted` names; empty when none is left and there
 /// is no status.
 pub fn without(block: &[u8], unwanted: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-    let Some((first, mut rest)) = next_line(block) else {
+    let Some((first, rest)) = next_line(block) else {
         return Vec::new();
     };
     let mut kept = first.to_vec();
     kept.extend_from_slice(CRLF);
     let head = kept.len();
-    while let Some((line, after)) = next_line(rest) {
-        rest = after;
-        if line.is_empty() {
-            break;
-        }
+    for line in lines(rest) {
         if !split_colon(line).is_some_and(|(name, _)| unwanted(name)) {
             kept.extend_from_slice(line);
             kept.extend_from_slice(CRLF);
@@ -206,15 +193,12 @@ pub fn with_trusted(block: &[u8], name: &'static str, value: impl AsRef<[u8]>) -
             || split_colon(line)
                 .is_some_and(|(other, _)| other.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
     };
-    let (first, mut rest) = next_line(block).unwrap_or((VERSION, &[]));
+    let (first, rest) = next_line(block).unwrap_or((VERSION, &[]));
     let first = if is_ambiguous(first) { VERSION } else { first };
     let mut block = [first, CRLF].concat();
-    while let Some((line, after)) = next_line(rest).filter(|(line, _)| !line.is_empty()) {
-        rest = after;
-        if !is_ambiguous(line) {
-            block.extend_from_slice(line);
-            block.extend_from_slice(CRLF);
-        }
+    for line in lines(rest).filter(|line| !is_ambiguous(line)) {
+        block.extend_from_slice(line);
+        block.extend_from_slice(CRLF);
     }
     Builder { block }.add(name, value).build()
 }

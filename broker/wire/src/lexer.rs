@@ -17,6 +17,10 @@ pub(crate) struct Word<V> {
     pub gap: Gap,
 }
 
+pub(crate) const fn word<V>(text: &'static [u8], verb: V, gap: Gap) -> Word<V> {
+    Word { text, verb, gap }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Gap {
     /// At least one space or tab.
@@ -211,11 +215,7 @@ impl<'a> Args<'a> {
             *slot = arg;
             count += 1;
         }
-        if self.next().is_some() {
-            None
-        } else {
-            Some((args, count))
-        }
+        self.next().is_none().then_some((args, count))
     }
 }
 

@@ -24,15 +24,9 @@ impl LostPull {
     }
 
     pub fn from_headers(block: &[u8]) -> Option<LostPull> {
-        let received = || {
-            str::from_utf8(headers::get(block, RECEIVED)?)
-                .ok()?
-                .parse()
-                .ok()
-        };
         headers::get(block, HEADER).map(|value| LostPull {
             shares_reply: value != b"only",
-            received: received().unwrap_or(0),
+            received: headers::get_number(block, RECEIVED).unwrap_or(0),
         })
     }
 }

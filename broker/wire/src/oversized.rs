@@ -36,15 +36,9 @@ impl<'a> Oversized<'a> {
     }
 
     pub fn from_headers(block: &'a [u8]) -> Option<Oversized<'a>> {
-        let number = |name| {
-            std::str::from_utf8(headers::get(block, name)?)
-                .ok()?
-                .parse()
-                .ok()
-        };
         Some(Oversized {
-            size: number(SIZE)?,
-            limit: number(LIMIT)?,
+            size: headers::get_number(block, SIZE)?,
+            limit: headers::get_number(block, LIMIT)?,
             ack_subject: headers::get(block, ACK_SUBJECT)?,
         })
     }

@@ -14,7 +14,7 @@ pub mod s2;
 use smart_default::SmartDefault;
 
 use crate::field::splits_into_fields;
-use crate::lexer::{self, Args, Gap, Step, Word};
+use crate::lexer::{self, Args, Gap, Step, Word, word};
 use crate::{Error, Field};
 
 /// How much longer than a client's the control lines of a route may be.
@@ -164,10 +164,6 @@ pub(crate) enum Verb {
     Err,
     AccountSub,
     AccountUnsub,
-}
-
-const fn word(text: &'static [u8], verb: Verb, gap: Gap) -> Word<Verb> {
-    Word { text, verb, gap }
 }
 
 const WORDS: [Word<Verb>; 19] = [

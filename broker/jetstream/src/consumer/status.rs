@@ -57,10 +57,7 @@ pub fn stored_through(consumer_seq: u64, stream_seq: u64) -> Bytes {
 
 /// The `Nats-Last-Stream` sequence in a flow control reply; 0 if the header is missing.
 pub fn last_stream_seq(headers: &[u8]) -> u64 {
-    wire::headers::get(headers, "Nats-Last-Stream")
-        .and_then(|text| std::str::from_utf8(text).ok())
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(0)
+    wire::headers::get_number(headers, "Nats-Last-Stream").unwrap_or(0)
 }
 
 /// Appends the header block of a message whose payload is left out: the message's own

@@ -58,10 +58,7 @@ fn is_flow_control(subject: &[u8]) -> bool {
 }
 
 fn number(delivered: &Delivered, header: &str) -> u64 {
-    wire::headers::get(&delivered.headers, header)
-        .and_then(|text| std::str::from_utf8(text).ok())
-        .and_then(|text| text.parse().ok())
-        .unwrap_or(0)
+    wire::headers::get_number(&delivered.headers, header).unwrap_or(0)
 }
 
 /// Whether a header applies only to the origin: the publisher's expectations, and the batch that the message came in.

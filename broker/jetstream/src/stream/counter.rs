@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use wire::headers::Builder;
 
 use super::StreamMachine;
 use super::ahead::Ahead;
@@ -66,8 +65,7 @@ impl Counter {
                 lost,
             });
         }
-        let lost = std::str::from_utf8(wire::headers::get(headers, LOST)?).ok()?;
-        lost.parse().ok().map(Counter::lost)
+        wire::headers::get_number(headers, LOST).map(Counter::lost)
     }
 }
 
@@ -209,6 +207,5 @@ fn replaced(block: &[u8], name: &'static str, value: &str) -> Vec<u8> {
     if wire::headers::get(block, name) == Some(value.as_bytes()) {
         return block.to_vec();
     }
-    let rest = wire::headers::without(block, |header| header == name.as_bytes());
-    Builder::extending(&rest).add(name, value).build()
+    wire::headers::with(block, name, value)
 }
