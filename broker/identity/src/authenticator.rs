@@ -356,25 +356,18 @@ enum OwnKey {
 
 impl Authenticator {
     pub fn new(rules: Rules) -> Authenticator {
-        let by_name = rules
-            .users
-            .iter()
-            .enumerate()
-            .map(|(at, user)| (user.name.clone(), at));
-        let own_key = |operator: &OperatorClaims| match operator.body.strict_signing_key_usage {
-            true => OwnKey::MayNotSign,
-            false => OwnKey::MaySign,
-        };
+        let by_name = rules.users.iter().map(|user| user.name.clone()).zip(0..);
         let mut trusted: HashMap<String, OwnKey> = rules
             .trusted_keys
             .iter()
             .map(|key| (key.clone(), OwnKey::MaySign))
             .collect();
         for operator in &rules.operators {
-            let keys = operator
-                .trusted_keys()
-                .map(|key| (key.to_owned(), own_key(operator)));
-            trusted.extend(keys);
+            let own_key = match operator.body.strict_signing_key_usage {
+                true => OwnKey::MayNotSign,
+                false => OwnKey::MaySign,
+            };
+            trusted.extend(operator.trusted_keys().map(|key| (key.to_owned(), own_key)));
         }
         Authenticator {
             by_name: by_name.collect(),
@@ -395,17 +388,13 @@ impl Authenticator {
 
     /// Whether clients of this kind must authenticate.
     pub fn required_of(&self, kind: ConnectionKind) -> bool {
-        self.required() || self.has_own_rules(kind) || self.has_leaf_users(kind)
+        self.required() || self.own_rules(kind).is_some() || self.has_leaf_users(kind)
     }
 
     /// Whether they must, or may act as a configured `no_auth_user`.
     pub fn has_configured_users(&self, kind: ConnectionKind) -> bool {
         self.announced_to(kind)
             || self.required() && self.rules.no_auth_user.as_deref() != Some(ANYBODY)
-    }
-
-    fn has_own_rules(&self, kind: ConnectionKind) -> bool {
-        self.own_rules(kind).is_some()
     }
 
     fn own_rules(&self, kind: ConnectionKind) -> Option<&ListenerRules> {
@@ -419,7 +408,7 @@ impl Authenticator {
     /// Whether `INFO` tells clients of this kind that they must authenticate. It does not when there
     /// is a user for those that present nothing, unless that user is for this kind alone.
     pub fn announced_to(&self, kind: ConnectionKind) -> bool {
-        self.has_own_rules(kind)
+        self.own_rules(kind).is_some()
             || self.has_leaf_users(kind)
             || self.required() && self.rules.no_auth_user.is_none()
     }
@@ -448,11 +437,7 @@ impl Authenticator {
     pub fn needs_nonce(&self) -> bool {
         self.is_operator_mode()
             || !self.rules.trusted_proxies.is_empty()
-            || self
-                .rules
-                .users
-                .iter()
-                .any(|user| user.secret == Secret::Nkey)
+            || self.rules.users.iter().any(configured::is_nkey)
     }
 
     /// Whether users that connect this way are told by their client certificate.

@@ -9,8 +9,7 @@ pub struct DistinguishedName {
 }
 
 impl DistinguishedName {
-    pub fn new(parts: Vec<Vec<(String, String)>>) -> DistinguishedName {
-        let mut parts = parts;
+    pub fn new(mut parts: Vec<Vec<(String, String)>>) -> DistinguishedName {
         for part in &mut parts {
             for (kind, _) in part.iter_mut() {
                 kind.make_ascii_uppercase();

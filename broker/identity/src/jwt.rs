@@ -132,23 +132,16 @@ struct Header {
 }
 
 /// The common part as it is written. The order of the fields decides the token's id.
+#[serde_with::apply(_ => #[serde(default, skip_serializing_if = "is_empty")])]
 #[derive(Clone, Serialize, Deserialize)]
 struct Common {
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     aud: String,
-    #[serde(default, skip_serializing_if = "is_empty")]
     exp: i64,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     jti: String,
-    #[serde(default, skip_serializing_if = "is_empty")]
     iat: i64,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     iss: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     name: String,
-    #[serde(default, skip_serializing_if = "is_empty")]
     nbf: i64,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
     sub: String,
 }
 

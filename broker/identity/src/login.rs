@@ -69,7 +69,7 @@ pub struct TokenGrant {
     pub(crate) account: String,
     pub(crate) user: String,
     pub(crate) logged_in_at_s: i64,
-    /// Spreads the ends of sessions.
+    /// A random offset, so that sessions do not expire together.
     pub(crate) jitter: u64,
     /// When the connection is closed without an error, so that the client presents a new token.
     pub(crate) ends_at_s: Option<i64>,
@@ -88,10 +88,7 @@ pub struct Limits {
 impl Limits {
     /// The stricter of both for each limit.
     pub fn stricter(self, other: Limits) -> Limits {
-        let min = |a: Option<u64>, b: Option<u64>| match (a, b) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (a, b) => a.or(b),
-        };
+        let min = |a: Option<u64>, b| a.into_iter().chain(b).min();
         Limits {
             max_payload: min(self.max_payload, other.max_payload),
             max_subscriptions: min(self.max_subscriptions, other.max_subscriptions),

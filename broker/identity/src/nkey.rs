@@ -78,11 +78,7 @@ impl KeyPair {
             .iter()
             .any(|prefix| seed.starts_with(prefix));
         let pair = nkeys::KeyPair::from_seed(seed).map_err(|_| Error::Seed)?;
-        if known {
-            Ok(KeyPair { pair })
-        } else {
-            Err(Error::Seed)
-        }
+        known.then_some(KeyPair { pair }).ok_or(Error::Seed)
     }
 
     /// The public key, such as `U…`.

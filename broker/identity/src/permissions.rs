@@ -30,22 +30,12 @@ pub struct ResponseRules {
 }
 
 impl ResponseRules {
-    const MAX_MSGS_DEFAULT: i64 = 1;
-    const EXPIRES_NS_DEFAULT: i64 = 120 * 1_000_000_000;
-
     /// Zero stands for the default in configuration and tokens.
     pub fn with_defaults(self) -> ResponseRules {
+        let or = |value, default| if value == 0 { default } else { value };
         ResponseRules {
-            max_msgs: if self.max_msgs == 0 {
-                Self::MAX_MSGS_DEFAULT
-            } else {
-                self.max_msgs
-            },
-            expires_ns: if self.expires_ns == 0 {
-                Self::EXPIRES_NS_DEFAULT
-            } else {
-                self.expires_ns
-            },
+            max_msgs: or(self.max_msgs, Self::default().max_msgs),
+            expires_ns: or(self.expires_ns, Self::default().expires_ns),
         }
     }
 }
@@ -53,10 +43,9 @@ impl ResponseRules {
 impl Default for ResponseRules {
     fn default() -> ResponseRules {
         ResponseRules {
-            max_msgs: 0,
-            expires_ns: 0,
+            max_msgs: 1,
+            expires_ns: 120 * 1_000_000_000,
         }
-        .with_defaults()
     }
 }
 
@@ -145,18 +134,10 @@ impl Permissions {
             return Permissions::default();
         }
         let subscribe_deny = entries(&rules.subscribe.deny);
-        let mut deliver_deny = Sublist::new();
-        for entry in subscribe_deny.iter().filter(|entry| entry.queue.is_none()) {
-            deliver_deny.insert(&entry.subject, None, ());
-        }
+        let plain_deny = subscribe_deny.iter().filter(|entry| entry.queue.is_none());
+        let deliver_deny = index(plain_deny);
         let subscribe_allow = rules.subscribe.allow.as_deref().map(entries);
-        let deliver_allow = subscribe_allow.as_ref().map(|allow| {
-            let mut subjects = Sublist::new();
-            for entry in allow {
-                subjects.insert(&entry.subject, None, ());
-            }
-            subjects
-        });
+        let deliver_allow = subscribe_allow.as_ref().map(index);
         let compiled = Compiled {
             publish_allow: rules.publish.allow.as_deref().map(subjects),
             publish_deny: subjects(&rules.publish.deny),
@@ -225,7 +206,8 @@ impl Permissions {
             return false;
         };
         let allow = compiled.subscribe_allow.as_ref();
-        let is_wide = allow.is_some_and(|allow| covering(allow, subject).next().is_none());
+        let covers = |entry: &Entry| subject::is_subset(subject, &entry.subject);
+        let is_wide = allow.is_some_and(|allow| !allow.iter().any(covers));
         is_wide
             || compiled.subscribe_deny.iter().any(|deny| {
                 (deny.queue.is_none() || queue.is_some())
@@ -281,12 +263,6 @@ impl Entry {
     }
 }
 
-fn covering<'a>(entries: &'a [Entry], subject: &'a [u8]) -> impl Iterator<Item = &'a Entry> {
-    entries
-        .iter()
-        .filter(move |entry| subject::is_subset(subject, &entry.subject))
-}
-
 /// When entries with a queue cover the subject of a queue subscription, they decide alone.
 fn allows(entries: &[Entry], subject: &[u8], queue: Option<&[u8]>) -> bool {
     let mut plain = false;
@@ -316,6 +292,14 @@ fn subjects(list: &[String]) -> Sublist<()> {
         compiled.insert(subject.as_bytes(), None, ());
     }
     compiled
+}
+
+fn index<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> Sublist<()> {
+    let mut subjects = Sublist::new();
+    for entry in entries {
+        subjects.insert(&entry.subject, None, ());
+    }
+    subjects
 }
 
 fn entries(list: &[String]) -> Vec<Entry> {

@@ -13,6 +13,7 @@ pub const NONCE_BYTES: usize = 24;
 /// The first byte of an encoded public key: it makes the first letter an `X`.
 const PREFIX: u8 = 23 << 3;
 const KEY_BYTES: usize = 32;
+const CRC: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
 
 /// What is wrong with a key or a sealed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,7 +45,7 @@ impl XKey {
     pub fn public_key(&self) -> String {
         let mut raw = vec![PREFIX];
         raw.extend_from_slice(self.secret.public_key().as_bytes());
-        raw.extend_from_slice(&checksum(&raw).to_le_bytes());
+        raw.extend_from_slice(&CRC.checksum(&raw).to_le_bytes());
         BASE32_NOPAD.encode(&raw)
     }
 
@@ -91,27 +92,12 @@ fn public(key: &str) -> Result<PublicKey, Error> {
         .map_err(|_| Error::PublicKey)?;
     let (covered, sum) = raw.split_last_chunk::<2>().ok_or(Error::PublicKey)?;
     match covered {
-        [PREFIX, key @ ..] if checksum(covered) == u16::from_le_bytes(*sum) => {
+        [PREFIX, key @ ..] if CRC.checksum(covered) == u16::from_le_bytes(*sum) => {
             let key: [u8; KEY_BYTES] = key.try_into().map_err(|_| Error::PublicKey)?;
             Ok(PublicKey::from(key))
         }
         _ => Err(Error::PublicKey),
     }
-}
-
-/// CRC-16 with the polynomial 0x1021, as XMODEM has it.
-fn checksum(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |sum, byte| {
-        let mut sum = sum ^ u16::from(*byte) << 8;
-        for _ in 0..u8::BITS {
-            let carry = sum & 0x8000 != 0;
-            sum <<= 1;
-            if carry {
-                sum ^= 0x1021;
-            }
-        }
-        sum
-    })
 }
 
 #[cfg(test)]

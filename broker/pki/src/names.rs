@@ -71,12 +71,8 @@ pub fn names(certificate: &[u8]) -> Vec<String> {
     let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
         return Vec::new();
     };
-    let SubjectAltNames {
-        emails,
-        hosts,
-        uris,
-    } = SubjectAltNames::of(&parsed);
-    let mut names = [emails, hosts, uris].concat();
+    let alternatives = SubjectAltNames::of(&parsed);
+    let mut names = [alternatives.emails, alternatives.hosts, alternatives.uris].concat();
     let subject = format_name(parsed.subject());
     let components = domain_components(parsed.subject());
     if !components.is_empty() {
@@ -88,11 +84,7 @@ pub fn names(certificate: &[u8]) -> Vec<String> {
 
 /// `DC=…,DC=…` in the order of the certificate.
 fn domain_components(name: &X509Name<'_>) -> String {
-    let components = name
-        .iter_attributes()
-        .filter(|attribute| short_name(attribute) == Some("DC"))
-        .filter_map(|attribute| attribute.as_str().ok())
-        .map(|value| format!("DC={value}"));
+    let components = values_of(name, "DC").map(|value| format!("DC={value}"));
     components.collect::<Vec<_>>().join(",")
 }
 
@@ -133,6 +125,12 @@ pub fn subject(certificate: &[u8]) -> Option<DistinguishedName> {
     Some(DistinguishedName::new(parts))
 }
 
+fn values_of<'a>(name: &'a X509Name<'_>, kind: &str) -> impl Iterator<Item = &'a str> {
+    name.iter_attributes()
+        .filter(move |attribute| short_name(attribute) == Some(kind))
+        .filter_map(|attribute| attribute.as_str().ok())
+}
+
 fn short_name(attribute: &AttributeTypeAndValue<'_>) -> Option<&'static str> {
     let id = attribute.attr_type().to_id_string();
     let known = SHORT_NAMES.iter().find(|(known, _)| *known == id);
@@ -152,10 +150,7 @@ pub fn subject_and_issuer(certificate: &[u8]) -> (String, String) {
 /// Attributes that are not in [`ORDER`] are omitted.
 fn format_name(name: &X509Name<'_>) -> String {
     let parts = ORDER.iter().filter_map(|(kind, repeats)| {
-        let values: Vec<String> = name
-            .iter_attributes()
-            .filter(|attribute| short_name(attribute) == Some(kind))
-            .filter_map(|attribute| attribute.as_str().ok())
+        let values: Vec<String> = values_of(name, kind)
             .map(|value| format!("{kind}={}", escaped(value)))
             .collect();
         match repeats {

@@ -71,17 +71,9 @@ impl Authenticator {
     /// A user without a password, where certificates tell users on another port, is not known by
     /// its name alone.
     fn needs_certificate(&self, user: &User, attempt: &Attempt<'_>) -> bool {
-        let kinds = [
-            ConnectionKind::Standard,
-            ConnectionKind::WebSocket,
-            ConnectionKind::LeafNode,
-            ConnectionKind::LeafNodeWs,
-            ConnectionKind::Mqtt,
-            ConnectionKind::MqttWs,
-        ];
-        let mut mapped = kinds
+        let mut mapped = ConnectionKind::ALL
             .into_iter()
-            .filter(|kind| !self.has_leaf_users(*kind))
+            .filter(|kind| *kind != ConnectionKind::InProcess && !self.has_leaf_users(*kind))
             .filter(|kind| self.maps_certificates(*kind) && user.allows(*kind));
         user.secret == Secret::Password(String::new())
             && self.no_auth_user(attempt.kind) != Some(&user.name)
@@ -201,7 +193,7 @@ impl User {
     }
 }
 
-fn is_nkey(user: &User) -> bool {
+pub(super) fn is_nkey(user: &User) -> bool {
     user.secret == Secret::Nkey
 }
 
@@ -222,17 +214,8 @@ pub fn same_password(configured: &str, presented: &str) -> bool {
 
 /// Whether a configured password is a hash by bcrypt.
 pub fn is_bcrypt(password: &str) -> bool {
-    matches!(
-        password.as_bytes(),
-        [
-            b'$',
-            b'2',
-            b'a' | b'b' | b'x' | b'y',
-            b'$',
-            b'0'..=b'9',
-            b'0'..=b'9',
-            b'$',
-            ..
-        ]
-    )
+    let [b'$', b'2', version, b'$', tens, ones, b'$', ..] = password.as_bytes() else {
+        return false;
+    };
+    b"abxy".contains(version) && tens.is_ascii_digit() && ones.is_ascii_digit()
 }

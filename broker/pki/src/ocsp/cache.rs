@@ -172,21 +172,13 @@ pub fn save(file: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 fn load(file: &Path) -> HashMap<Fingerprint, CachedResponse> {
-    let content = match std::fs::read(file) {
-        Ok(content) => content,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return HashMap::new(),
-        Err(error) => {
+    let read = || io::Result::Ok(serde_json::from_slice(&std::fs::read(file)?)?);
+    let entries: BTreeMap<String, Entry> = read().unwrap_or_else(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
             tracing::warn!("Unable to load OCSP peer cache: {error}");
-            return HashMap::new();
         }
-    };
-    let entries: BTreeMap<String, Entry> = match serde_json::from_slice(&content) {
-        Ok(entries) => entries,
-        Err(error) => {
-            tracing::warn!("Unable to load OCSP peer cache: {error}");
-            return HashMap::new();
-        }
-    };
+        BTreeMap::new()
+    });
     let readable = entries.into_iter().filter_map(|(certificate, entry)| {
         let certificate = STANDARD.decode(certificate).ok()?.try_into().ok()?;
         Some((certificate, entry.decode()?))

@@ -108,15 +108,15 @@ impl ChainLink<'_> {
             Some(certificates) => Reader(Reader(certificates.data).sequence()?.data).next_raw()?,
             None => None,
         };
-        match signer {
-            Some(signer) if signer != self.issuer => {
-                let by_issuer = Signed::parse(signer)?.is_signed_by(self.issuer, algorithms)?;
-                if !by_issuer || !may_sign_responses(&parse(signer)?) {
-                    return Err(Error::Delegation);
-                }
-                signed.check(signer, algorithms)?;
+        let signer = signer.unwrap_or(self.issuer);
+        if signer != self.issuer {
+            let by_issuer = Signed::parse(signer)?.is_signed_by(self.issuer, algorithms)?;
+            if !by_issuer || !may_sign_responses(&parse(signer)?) {
+                return Err(Error::Delegation);
             }
-            _ => signed.check(self.issuer, algorithms)?,
+        }
+        if !signed.is_signed_by(signer, algorithms)? {
+            return Err(Error::Signature);
         }
         self.find(signed.message)
     }
@@ -195,11 +195,7 @@ pub fn must_staple(certificate: &[u8]) -> bool {
             return false;
         };
         let mut list = Reader(list.data);
-        std::iter::from_fn(|| list.next().ok()).any(|feature| {
-            feature
-                .as_u64()
-                .is_ok_and(|feature| feature == STATUS_REQUEST)
-        })
+        std::iter::from_fn(|| list.next().ok()).any(|it| it.as_u64() == Ok(STATUS_REQUEST))
     })
 }
 
@@ -288,13 +284,6 @@ impl<'a> Signed<'a> {
             let verified = algorithm.verify_signature(key, self.message, self.signature);
             verified.is_ok()
         }))
-    }
-
-    fn check(&self, signer: &[u8], algorithms: &WebPkiSupportedAlgorithms) -> Result<(), Error> {
-        match self.is_signed_by(signer, algorithms)? {
-            true => Ok(()),
-            false => Err(Error::Signature),
-        }
     }
 }
 

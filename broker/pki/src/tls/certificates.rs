@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
-use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
+use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use settings::options::Tls;
 
+use super::verifiers::matches_name;
 use crate::ocsp;
 use crate::pem::certificates;
 
@@ -20,13 +20,16 @@ pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 /// The client certificate for outbound connections.
 pub fn identity(tls: &Tls) -> anyhow::Result<Option<Identity>> {
-    match (&tls.cert_file, &tls.key_file) {
-        (Some(cert_file), Some(key_file)) => Ok(Some(read(cert_file, key_file)?)),
-        _ => match tls.certificates.first() {
-            Some(pair) => Ok(Some(read(&pair.cert_file, &pair.key_file)?)),
-            None => Ok(None),
-        },
-    }
+    let first = file_pairs(tls).next();
+    first.map(|(cert, key)| read(cert, key)).transpose()
+}
+
+/// Each certificate file with its key file.
+fn file_pairs(tls: &Tls) -> impl Iterator<Item = (&Path, &Path)> {
+    let single = tls.cert_file.as_deref().zip(tls.key_file.as_deref());
+    let more = tls.certificates.iter();
+    let more = more.map(|pair| (&*pair.cert_file, &*pair.key_file));
+    single.into_iter().chain(more)
 }
 
 fn read(cert_file: &Path, key_file: &Path) -> anyhow::Result<Identity> {
@@ -56,14 +59,8 @@ fn with_staple(certified: &Arc<CertifiedKey>) -> Arc<CertifiedKey> {
 
 impl CertificateResolver {
     pub fn read(tls: &Tls, provider: &CryptoProvider) -> anyhow::Result<Self> {
-        let mut pairs = Vec::new();
-        if let (Some(cert_file), Some(key_file)) = (&tls.cert_file, &tls.key_file) {
-            pairs.push((cert_file, key_file));
-        }
-        let more = tls.certificates.iter();
-        pairs.extend(more.map(|pair| (&pair.cert_file, &pair.key_file)));
         let mut found = Vec::new();
-        for (cert_file, key_file) in pairs {
+        for (cert_file, key_file) in file_pairs(tls) {
             let (chain, key) = read(cert_file, key_file)?;
             let certified = CertifiedKey::from_der(chain, key, provider).with_context(|| {
                 format!(
@@ -80,18 +77,11 @@ impl CertificateResolver {
     fn for_name(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let name = name.and_then(|name| ServerName::try_from(name).ok());
         let named = name.and_then(|name| {
-            self.0
-                .iter()
-                .find(|certified| matches_name(certified, &name))
+            let mut all = self.0.iter();
+            all.find(|it| it.cert.first().is_some_and(|der| matches_name(der, &name)))
         });
         named.or(self.0.first()).cloned()
     }
-}
-
-fn matches_name(certified: &CertifiedKey, name: &ServerName<'_>) -> bool {
-    let certificate = certified.end_entity_cert().ok();
-    let parsed = certificate.and_then(|der| ParsedCertificate::try_from(der).ok());
-    parsed.is_some_and(|parsed| verify_server_name(&parsed, name).is_ok())
 }
 
 impl ResolvesServerCert for CertificateResolver {

@@ -1,7 +1,6 @@
 //! Public key pinning (`pinned_certs`).
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use rustls::Error;
 use settings::options::Tls;
@@ -17,11 +16,7 @@ type Pins = BTreeSet<String>;
 fn check(pins: &Pins, certificate: &[u8]) -> Result<(), Error> {
     let refused = || Error::General("certificate public key is not in pinned_certs".to_owned());
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| refused())?;
-    let mut pin = String::new();
-    for byte in Sha256::digest(parsed.public_key().raw) {
-        // Writing to a string cannot fail.
-        let _ = write!(pin, "{byte:02x}");
-    }
+    let pin = format!("{:x}", Sha256::digest(parsed.public_key().raw));
     match pins.contains(&pin) {
         true => Ok(()),
         false => Err(refused()),
