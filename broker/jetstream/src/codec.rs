@@ -77,6 +77,12 @@ impl Writer {
         }
     }
 
+    /// Writes the number of items, and then each of them.
+    pub fn list<T>(&mut self, items: &[T], write: impl Fn(&mut Writer, &T)) {
+        self.u64(items.len() as u64);
+        items.iter().for_each(|item| write(self, item));
+    }
+
     pub fn finish(self) -> Bytes {
         self.out.freeze()
     }
@@ -154,10 +160,7 @@ impl Reader {
 
     pub fn string(&mut self, limit: usize, what: &'static str) -> Result<String, Damaged> {
         let bytes = self.bytes(limit, what)?;
-        match std::str::from_utf8(&bytes) {
-            Ok(text) => Ok(text.to_owned()),
-            Err(_) => Err(self.damaged(what)),
-        }
+        String::from_utf8(bytes.to_vec()).map_err(|_| self.damaged(what))
     }
 
     pub fn option<T>(
@@ -165,11 +168,17 @@ impl Reader {
         what: &'static str,
         read: impl FnOnce(&mut Reader) -> Result<T, Damaged>,
     ) -> Result<Option<T>, Damaged> {
-        if self.bool(what)? {
-            read(self).map(Some)
-        } else {
-            Ok(None)
-        }
+        self.bool(what)?.then(|| read(self)).transpose()
+    }
+
+    /// Reads a [count](Reader::count), and then that many items.
+    pub fn list<T, C: FromIterator<T>>(
+        &mut self,
+        limit: usize,
+        what: &'static str,
+        read: impl Fn(&mut Reader) -> Result<T, Damaged>,
+    ) -> Result<C, Damaged> {
+        (0..self.count(limit, what)?).map(|_| read(self)).collect()
     }
 
     /// Succeeds only if everything has been read.

@@ -58,8 +58,7 @@ impl Change {
             }
             Step::Retire(first_seqs) => {
                 out.u8(RETIRE);
-                out.u64(first_seqs.len() as u64);
-                first_seqs.iter().for_each(|seq| out.u64(*seq));
+                out.list(first_seqs, |out, seq| out.u64(*seq));
             }
             Step::Forget { version } => {
                 out.u8(FORGET);
@@ -82,14 +81,9 @@ impl Change {
                 messages: input.u64("object messages")?,
                 read_index: input.u64("object index")?,
             },
-            RETIRE => {
-                let count = input.count(RETIRED_AT_ONCE_MAX, "object count")?;
-                Step::Retire(
-                    (0..count)
-                        .map(|_| input.u64("object sequence"))
-                        .collect::<Result<_, _>>()?,
-                )
-            }
+            RETIRE => Step::Retire(input.list(RETIRED_AT_ONCE_MAX, "object count", |input| {
+                input.u64("object sequence")
+            })?),
             FORGET => Step::Forget {
                 version: input.u64("archive version")?,
             },
@@ -113,8 +107,7 @@ impl ObjectTable {
         let mut out = self.is_open().then(Writer::default)?;
         out.u64(self.version);
         out.u64(self.erased_index);
-        out.u64(self.keys.len() as u64);
-        self.keys.iter().for_each(|key| out.bytes(&key.0));
+        out.list(&self.keys, |out, key| out.bytes(&key.0));
         out.u64(self.live.len() as u64);
         let mut owner = 0;
         for (first_seq, object) in &self.live {

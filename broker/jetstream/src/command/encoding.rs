@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use stream_snapshot::legacy::REMOVED_RANGES_MAX;
 
 use super::{
     Action, BatchBounds, Command, ConsumerProgress, Copied, CopiedMessage, DeadLetterBatch,
@@ -124,15 +125,10 @@ impl Command {
                     .map(|(message, reply)| message.size() + reply.len() + 16)
                     .sum::<usize>()
             }
-            Action::Copy(copied) => {
-                let messages = copied.messages.iter();
-                256 + messages.map(|copy| copy.message.size() + 32).sum::<usize>()
-            }
-            Action::Restore(Restore::Messages(messages)) => {
-                256 + messages
-                    .iter()
-                    .map(|copy| copy.message.size() + 32)
-                    .sum::<usize>()
+            Action::Copy(Copied { messages, .. })
+            | Action::Restore(Restore::Messages(messages)) => {
+                let sizes = messages.iter().map(|copy| copy.message.size() + 32);
+                256 + sizes.sum::<usize>()
             }
             _ => 256,
         }
@@ -197,7 +193,7 @@ impl Action {
 
 fn write_action(out: &mut Writer, action: &Action) {
     match action {
-        Action::PublishBatch(messages) => write_messages(out, messages),
+        Action::PublishBatch(messages) => out.list(messages, write_message),
         Action::FastBatch {
             messages,
             replies,
@@ -205,24 +201,25 @@ fn write_action(out: &mut Writer, action: &Action) {
         } => {
             out.u64(bounds.count);
             out.i64(bounds.idle_ns);
-            write_messages(out, messages);
+            out.list(messages, write_message);
             for reply in replies {
                 out.bytes(reply);
             }
         }
         Action::AtomicBatch { id, messages } => {
             out.str(id);
-            write_messages(out, messages);
+            out.list(messages, write_message);
         }
         Action::Copy(copied) => write_copied(out, copied),
-        Action::RememberIds(ids) => write_ids(out, ids),
-        Action::SetTtls(ttls) => {
-            out.u64(ttls.len() as u64);
-            for (seq, deadline_ns) in ttls {
-                out.u64(*seq);
-                out.i64(*deadline_ns);
-            }
-        }
+        Action::RememberIds(ids) => out.list(ids, |out, id| {
+            out.bytes(&id.id);
+            out.u64(id.seq);
+            out.i64(id.time_ns);
+        }),
+        Action::SetTtls(ttls) => out.list(ttls, |out, (seq, deadline_ns)| {
+            out.u64(*seq);
+            out.i64(*deadline_ns);
+        }),
         Action::StoreDeadLetters(batch) => batch.write(out),
         Action::DeleteMsg { seq, no_erase } => {
             out.u64(*seq);
@@ -240,13 +237,7 @@ fn write_action(out: &mut Writer, action: &Action) {
             write_json(out, config);
         }
         Action::DeleteConsumer { name } => out.str(name),
-        Action::ConsumerProgress(consumers) => {
-            out.u64(consumers.len() as u64);
-            for progress in consumers {
-                out.str(&progress.consumer);
-                out.bytes(&progress.progress.encode());
-            }
-        }
+        Action::ConsumerProgress(consumers) => out.list(consumers, write_progress),
         Action::Archive(change) => change.write(out),
         Action::Tick => {}
         Action::BeginEpoch(id) => out.u64(*id),
@@ -273,13 +264,9 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             Action::Copy(read_copied(kind, input)?)
         }
         REMEMBER_IDS => Action::RememberIds(read_ids(input)?),
-        SET_TTLS => {
-            let mut ttls = Vec::new();
-            for _ in 0..input.count(MAX_BATCH_IDS, "ttl count")? {
-                ttls.push((input.u64("ttl sequence")?, input.i64("ttl deadline")?));
-            }
-            Action::SetTtls(ttls)
-        }
+        SET_TTLS => Action::SetTtls(input.list(MAX_BATCH_IDS, "ttl count", |input| {
+            Ok((input.u64("ttl sequence")?, input.i64("ttl deadline")?))
+        })?),
         STORE_DEAD_LETTERS => Action::StoreDeadLetters(DeadLetterBatch::read(input)?),
         DELETE_MSG => Action::DeleteMsg {
             seq: input.u64("sequence")?,
@@ -303,7 +290,10 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         DELETE_CONSUMER => Action::DeleteConsumer {
             name: read_name(input)?,
         },
-        CONSUMER_PROGRESS => Action::ConsumerProgress(read_progress(input)?),
+        CONSUMER_PROGRESS => {
+            let consumers = input.list(MAX_PROGRESS_CONSUMERS, "consumer count", read_progress);
+            Action::ConsumerProgress(consumers?)
+        }
         ARCHIVE => Action::Archive(Change::read(input)?),
         TICK => Action::Tick,
         BEGIN_EPOCH => Action::BeginEpoch(input.u64("epoch")?),
@@ -316,13 +306,6 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
     })
 }
 
-fn write_messages(out: &mut Writer, messages: &[Publish]) {
-    out.u64(messages.len() as u64);
-    for message in messages {
-        write_message(out, message);
-    }
-}
-
 fn write_message(out: &mut Writer, message: &Publish) {
     out.bytes(&message.subject);
     out.bytes(&message.headers);
@@ -330,8 +313,7 @@ fn write_message(out: &mut Writer, message: &Publish) {
 }
 
 fn read_messages(input: &mut Reader, limit: usize) -> Result<Vec<Publish>, Damaged> {
-    let count = input.count(limit, "publish count")?;
-    (0..count).map(|_| read_message(input)).collect()
+    input.list(limit, "publish count", read_message)
 }
 
 fn read_fast_batch(input: &mut Reader) -> Result<Action, Damaged> {
@@ -390,12 +372,11 @@ fn write_copied(out: &mut Writer, copied: &Copied) {
 }
 
 fn write_copies(out: &mut Writer, copies: &[CopiedMessage]) {
-    out.u64(copies.len() as u64);
-    for copy in copies {
+    out.list(copies, |out, copy| {
         out.u64(copy.seq);
         out.i64(copy.time_ns);
         write_message(out, &copy.message);
-    }
+    });
 }
 
 impl DeadLetterBatch {
@@ -404,47 +385,32 @@ impl DeadLetterBatch {
         out.str(&self.stream);
         out.str(&self.consumer);
         out.u64(self.epoch);
-        out.u64(self.letters.len() as u64);
-        for (number, message) in &self.letters {
+        out.list(&self.letters, |out, (number, message)| {
             out.u64(*number);
             write_message(out, message);
-        }
+        });
     }
 
     pub fn read(input: &mut Reader) -> Result<DeadLetterBatch, Damaged> {
-        let mut batch = DeadLetterBatch {
+        Ok(DeadLetterBatch {
             stream: input.string(MAX_NAME_BYTES, "stream name")?,
             consumer: read_name(input)?,
             epoch: input.u64("dead letter epoch")?,
-            letters: Vec::new(),
-        };
-        for _ in 0..input.count(MAX_BATCH_MESSAGES, "dead letter count")? {
-            let number = input.u64("dead letter number")?;
-            batch.letters.push((number, read_message(input)?));
-        }
-        Ok(batch)
-    }
-}
-
-fn write_ids(out: &mut Writer, ids: &[MessageId]) {
-    out.u64(ids.len() as u64);
-    for id in ids {
-        out.bytes(&id.id);
-        out.u64(id.seq);
-        out.i64(id.time_ns);
+            letters: input.list(MAX_BATCH_MESSAGES, "dead letter count", |input| {
+                Ok((input.u64("dead letter number")?, read_message(input)?))
+            })?,
+        })
     }
 }
 
 fn read_ids(input: &mut Reader) -> Result<Vec<MessageId>, Damaged> {
-    let mut ids = Vec::new();
-    for _ in 0..input.count(MAX_BATCH_IDS, "message id count")? {
-        ids.push(MessageId {
+    input.list(MAX_BATCH_IDS, "message id count", |input| {
+        Ok(MessageId {
             id: input.bytes(MAX_NAME_BYTES, "message id")?,
             seq: input.u64("message id sequence")?,
             time_ns: input.i64("message id time")?,
-        });
-    }
-    Ok(ids)
+        })
+    })
 }
 
 fn read_copied(kind: u8, input: &mut Reader) -> Result<Copied, Damaged> {
@@ -480,15 +446,13 @@ fn read_note(input: &mut Reader) -> Result<OriginNote, Damaged> {
 }
 
 fn read_copies(input: &mut Reader) -> Result<Vec<CopiedMessage>, Damaged> {
-    let mut copies = Vec::new();
-    for _ in 0..input.count(MAX_BATCH_MESSAGES, "copy count")? {
-        copies.push(CopiedMessage {
+    input.list(MAX_BATCH_MESSAGES, "copy count", |input| {
+        Ok(CopiedMessage {
             seq: input.u64("copy sequence")?,
             time_ns: input.i64("copy time")?,
             message: read_message(input)?,
-        });
-    }
-    Ok(copies)
+        })
+    })
 }
 
 fn write_restore(out: &mut Writer, part: &Restore) {
@@ -513,11 +477,10 @@ fn write_restore(out: &mut Writer, part: &Restore) {
         }
         Restore::Remove(ranges) => {
             out.u8(RESTORE_REMOVE);
-            out.u64(ranges.len() as u64);
-            for range in ranges {
+            out.list(ranges, |out, range| {
                 out.u64(*range.start());
                 out.u64(*range.end());
-            }
+            });
         }
         Restore::Abandon => out.u8(RESTORE_ABANDON),
         Restore::Position {
@@ -532,19 +495,17 @@ fn write_restore(out: &mut Writer, part: &Restore) {
         }
         Restore::Freeze => out.u8(RESTORE_FREEZE),
         Restore::Thaw => out.u8(RESTORE_THAW),
-        Restore::Lanes(ConsumerProgress { consumer, progress }) => {
+        Restore::Lanes(progress) => {
             out.u8(RESTORE_LANES);
-            out.str(consumer);
-            out.bytes(&progress.encode());
+            write_progress(out, progress);
         }
         Restore::Schedules(schedules) => {
             out.u8(RESTORE_SCHEDULES);
-            out.u64(schedules.len() as u64);
-            for schedule in schedules {
+            out.list(schedules, |out, schedule| {
                 out.bytes(&schedule.subject);
                 out.u64(schedule.seq);
                 out.i64(schedule.due_ns);
-            }
+            });
         }
         Restore::End { last_seq } => {
             out.u8(RESTORE_END);
@@ -571,11 +532,9 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
             last_seq: input.u64("last sequence")?,
         },
         RESTORE_REMOVE => {
-            let mut ranges = Vec::new();
-            for _ in 0..input.count(stream_snapshot::legacy::REMOVED_RANGES_MAX, "range count")? {
-                ranges.push(input.u64("first sequence")?..=input.u64("last sequence")?);
-            }
-            Restore::Remove(ranges)
+            Restore::Remove(input.list(REMOVED_RANGES_MAX, "range count", |input| {
+                Ok(input.u64("first sequence")?..=input.u64("last sequence")?)
+            })?)
         }
         RESTORE_ABANDON => Restore::Abandon,
         RESTORE_POSITION => Restore::Position {
@@ -585,34 +544,29 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
         },
         RESTORE_FREEZE => Restore::Freeze,
         RESTORE_THAW => Restore::Thaw,
-        RESTORE_LANES => Restore::Lanes(ConsumerProgress {
-            consumer: read_name(input)?,
-            progress: Progress::decode(input.bytes(MAX_FIELD_BYTES, "progress")?)?,
-        }),
+        RESTORE_LANES => Restore::Lanes(read_progress(input)?),
         RESTORE_SCHEDULES => {
-            let mut schedules = Vec::new();
-            for _ in 0..input.count(MAX_BATCH_MESSAGES, "schedule count")? {
-                schedules.push(super::DueSchedule {
+            Restore::Schedules(input.list(MAX_BATCH_MESSAGES, "schedule count", |input| {
+                Ok(super::DueSchedule {
                     subject: input.bytes(MAX_FIELD_BYTES, "schedule subject")?,
                     seq: input.u64("schedule sequence")?,
                     due_ns: input.i64("schedule time")?,
-                });
-            }
-            Restore::Schedules(schedules)
+                })
+            })?)
         }
         _ => return Err(input.damaged("part of a backup")),
     })
 }
 
-fn read_progress(input: &mut Reader) -> Result<Vec<ConsumerProgress>, Damaged> {
-    let count = input.count(MAX_PROGRESS_CONSUMERS, "consumer count")?;
-    let mut consumers = Vec::new();
-    for _ in 0..count {
-        let consumer = read_name(input)?;
-        let progress = Progress::decode(input.bytes(MAX_FIELD_BYTES, "progress")?)?;
-        consumers.push(ConsumerProgress { consumer, progress });
-    }
-    Ok(consumers)
+fn write_progress(out: &mut Writer, progress: &ConsumerProgress) {
+    out.str(&progress.consumer);
+    out.bytes(&progress.progress.encode());
+}
+
+fn read_progress(input: &mut Reader) -> Result<ConsumerProgress, Damaged> {
+    let consumer = read_name(input)?;
+    let progress = Progress::decode(input.bytes(MAX_FIELD_BYTES, "progress")?)?;
+    Ok(ConsumerProgress { consumer, progress })
 }
 
 fn read_name(input: &mut Reader) -> Result<String, Damaged> {

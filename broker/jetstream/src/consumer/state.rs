@@ -23,8 +23,9 @@ pub use leases::Leases;
 /// Most exhausted messages a consumer remembers; beyond it the oldest are forgotten.
 pub const MAX_EXHAUSTED: usize = 65_536;
 
-/// A consumer sequence paired with a stream sequence.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// A consumer sequence paired with a stream sequence. Its fields are part of the backup format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct SequencePair {
     /// Counts deliveries, redeliveries included.
     pub consumer_seq: u64,
@@ -389,15 +390,8 @@ impl State {
             } => {
                 if self.pending.contains_key(&stream_seq) {
                     self.end_hold(stream_seq);
-                    let termination = termination.clone();
                     let dead = self.dead_letters.get_or_insert_default();
-                    dead.push(
-                        stream_seq,
-                        DeadLetter {
-                            number,
-                            termination,
-                        },
-                    );
+                    dead.push(stream_seq, number, termination.clone());
                 }
             }
             Fact::DeadLetterStored { stream_seq } => {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use stream_snapshot::legacy::{ConsumerState, Sequences};
 
 use crate::codec::{Reader, Writer};
-use crate::consumer::{ConsumerConfig, State, state};
+use crate::consumer::{ConsumerConfig, SequencePair, State, state};
 
 /// The file of one consumer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,13 +51,6 @@ pub(super) struct Delivered {
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct SequencePair {
-    consumer_seq: u64,
-    stream_seq: u64,
-}
-
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct Pending {
     /// Consumer sequence of the delivery.
@@ -95,7 +88,7 @@ impl ConsumerFile {
 
 impl Delivered {
     fn of(state: &State, last_seq: u64) -> Delivered {
-        let pair = |pair: state::SequencePair, stream_seq: u64| SequencePair {
+        let pair = |pair: SequencePair, stream_seq: u64| SequencePair {
             consumer_seq: pair.consumer_seq,
             stream_seq: stream_seq.min(last_seq),
         };
@@ -184,8 +177,8 @@ impl Delivered {
         let exhausted = self.redelivered.iter();
         let exhausted = exhausted.filter(|(seq, _)| !self.pending.contains_key(seq));
         State::restored(state::Restored {
-            delivered: self.delivered.into(),
-            ack_floor: self.ack_floor.into(),
+            delivered: self.delivered,
+            ack_floor: self.ack_floor,
             last_per_subject_until: self.last_per_subject_until,
             pending: pending.collect(),
             exhausted: exhausted
@@ -193,15 +186,6 @@ impl Delivered {
                 .collect(),
             lanes,
         })
-    }
-}
-
-impl From<SequencePair> for state::SequencePair {
-    fn from(pair: SequencePair) -> Self {
-        state::SequencePair {
-            consumer_seq: pair.consumer_seq,
-            stream_seq: pair.stream_seq,
-        }
     }
 }
 

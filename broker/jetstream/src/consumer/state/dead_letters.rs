@@ -60,11 +60,14 @@ impl DeadLetters {
         self.waiting.len() as u64 * LETTER_BYTES + self.reason_bytes
     }
 
-    pub(super) fn push(&mut self, stream_seq: u64, mut letter: DeadLetter) {
+    pub(super) fn push(&mut self, stream_seq: u64, number: u64, termination: Option<Arc<str>>) {
         if self.waiting.contains_key(&stream_seq) {
             return;
         }
-        letter.number = letter.number.max(self.last_number + 1);
+        let letter = DeadLetter {
+            number: number.max(self.last_number + 1),
+            termination,
+        };
         self.last_number = letter.number;
         if self.epoch == 0 {
             self.epoch = letter.number;
@@ -109,11 +112,7 @@ impl DeadLetters {
         let mut all = DeadLetters::default();
         for _ in 0..input.count(most, "dead letter count")? {
             let stream_seq = sequence(input)?;
-            let letter = DeadLetter {
-                number: sequence(input)?,
-                termination: termination(input)?,
-            };
-            all.push(stream_seq, letter);
+            all.push(stream_seq, sequence(input)?, termination(input)?);
         }
         all.epoch = sequence(input)?;
         all.last_number = all.last_number.max(sequence(input)?);

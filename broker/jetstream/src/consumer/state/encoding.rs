@@ -60,15 +60,15 @@ impl State {
     pub fn decode(input: Bytes) -> Result<State, Damaged> {
         let mut input = Reader::new(input);
         let mut state = State {
-            repeated: 0,
             delivered: decode_pair(&mut input)?,
             ack_floor: decode_pair(&mut input)?,
             passed: sequence(&mut input)?,
             last_per_subject_until: sequence(&mut input)?,
             pending: decode_pending(&mut input)?,
-            exhausted: decode_exhausted(&mut input)?,
-            dead_letters: None,
-            lanes: None,
+            exhausted: input.list(MAX_EXHAUSTED, "exhausted count", |input| {
+                Ok((sequence(input)?, deliveries(input)?))
+            })?,
+            ..State::default()
         };
         if input.remaining() > 0 {
             let dead = DeadLetters::decode(&mut input, state.pending.len())?;
@@ -121,14 +121,6 @@ fn decode_pending(input: &mut Reader) -> Result<BTreeMap<u64, Pending>, Damaged>
         if stream_seq == 0 || all.insert(stream_seq, pending).is_some() {
             return Err(input.damaged("pending message"));
         }
-    }
-    Ok(all)
-}
-
-fn decode_exhausted(input: &mut Reader) -> Result<BTreeMap<u64, u32>, Damaged> {
-    let mut all = BTreeMap::new();
-    for _ in 0..input.count(MAX_EXHAUSTED, "exhausted count")? {
-        all.insert(sequence(input)?, deliveries(input)?);
     }
     Ok(all)
 }
