@@ -104,6 +104,16 @@ pub struct Context {
     pub streams: Vec<StreamSubjects>,
 }
 
+impl Context {
+    /// Fails with `reason` in pedantic mode.
+    fn allow_correction(&self, reason: &str) -> Result<(), ApiError> {
+        match self.pedantic {
+            true => Err(ApiError::pedantic(reason)),
+            false => Ok(()),
+        }
+    }
+}
+
 pub(crate) fn refuse(text: impl std::fmt::Display) -> Result<(), ApiError> {
     Err(ApiError::stream_invalid_config(text))
 }
@@ -111,6 +121,11 @@ pub(crate) fn refuse(text: impl std::fmt::Display) -> Result<(), ApiError> {
 /// Whether a stream or consumer may have this name: not empty, and none of `. * > / \` or space.
 pub fn is_valid_name(name: &str) -> bool {
     !name.is_empty() && !name.contains([' ', '\t', '\r', '\n', '\x0c', '.', '*', '>', '/', '\\'])
+}
+
+pub fn metadata_bytes(metadata: &std::collections::BTreeMap<String, String>) -> usize {
+    let sizes = metadata.iter().map(|(key, value)| key.len() + value.len());
+    sizes.sum()
 }
 
 impl Origin {

@@ -75,8 +75,6 @@ pub fn refusal(why: impl std::fmt::Display) -> ApiError {
 pub fn detail(reason: &[u8]) -> String {
     let head = &reason[..reason.len().min(MAX_DETAIL_BYTES)];
     let mut text = String::from_utf8_lossy(head).replace(char::is_control, " ");
-    while text.len() > MAX_DETAIL_BYTES {
-        text.pop();
-    }
+    text.truncate(text.floor_char_boundary(MAX_DETAIL_BYTES));
     text.trim().to_owned()
 }

@@ -1,7 +1,8 @@
 //! Validates a stream configuration and fills in its defaults.
 
 use super::*;
-use crate::config::{Discard, PersistMode, Retention, Storage, level};
+use crate::config::{Discard, PersistMode, Retention, Storage};
+use crate::keys;
 
 /// Checks a configuration for a new stream and returns it with its defaults filled in.
 ///
@@ -35,9 +36,25 @@ pub(super) fn complete(config: &StreamConfig, context: &Context) -> Result<Strea
     check_bytes(&config, context)?;
     complete_rewrites(&mut config, context)?;
     complete_placement(&mut config)?;
-    let needed = level::required(&config);
+    let needed = required_level(&config);
     crate::level::stamp(&mut config.metadata, needed);
     Ok(config)
+}
+
+/// The API level that a stream needs.
+fn required_level(config: &StreamConfig) -> u32 {
+    let is_async = config.persist_mode == PersistMode::Async;
+    if config.allow_batched {
+        4
+    } else if config.allow_msg_counter
+        || config.allow_atomic
+        || config.allow_msg_schedules
+        || is_async
+    {
+        2
+    } else {
+        u32::from(config.allow_msg_ttl || config.subject_delete_marker_ttl_ns > 0)
+    }
 }
 
 fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
@@ -57,27 +74,19 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
             "stream description is too long, maximum allowed is {MAX_DESCRIPTION_BYTES}"
         ));
     }
-    let metadata: usize = config
-        .metadata
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
-    if metadata > MAX_METADATA_BYTES {
+    if metadata_bytes(&config.metadata) > MAX_METADATA_BYTES {
         return refuse(format_args!(
             "stream metadata exceeds maximum size of {MAX_METADATA_BYTES} bytes"
         ));
     }
-    for key in [
-        crate::config::rate_limit::MESSAGES_KEY,
-        crate::config::rate_limit::BYTES_KEY,
-    ] {
+    for key in [keys::MESSAGE_RATE, keys::BYTE_RATE] {
         if config.rate_limit(key).is_none() {
             return refuse(format_args!(
                 "metadata {key} must be a whole number, such as 1000"
             ));
         }
     }
-    let key = crate::keys::STALE_READS;
+    let key = keys::STALE_READS;
     if config
         .metadata
         .get(key)
@@ -133,19 +142,11 @@ fn complete_duplicate_window(config: &mut StreamConfig, context: &Context) -> Re
     if config.duplicate_window_ns == 0 && config.mirror.is_none() && config.sources.is_empty() {
         let mut window = DEFAULT_DUPLICATE_WINDOW_NS;
         if limit > 0 && window > limit {
-            if context.pedantic {
-                return Err(ApiError::pedantic(
-                    "duplicate window limits are higher than current limits",
-                ));
-            }
+            context.allow_correction("duplicate window limits are higher than current limits")?;
             window = limit;
         }
         if config.max_age_ns != 0 && config.max_age_ns < window {
-            if context.pedantic {
-                return Err(ApiError::pedantic(
-                    "duplicate window cannot be bigger than max age",
-                ));
-            }
+            context.allow_correction("duplicate window cannot be bigger than max age")?;
             window = config.max_age_ns;
         }
         config.duplicate_window_ns = window;
@@ -323,9 +324,7 @@ fn complete_rewrites(config: &mut StreamConfig, context: &Context) -> Result<(),
         return Ok(());
     };
     if republish.src.is_empty() {
-        if context.pedantic {
-            return Err(ApiError::pedantic("republish source can not be empty"));
-        }
+        context.allow_correction("republish source can not be empty")?;
         republish.src = ">".to_owned();
     }
     if let (">", ">", Some(rewrite), [only]) = (
@@ -335,10 +334,7 @@ fn complete_rewrites(config: &mut StreamConfig, context: &Context) -> Result<(),
         config.subjects.as_slice(),
     ) && rewrite.src == *only
     {
-        if context.pedantic {
-            let text = "implicit republish based on subject transform";
-            return Err(ApiError::pedantic(text));
-        }
+        context.allow_correction("implicit republish based on subject transform")?;
         // Republish each message under its transformed subject, which the stream does not listen on.
         republish.src.clone_from(&rewrite.dest);
         republish.dest.clone_from(&rewrite.dest);

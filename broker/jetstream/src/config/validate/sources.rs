@@ -16,10 +16,9 @@ pub(super) fn complete(config: &mut StreamConfig, context: &Context) -> Result<(
         if mirror.external.is_none()
             && let Some(origin) = find(&mirror.name, context)
         {
-            if context.pedantic && config.mirror_direct != origin.allow_direct {
-                return Err(ApiError::pedantic(
-                    "origin stream has direct get set, mirror has it disabled",
-                ));
+            if config.mirror_direct != origin.allow_direct {
+                context
+                    .allow_correction("origin stream has direct get set, mirror has it disabled")?;
             }
             config.mirror_direct = origin.allow_direct;
         }
@@ -161,14 +160,8 @@ fn check_rewrites(
         }
         Transform::new(source, &rewrite.dest).map_err(|why| bad_destination(why.to_string()))?;
         let overlaps = |other: &str| {
-            let all = |text: &str| {
-                if text.is_empty() {
-                    ">".to_owned()
-                } else {
-                    text.to_owned()
-                }
-            };
-            subject::overlaps(all(source).as_bytes(), all(other).as_bytes())
+            let [one, other] = [source, other].map(|it| if it.is_empty() { ">" } else { it });
+            subject::overlaps(one.as_bytes(), other.as_bytes())
         };
         let mut others = origin.subject_transforms[index + 1..].iter();
         if others.any(|other| overlaps(&other.src)) {

@@ -36,21 +36,6 @@ impl Correct {
     fn allow(self, reason: &str) -> Result<(), ApiError> {
         self.or(ApiError::pedantic(reason))
     }
-
-    /// Replaces a value below `floor` with `instead`, or fails with `reason` in pedantic mode.
-    fn raise(
-        self,
-        value: &mut i64,
-        floor: i64,
-        instead: i64,
-        reason: &str,
-    ) -> Result<(), ApiError> {
-        if *value < floor {
-            self.allow(reason)?;
-            *value = instead;
-        }
-        Ok(())
-    }
 }
 
 /// Fills in the defaults that clients expect to read back.
@@ -81,55 +66,29 @@ pub(super) fn complete(
 }
 
 fn correct_negatives(config: &mut ConsumerConfig, correct: Correct) -> Result<(), ApiError> {
-    correct.raise(
-        &mut config.max_deliver,
-        -1,
-        -1,
-        "max_deliver must be set to -1",
-    )?;
+    let minimums = [
+        ("max_deliver", &mut config.max_deliver, -1),
+        ("max_waiting", &mut config.max_waiting, 0),
+        ("max_ack_pending", &mut config.max_ack_pending, -1),
+        ("max_batch", &mut config.max_batch, 0),
+        ("max_expires", &mut config.max_expires_ns, 0),
+        ("max_bytes", &mut config.max_bytes, 0),
+        ("idle_heartbeat", &mut config.idle_heartbeat_ns, 0),
+        ("inactive_threshold", &mut config.inactive_threshold_ns, 0),
+        ("priority_timeout", &mut config.priority_timeout_ns, 0),
+    ];
+    for (name, value, minimum) in minimums {
+        if *value < minimum {
+            correct.allow(&match minimum {
+                0 => format!("{name} must not be negative"),
+                _ => format!("{name} must be set to {minimum}"),
+            })?;
+            *value = minimum;
+        }
+    }
     if config.max_deliver == 0 {
         config.max_deliver = -1;
     }
-    correct.raise(
-        &mut config.max_waiting,
-        0,
-        0,
-        "max_waiting must not be negative",
-    )?;
-    correct.raise(
-        &mut config.max_ack_pending,
-        -1,
-        -1,
-        "max_ack_pending must be set to -1",
-    )?;
-    correct.raise(
-        &mut config.max_batch,
-        0,
-        0,
-        "max_batch must not be negative",
-    )?;
-    correct.raise(
-        &mut config.max_expires_ns,
-        0,
-        0,
-        "max_expires must not be negative",
-    )?;
-    correct.raise(
-        &mut config.max_bytes,
-        0,
-        0,
-        "max_bytes must not be negative",
-    )?;
-    correct.raise(
-        &mut config.idle_heartbeat_ns,
-        0,
-        0,
-        "idle_heartbeat must not be negative",
-    )?;
-    let threshold = &mut config.inactive_threshold_ns;
-    correct.raise(threshold, 0, 0, "inactive_threshold must not be negative")?;
-    let timeout = &mut config.priority_timeout_ns;
-    correct.raise(timeout, 0, 0, "priority_timeout must not be negative")?;
     if config.priority_policy == PriorityPolicy::PinnedClient && config.priority_timeout_ns == 0 {
         config.priority_timeout_ns = DEFAULT_PRIORITY_TIMEOUT_NS;
     }

@@ -1,6 +1,9 @@
 //! Validates consumer configurations and their updates.
 
-use crate::config::{Retention, StreamConfig};
+use crate::config::{
+    MAX_DESCRIPTION_BYTES, MAX_METADATA_BYTES, MAX_NAME_BYTES, Retention, StreamConfig,
+    is_valid_name, metadata_bytes,
+};
 use crate::error::ApiError;
 
 use super::defaults::{Correct, complete};
@@ -12,13 +15,6 @@ mod extensions;
 mod flow_control;
 mod mode;
 mod start;
-
-/// Longest name of a consumer, bytes.
-pub const MAX_NAME_BYTES: usize = 255;
-/// Longest description, bytes.
-pub const MAX_DESCRIPTION_BYTES: usize = 4096;
-/// Most metadata, keys and values together, bytes.
-pub const MAX_METADATA_BYTES: usize = 128 * 1024;
 
 /// Longest name of a priority group, bytes.
 const MAX_GROUP_BYTES: usize = 16;
@@ -156,16 +152,16 @@ fn check_immutable(old: &ConsumerConfig, new: &ConsumerConfig) -> Result<(), Api
         ("start time", old.opt_start_time != new.opt_start_time),
         ("ack policy", old.ack_policy != new.ack_policy),
         ("replay policy", old.replay_policy != new.replay_policy),
+        (
+            "heart beats",
+            old.idle_heartbeat_ns != new.idle_heartbeat_ns,
+        ),
+        ("flow control", old.flow_control != new.flow_control),
     ];
     for (what, changed) in fixed {
         refuse_if(changed, format_args!("{what} can not be updated"))?;
     }
-    let beat = old.idle_heartbeat_ns != new.idle_heartbeat_ns;
-    refuse_if(beat, "heart beats can not be updated")?;
-    refuse_if(
-        old.flow_control != new.flow_control,
-        "flow control can not be updated",
-    )
+    Ok(())
 }
 
 fn refuse_if(refused: bool, why: impl std::fmt::Display) -> Result<(), ApiError> {
@@ -243,10 +239,6 @@ fn check_names(config: &ConsumerConfig) -> Result<(), ApiError> {
         return Err(ApiError::consumer_name_too_long(MAX_NAME_BYTES));
     }
     Ok(())
-}
-
-fn is_valid_name(name: &str) -> bool {
-    !name.contains([' ', '\t', '\r', '\n', '\x0c', '.', '*', '>', '/', '\\'])
 }
 
 fn check_replicas(config: &ConsumerConfig, stream: &StreamConfig) -> Result<(), ApiError> {
@@ -360,12 +352,7 @@ fn check_sampling(config: &ConsumerConfig) -> Result<(), ApiError> {
 }
 
 fn check_metadata(config: &ConsumerConfig) -> Result<(), ApiError> {
-    let bytes: usize = config
-        .metadata
-        .iter()
-        .map(|(key, value)| key.len() + value.len())
-        .sum();
-    if bytes > MAX_METADATA_BYTES {
+    if metadata_bytes(&config.metadata) > MAX_METADATA_BYTES {
         let limit = format_args!("{}KB", MAX_METADATA_BYTES / 1024);
         return Err(ApiError::consumer_metadata_length(limit));
     }
