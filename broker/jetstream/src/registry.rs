@@ -3,21 +3,11 @@
 use std::collections::BTreeMap;
 
 /// Ids are reused after a removal.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub struct Registry<K, V> {
     ids: BTreeMap<K, u32>,
     slots: Vec<Option<Box<(K, V)>>>,
     free: Vec<u32>,
-}
-
-impl<K, V> Default for Registry<K, V> {
-    fn default() -> Self {
-        Registry {
-            ids: BTreeMap::new(),
-            slots: Vec::new(),
-            free: Vec::new(),
-        }
-    }
 }
 
 impl<K: Ord + Clone, V> Registry<K, V> {

@@ -28,7 +28,7 @@ pub struct Timeline {
     steps: Option<Steps>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Steps {
     offset_ns: i64,
     /// The trusted offset before the last step.
@@ -115,14 +115,10 @@ impl Timeline {
     pub(crate) fn set_clock(&mut self, offset_ns: i64, doubt_ns: i64) {
         let trusted_ns = self.trusted_offset_ns();
         let steps = self.steps.get_or_insert(Steps {
-            offset_ns: 0,
-            former_offset_ns: 0,
-            doubted_until_ns: None,
-            closed: VecDeque::new(),
-            open_offset_ns: 0,
             // The last timestamp is unknown, so make the next message start a new run.
             last_timestamp_ns: i64::MAX,
             last_stored_ns: self.now_ns,
+            ..Steps::default()
         });
         if offset_ns == steps.offset_ns && doubt_ns == 0 {
             return;

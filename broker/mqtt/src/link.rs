@@ -28,6 +28,7 @@ const LINGER_MS: u64 = 20_000;
 /// Stands for the connection of an op whose outcome nobody is told.
 const NOBODY: u64 = 0;
 
+#[derive(Default)]
 pub struct Link {
     edge: u64,
     /// How long the store may be silent before connections that wait for their sessions are closed.
@@ -78,24 +79,11 @@ impl Link {
         let mut link = Link {
             edge,
             timeout_ms,
-            connections: BTreeMap::new(),
-            closing: VecDeque::new(),
             last_connection: NOBODY,
-            confirmed: 0,
-            askers: VecDeque::new(),
-            batches: VecDeque::new(),
-            unsent: 0,
-            unanswered_bytes: 0,
-            channel: 0,
-            serial: 0,
-            must_probe: false,
-            must_resend: false,
             probed_ms: now_ms,
-            resent_ms: None,
             heard_ms: now_ms,
             answered_ms: now_ms,
-            is_silent: false,
-            is_lost: false,
+            ..Link::default()
         };
         link.open_channel();
         link

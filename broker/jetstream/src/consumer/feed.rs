@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use messages::{Change, Filters};
+use smart_default::SmartDefault;
 use subject::FilterIndex;
 
 use super::source::Gaps;
@@ -45,6 +46,7 @@ pub struct Feed {
     changes: u64,
 }
 
+#[derive(SmartDefault)]
 struct Topic {
     members: BTreeSet<u32>,
     /// Members to wake for new messages.
@@ -58,7 +60,9 @@ struct Topic {
     removed: Vec<u64>,
     removed_subjects: Vec<Bytes>,
     trimmed: usize,
+    #[default(NO_BOUNDS)]
     bounds: (u64, u64),
+    #[default(Gaps::UNKNOWN)]
     gaps: Gaps,
     /// The numbers of the last addition and the last removal that were counted. They prevent double counting when
     /// several of the topic's filters match one change.
@@ -100,7 +104,9 @@ impl Feed {
     ) -> Subscription {
         let key = (filters.patterns().to_vec(), wants_subjects);
         let id = self.topics.id(&key).unwrap_or_else(|| {
-            let id = self.topics.insert(key, Topic::new(last_seq));
+            let mut topic = Topic::default();
+            topic.gaps.after = last_seq;
+            let id = self.topics.insert(key, topic);
             filters
                 .each()
                 .for_each(|filter| self.by_filter.insert(filter, id));
@@ -138,24 +144,16 @@ impl Feed {
         has_unfinished: bool,
     ) {
         let (topic, member) = (self.topic_mut(subscription.topic), subscription.member);
-        let set = |members: &mut BTreeSet<u32>, was: &mut bool, is: bool| match (
-            std::mem::replace(was, is),
-            is,
-        ) {
-            (false, true) => members.insert(member),
-            (true, false) => members.remove(&member),
-            _ => false,
+        let set = |members: &mut BTreeSet<u32>, is_member| match is_member {
+            true => members.insert(member),
+            false => members.remove(&member),
         };
-        set(
-            &mut topic.receiving,
-            &mut subscription.is_receiving,
-            is_receiving,
-        );
-        set(
-            &mut topic.unfinished,
-            &mut subscription.has_unfinished,
-            has_unfinished,
-        );
+        if std::mem::replace(&mut subscription.is_receiving, is_receiving) != is_receiving {
+            set(&mut topic.receiving, is_receiving);
+        }
+        if std::mem::replace(&mut subscription.has_unfinished, has_unfinished) != has_unfinished {
+            set(&mut topic.unfinished, has_unfinished);
+        }
     }
 
     pub fn record<'a>(&mut self, changes: impl Iterator<Item = Change<'a>>) -> Wakeups {
@@ -251,26 +249,5 @@ impl Feed {
             .get_mut(id)
             .expect("a topic outlives its subscriptions")
             .1
-    }
-}
-
-impl Topic {
-    fn new(last_seq: u64) -> Topic {
-        Topic {
-            members: BTreeSet::new(),
-            receiving: BTreeSet::new(),
-            unfinished: BTreeSet::new(),
-            added: 0,
-            removed: Vec::new(),
-            removed_subjects: Vec::new(),
-            trimmed: 0,
-            bounds: NO_BOUNDS,
-            gaps: Gaps {
-                after: last_seq,
-                ..Gaps::UNKNOWN
-            },
-            last_addition: 0,
-            last_removal: 0,
-        }
     }
 }

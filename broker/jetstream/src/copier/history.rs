@@ -24,9 +24,10 @@ use epochs::Epochs;
 pub(super) use times::Comparison;
 
 /// How the current origin relates to the history that was copied.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 enum Standing {
     /// The origin continues the copied history.
+    #[default]
     Continuous,
     /// For a source: the origin has replaced the copied stream, and is read from its start. Messages that a restore has
     /// brought back are not copied twice.
@@ -84,6 +85,7 @@ struct Unreported {
     restart: bool,
 }
 
+#[derive(Default)]
 pub(super) struct OriginHistory {
     is_mirror: bool,
     /// The configured first sequence; 0 for none.
@@ -127,12 +129,7 @@ impl OriginHistory {
                 handed: position,
                 ..Cursor::default()
             },
-            has_new_identity: false,
-            epochs: Epochs::default(),
-            first_copied: None,
-            replaced_seq: 0,
-            owed: None,
-            unreported: Unreported::default(),
+            ..OriginHistory::default()
         }
     }
 

@@ -98,7 +98,7 @@ impl DirectGet {
         if let Some(reason) = contradiction(request) {
             return Ok(Err(status(408, reason)));
         }
-        let limit = u64::try_from(request.max_bytes).unwrap_or(0);
+        let limit = u64::try_from(request.max_bytes).ok().filter(|it| *it > 0);
         let batch = u64::try_from(request.batch).unwrap_or(0);
         let mut get = DirectGet {
             stream: stream.to_owned(),
@@ -106,11 +106,7 @@ impl DirectGet {
             no_headers: request.no_hdr,
             batch: batch > 0,
             remaining_messages: batch.max(1),
-            remaining_bytes: if limit > 0 {
-                limit.min(max_bytes)
-            } else {
-                max_bytes
-            },
+            remaining_bytes: limit.map_or(max_bytes, |limit| limit.min(max_bytes)),
             num_pending: 0,
             last_seq: 0,
             up_to_seq: None,

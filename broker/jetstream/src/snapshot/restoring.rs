@@ -69,6 +69,7 @@ struct Held {
 }
 
 /// A restore in progress. It validates the backup's entries, and converts them to [`Restore`] commands.
+#[derive(Default)]
 pub struct Restoring {
     config: StreamConfig,
     limits: CreateLimits,
@@ -89,11 +90,7 @@ impl Restoring {
         Restoring {
             config,
             limits,
-            held: None,
-            consumers: BTreeSet::new(),
-            counted_consumers: 0,
-            last_seq: 0,
-            taken_ns: None,
+            ..Restoring::default()
         }
     }
 
@@ -208,7 +205,7 @@ impl Restoring {
     }
 
     fn consumer(&mut self, entry: &Entry) -> Result<Restore, RestoreError> {
-        let path = text(&entry.name);
+        let path = String::from_utf8_lossy(&entry.name).into_owned();
         let Some(name) = path.strip_prefix(CONSUMERS).filter(|_| entry.seq == 0) else {
             return Err(RestoreError::NoConsumer(path));
         };
@@ -325,8 +322,4 @@ fn state(entry: &Entry) -> Result<Held, RestoreError> {
             "inconsistent message count or sequence range",
         )),
     }
-}
-
-fn text(bytes: &Bytes) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }

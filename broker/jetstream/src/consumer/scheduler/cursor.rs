@@ -11,6 +11,7 @@ use crate::consumer::state::State;
 /// The cursor's position is written to the log once it is this many sequences ahead of the recorded position.
 const SKIP_REPORT_DISTANCE: u64 = 1024;
 
+#[derive(Default)]
 pub(super) struct Cursor {
     /// The search for the next message starts here.
     next_seq: u64,
@@ -28,10 +29,7 @@ impl Cursor {
     pub(super) fn at(next_seq: u64) -> Cursor {
         Cursor {
             next_seq,
-            newest: SeqList::default(),
-            remaining: 0,
-            starts_beyond_end: false,
-            skipped_seq: 0,
+            ..Cursor::default()
         }
     }
 

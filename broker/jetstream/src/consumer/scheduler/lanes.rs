@@ -81,6 +81,7 @@ struct Tracked {
     place: Option<Place>,
 }
 
+#[derive(Default)]
 pub(in crate::consumer) struct LaneScheduler {
     settings: Scheduling,
     /// The consumer's filter subjects, which the searches include.
@@ -154,25 +155,14 @@ impl LaneScheduler {
     ) -> LaneScheduler {
         let barrier = last_barrier + 1;
         let mut this = LaneScheduler {
-            lanes: HashMap::default(),
-            key_bytes: 0,
-            search_bytes: 0,
             filters: cx.config.filters().map(str::to_owned).collect(),
             groups: Groups::new(&settings),
-            waiting: 0,
-            changed: VecDeque::new(),
-            tracked: BTreeMap::new(),
-            leased: BTreeMap::new(),
             queues: Queues::new(&settings),
-            due_count: 0,
             barrier,
-            settling: VecDeque::new(),
             rebuilt_at: settings.order_by.is_some().then_some(barrier),
-            horizon: None,
-            looked_ahead: None,
-            shortage: None,
             is_incomplete: first_without_subject(cx).is_some(),
             settings,
+            ..LaneScheduler::default()
         };
         let end = cursor.next_seq();
         this.waiting = this.groups.load(end, cx);

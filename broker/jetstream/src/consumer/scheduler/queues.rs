@@ -153,6 +153,12 @@ impl Tenant {
             self.queue.range(end..).next().map(|(place, _)| *place)
         })
     }
+
+    fn remove(&mut self, place: Place) {
+        let was_queued = self.queue.remove(&place).is_some();
+        self.due -= u64::from(was_queued && place.kind == Kind::Redelivery);
+        self.heads[usize::from(place.class)] -= u32::from(was_queued && place.kind == Kind::First);
+    }
 }
 
 struct Class {
@@ -177,6 +183,7 @@ pub(super) struct Choice {
     pub skips_first: bool,
 }
 
+#[derive(Default)]
 pub(in crate::consumer) struct Queues {
     classes: Vec<Class>,
     is_strict: bool,
@@ -211,15 +218,7 @@ impl Queues {
             tenant_cap: settings.max_in_flight_per_tenant.unwrap_or(u64::MAX),
             retry_cap: (settings.looks_ahead() && settings.max_delayed.is_none())
                 .then_some(MAX_RETRIES_PER_TENANT),
-            tenants_held_by_retries: 0,
-            tenants_held_by_rate: 0,
-            tenants_with_heads: 0,
-            tenants: HashMap::default(),
-            name_bytes: 0,
-            clock: ClassClock::default(),
-            turn_class: 0,
-            turn: 0,
-            arrivals: 0,
+            ..Queues::default()
         }
     }
 
@@ -432,13 +431,5 @@ impl Queues {
             super::lanes::shrink(&mut self.tenants);
         }
         result
-    }
-}
-
-impl Tenant {
-    fn remove(&mut self, place: Place) {
-        let was_queued = self.queue.remove(&place).is_some();
-        self.due -= u64::from(was_queued && place.kind == Kind::Redelivery);
-        self.heads[usize::from(place.class)] -= u32::from(was_queued && place.kind == Kind::First);
     }
 }

@@ -23,7 +23,7 @@ pub(in crate::stream) struct Batches {
     earliest_ns: i64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Batch {
     /// The batch sequence of the last message that was processed.
     last: u64,
@@ -105,14 +105,11 @@ impl Batches {
             false => 1,
         };
         let batch = Batch {
-            last: 0,
-            told: 0,
             pace,
             pace_max: place.pace,
             takes_gaps: place.takes_gaps,
-            stored_seq: 0,
             deadline_ns: i64::MAX,
-            reply: Vec::new(),
+            ..Batch::default()
         };
         self.by_id.insert(place.id.to_vec(), batch);
         Ok(())

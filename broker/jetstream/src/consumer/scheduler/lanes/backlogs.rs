@@ -25,6 +25,7 @@ const MAX_QUEUED_LANES_PER_GROUP: u32 = 10_000;
 const RETRIES_PER_TURN: usize = 16;
 
 /// The leader's state of the backlogs.
+#[derive(Default)]
 pub(super) struct Groups {
     /// The consumer's settings without `order_by`, under which each group is one lane.
     settings: Scheduling,
@@ -50,9 +51,7 @@ impl Groups {
                 order_by: None,
                 ..settings.clone()
             },
-            backlogs: BTreeMap::new(),
-            due: VecDeque::new(),
-            stalled: VecDeque::new(),
+            ..Groups::default()
         }
     }
 
