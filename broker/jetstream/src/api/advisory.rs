@@ -6,17 +6,7 @@ use super::PeerInfo;
 use super::stream::StreamState;
 use crate::timestamp::Timestamp;
 
-/// The fields that every event begins with.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Envelope {
-    #[serde(rename = "type")]
-    pub kind: &'static str,
-    /// Unique for each event.
-    pub id: String,
-    pub timestamp: Timestamp,
-}
-
-/// One event: its subject, and its fields after the envelope.
+/// One event: its subject, and its fields after `type`, `id` and `timestamp`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum Advisory {
@@ -327,18 +317,17 @@ impl Advisory {
     pub fn encode(&self, id: String, timestamp: Timestamp) -> Vec<u8> {
         #[derive(Serialize)]
         struct Event<'a> {
-            #[serde(flatten)]
-            envelope: Envelope,
+            r#type: &'static str,
+            /// Unique for each event.
+            id: String,
+            timestamp: Timestamp,
             #[serde(flatten)]
             body: &'a Advisory,
         }
-        let envelope = Envelope {
-            kind: self.kind(),
+        crate::json::to_vec(&Event {
+            r#type: self.kind(),
             id,
             timestamp,
-        };
-        crate::json::to_vec(&Event {
-            envelope,
             body: self,
         })
     }

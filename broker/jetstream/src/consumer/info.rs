@@ -82,15 +82,12 @@ fn priority_groups(
     let (pinned_client_id, pinned_ts) = pinned
         .map(|(id, since_ns)| (id, Timestamp(since_ns)))
         .unwrap_or_default();
-    let group = config
-        .priority_groups
-        .first()
-        .map(|group| PriorityGroupState {
-            group: group.clone(),
-            pinned_client_id,
-            pinned_ts,
-        });
-    group.into_iter().collect()
+    let first = config.priority_groups.first();
+    Vec::from_iter(first.map(|group| PriorityGroupState {
+        group: group.clone(),
+        pinned_client_id,
+        pinned_ts,
+    }))
 }
 
 fn sequence_info(at: SequencePair, last_ns: Option<i64>) -> SequenceInfo {

@@ -22,12 +22,8 @@ pub(super) struct Blocked {
 
 impl Copier {
     pub(super) fn block(&mut self, now_ns: i64, notice: Oversized<'_>) {
-        let Oversized {
-            size,
-            limit,
-            ack_subject,
-        } = notice;
-        let seq = AckSubject::parse(ack_subject).map_or(0, |ack| ack.token.stream_seq);
+        let Oversized { size, limit, .. } = notice;
+        let seq = AckSubject::parse(notice.ack_subject).map_or(0, |ack| ack.token.stream_seq);
         let error = self.failure(format!(
             "message {seq} of the origin has {size} bytes, but a leafnode link accepts at most {limit}; \
              raise max_payload on the hub, or delete the message"

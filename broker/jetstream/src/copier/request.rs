@@ -28,30 +28,23 @@ struct Body<'a> {
     config: ConsumerConfig,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Answer {
-    #[serde(default)]
     error: Option<ApiError>,
-    #[serde(default)]
     num_pending: u64,
-    #[serde(default)]
     config: Option<Agreed>,
-    #[serde(default)]
     delivered: SequenceInfo,
 }
 
 /// The relevant fields of the consumer's configuration.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Agreed {
-    #[serde(default)]
     deliver_subject: String,
-    #[serde(default)]
     ack_policy: AckPolicy,
-    #[serde(default)]
     sourcing: bool,
-    #[serde(default)]
     filter_subject: String,
-    #[serde(default)]
     filter_subjects: Vec<String>,
 }
 

@@ -255,16 +255,7 @@ impl ConsumerSet {
     pub(super) fn insert(&mut self, name: String, consumer: Consumer) {
         self.remove(&name);
         self.state_bytes += consumer.state.memory_bytes();
-        let id = self.all.insert(name, consumer);
-        let Some((
-            _,
-            Consumer {
-                config, filters, ..
-            },
-        )) = self.all.get(id)
-        else {
-            return;
-        };
+        let (id, config, filters) = (self.all.next_id(), &consumer.config, &consumer.filters);
         filters
             .each()
             .for_each(|filter| self.by_filter.insert(filter, id));
@@ -275,6 +266,7 @@ impl ConsumerSet {
             .entry(replica_class(config))
             .or_default()
             .insert(id);
+        self.all.insert(name, consumer);
     }
 
     pub(super) fn remove(&mut self, name: &str) -> Option<Consumer> {

@@ -30,9 +30,7 @@ impl StreamMachine {
         if limit > 0 && !config.is_copying() && self.consumers.own_len() >= limit {
             return Ok(Err(ApiError::MAXIMUM_CONSUMERS_LIMIT));
         }
-        if !config.is_copying()
-            && let Err(error) = self.check_others(name, config, check_new_filters)
-        {
+        if let Err(error) = self.check_others(name, config, check_new_filters) {
             return Ok(Err(error));
         }
         let filters = filters_of(config);
@@ -62,9 +60,7 @@ impl StreamMachine {
         if !self.consumers.contains_key(name) {
             return Ok(Err(ApiError::CONSUMER_DOES_NOT_EXIST));
         }
-        if !config.is_copying()
-            && let Err(error) = self.check_others(name, config, check_filters_unique)
-        {
+        if let Err(error) = self.check_others(name, config, check_filters_unique) {
             return Ok(Err(error));
         }
         let filters = filters_of(config);
@@ -121,7 +117,7 @@ impl StreamMachine {
         config: &ConsumerConfig,
         check: impl FnOnce(&ConsumerConfig, &StreamFacts<'_>) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
-        if self.config.retention != Retention::WorkQueue {
+        if self.config.retention != Retention::WorkQueue || config.is_copying() {
             return Ok(());
         }
         let others = self.competing_consumers(name, config);

@@ -15,7 +15,6 @@ use super::gaps::GAP_PREFIX;
 use super::headers::{self, PublishHeaders};
 use super::lineages::OWN_KEY;
 use super::publish::{Origin, Refusal, Rollup};
-use super::republish::Place;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::{Copied, CopiedMessage, MessageId};
 use crate::error::ApiError;
@@ -184,12 +183,8 @@ impl StreamMachine {
         self.roll_up(rollup, &message.subject, copy.seq, changes, effects)?;
         self.end_mirrored_schedule(&headers, changes)?;
         if let Some(last_seq) = last_for_subject {
-            let place = Place {
-                seq: copy.seq,
-                time_ns: copy.time_ns,
-                last_seq,
-            };
-            effects.extend(self.republished(&message.subject, message, place));
+            let (seq, time_ns) = (copy.seq, copy.time_ns);
+            effects.extend(self.republished(&message.subject, message, seq, time_ns, last_seq));
         }
         Ok(())
     }
@@ -229,14 +224,11 @@ impl StreamMachine {
         let mut stalled = None;
         let after = position.seq;
         for copy in copied.messages.iter().filter(|copy| copy.seq > after) {
-            match self.publish(&copy.message, Origin::Source, changes, effects) {
-                Err(Refusal::Store(error)) => return Err(error),
-                Err(Refusal::Rule(error)) => {
-                    stalled = Some(error);
-                    break;
-                }
-                Ok(_) => position.seq = copy.seq,
+            if let Err(error) = self.outcome(&copy.message, Origin::Source, changes, effects)? {
+                stalled = Some(error);
+                break;
             }
+            position.seq = copy.seq;
         }
         if stalled.is_none() {
             position.seq = position.seq.max(copied.up_to);

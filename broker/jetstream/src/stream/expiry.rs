@@ -10,7 +10,6 @@ use super::StreamMachine;
 use super::effect::Changes;
 use super::headers::{self, PublishHeaders, Ttl};
 use super::prefetch::MESSAGES_MAX;
-use super::republish::Place;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::Publish;
 use crate::config::StreamConfig;
@@ -76,12 +75,10 @@ impl Ttls {
 
     /// Forgets messages below the first one of the stream.
     fn forget_below(&mut self, first_seq: u64) {
-        while let Some((&seq, &deadline)) = self.by_seq.first_key_value() {
-            if seq >= first_seq {
-                return;
-            }
-            self.by_seq.pop_first();
-            self.by_deadline.remove(&(deadline, seq));
+        while let Some((&seq, _)) = self.by_seq.first_key_value()
+            && seq < first_seq
+        {
+            self.forget(seq);
         }
     }
 
@@ -371,12 +368,7 @@ impl StreamMachine {
             .append(seq, time_ns, subject, &marker.headers, b"")?;
         self.ttls.set(seq, self.now_ns().saturating_add(ttl_ns));
         changes.stored(seq);
-        let place = Place {
-            seq,
-            time_ns,
-            last_seq,
-        };
-        if let Some(message) = self.republished(subject, &marker, place) {
+        if let Some(message) = self.republished(subject, &marker, seq, time_ns, last_seq) {
             changes.republish(message);
         }
         // The marker may be larger than the message that it replaces.

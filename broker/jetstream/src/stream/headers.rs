@@ -127,15 +127,6 @@ pub(super) fn ttl(text: &[u8]) -> Option<Ttl> {
     })
 }
 
-/// Whether the text is a whole number with an optional sign.
-pub(super) fn is_integer(text: &[u8]) -> bool {
-    let digits = text
-        .strip_prefix(b"-")
-        .or(text.strip_prefix(b"+"))
-        .unwrap_or(text);
-    !digits.is_empty() && digits.iter().all(u8::is_ascii_digit)
-}
-
 fn decimal(text: &[u8]) -> Option<u64> {
     if text.is_empty() {
         return None;

@@ -63,13 +63,7 @@ impl StreamMachine {
     pub(super) fn begin_epoch(&mut self, id: u64) {
         let mut lineage = self.own_lineage();
         lineage.begin_epoch(id, self.store.last_seq());
-        self.copied.insert(
-            OWN_KEY.to_owned(),
-            Position {
-                seq: 1,
-                ..entry(&lineage)
-            },
-        );
+        self.copied.insert(OWN_KEY.to_owned(), entry(&lineage, 1));
     }
 
     /// Whether an epoch has begun in this log, which proves that all replicas apply the rules of feature level 3. The
@@ -100,13 +94,13 @@ impl StreamMachine {
         {
             position.follow(&self.config.sources[*at], &copied, origin);
         }
-        self.store_lineage(origin_key(source), origin);
+        self.copied.insert(origin_key(source), entry(origin, 0));
     }
 
     /// Reads an entry of the position table for a backup.
     pub(crate) fn position_entry(&self, key: &str) -> Option<Position> {
         match key {
-            OWN_KEY => Some(entry(&self.own_lineage())),
+            OWN_KEY => Some(entry(&self.own_lineage(), 0)),
             _ => self.copied.get(key).cloned(),
         }
     }
@@ -114,13 +108,9 @@ impl StreamMachine {
     fn stored_lineage(&self, key: &str) -> Option<Lineage> {
         Lineage::parse(&self.copied.get(key)?.identity)
     }
-
-    fn store_lineage(&mut self, key: String, lineage: &Lineage) {
-        self.copied.insert(key, entry(lineage));
-    }
 }
 
-fn entry(lineage: &Lineage) -> Position {
+fn entry(lineage: &Lineage, seq: u64) -> Position {
     let identity = lineage.to_string();
-    Position { seq: 0, identity }
+    Position { seq, identity }
 }

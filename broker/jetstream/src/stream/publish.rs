@@ -11,11 +11,11 @@ use super::ahead::Ahead;
 use super::counter::{self, Counter};
 use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders, Ttl};
-use super::republish::Place;
 use super::schedules::{self, Scheduling};
 use crate::api::publish::PubAck;
 use crate::command::{MAX_HEADER_BYTES, Publish};
 use crate::config::Retention;
+use crate::decimal::Integer;
 use crate::error::ApiError;
 
 /// Why a message is not stored.
@@ -182,7 +182,7 @@ impl StreamMachine {
             return Ok(Err(seen));
         }
         self.check_last_msg_id(&headers)?;
-        let rollup = match self.check_rollup(&headers) {
+        let mut rollup = match self.check_rollup(&headers) {
             // A roll-up header from a source that is invalid for this stream is stored but ignored.
             Err(_) if origin == Origin::Source => Rollup::None,
             rollup => rollup?,
@@ -209,7 +209,6 @@ impl StreamMachine {
             ttl = Ttl::Seconds(seconds);
             message = Cow::Owned(living_for(seconds, &message));
         }
-        let mut rollup = rollup;
         if scheduling.begins.is_some() {
             message = Cow::Owned(schedules::replacing(&message));
             self.check_stream(&message)?;
@@ -253,35 +252,25 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<PubAck, messages::Error> {
-        let Accepted {
-            message,
-            subject,
-            msg_id,
-            rollup,
-            ttl,
-            scheduling,
-            ..
-        } = accepted;
+        let (message, subject) = (accepted.message, accepted.subject);
+        let (msg_id, rollup) = (accepted.msg_id, accepted.rollup);
         if !accepted.is_wanted {
             return self.skip(msg_id, &subject, rollup, changes, effects);
         }
         let last_for_subject = self.last_to_republish(&subject);
-        let seq = self.append(&subject, &message)?;
+        let seq = self.store.last_seq() + 1;
+        let time_ns = self.timeline.stamp(seq);
+        self.store
+            .append(seq, time_ns, &subject, &message.headers, &message.payload)?;
         changes.stored(seq);
-        self.ttls.insert(seq, ttl, self.now_ns());
+        self.ttls.insert(seq, accepted.ttl, self.now_ns());
         self.remember(msg_id.as_deref(), seq);
         self.trim_subject(&subject, changes)?;
         self.trim_stream(changes)?;
         self.roll_up(rollup, &subject, seq, changes, effects)?;
-        self.follow_schedule(scheduling, &subject, seq, changes)?;
+        self.follow_schedule(accepted.scheduling, &subject, seq, changes)?;
         if let Some(last_seq) = last_for_subject {
-            let time_ns = self.timeline.wall_ns();
-            let place = Place {
-                seq,
-                time_ns,
-                last_seq,
-            };
-            effects.extend(self.republished(&subject, &message, place));
+            effects.extend(self.republished(&subject, &message, seq, time_ns, last_seq));
         }
         Ok(PubAck {
             seq,
@@ -340,7 +329,7 @@ impl StreamMachine {
         } else if let Some(increment) = headers.increment
             && origin.is_client()
         {
-            return Err(match headers::is_integer(increment) {
+            return Err(match Integer::parse(increment).is_some() {
                 true => ApiError::MESSAGE_INCR_DISABLED,
                 false => ApiError::MESSAGE_INCR_INVALID,
             });
@@ -512,18 +501,6 @@ impl StreamMachine {
             seq,
             ..PubAck::default()
         })
-    }
-
-    fn append(&mut self, subject: &Bytes, message: &Publish) -> Result<u64, messages::Error> {
-        let seq = self.store.last_seq() + 1;
-        self.store.append(
-            seq,
-            self.timeline.stamp(seq),
-            subject,
-            &message.headers,
-            &message.payload,
-        )?;
-        Ok(seq)
     }
 
     fn remember(&mut self, msg_id: Option<&[u8]>, seq: u64) {

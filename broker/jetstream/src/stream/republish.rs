@@ -8,15 +8,6 @@ use super::effect::Effect;
 use crate::command::Publish;
 use crate::timestamp::Timestamp;
 
-/// The position in the stream of a message that is republished.
-pub(super) struct Place {
-    pub(super) seq: u64,
-    /// When it was stored, nanoseconds since 1970.
-    pub(super) time_ns: i64,
-    /// The sequence of the subject's previous message, so that core NATS subscribers can detect gaps.
-    pub(super) last_seq: u64,
-}
-
 impl StreamMachine {
     /// Sequence of the last message of a subject, 0 if there is none. `None` if nothing is republished.
     pub(super) fn last_to_republish(&self, subject: &[u8]) -> Option<u64> {
@@ -24,18 +15,16 @@ impl StreamMachine {
         Some(self.store.last_for(subject).unwrap_or(0))
     }
 
-    /// The message to publish again, if the stream republishes its subject.
+    /// The message to publish again, if the stream republishes its subject. `last_seq` is the sequence of the
+    /// subject's previous message, so that core NATS subscribers can detect gaps.
     pub(super) fn republished(
         &self,
         subject: &Bytes,
         message: &Publish,
-        place: Place,
+        seq: u64,
+        time_ns: i64,
+        last_seq: u64,
     ) -> Option<Effect> {
-        let Place {
-            seq,
-            time_ns,
-            last_seq,
-        } = place;
         let destination = self.republish.as_ref()?.apply(subject, seq)?;
         if !subject::is_valid_publish(&destination) {
             return None;
@@ -46,12 +35,7 @@ impl StreamMachine {
             .add("Nats-Sequence", seq.to_string())
             .add("Nats-Time-Stamp", Timestamp(time_ns).to_string())
             .add("Nats-Last-Sequence", last_seq.to_string());
-        let headers_only = self
-            .config
-            .republish
-            .as_ref()
-            .is_some_and(|rule| rule.headers_only);
-        let payload = if headers_only {
+        let payload = if self.config.republish.as_ref()?.headers_only {
             headers = headers.add("Nats-Msg-Size", message.payload.len().to_string());
             Bytes::new()
         } else {

@@ -99,6 +99,10 @@ fn capacity(config: &ConsumerConfig) -> usize {
     wanted.min(MAX_WAITING)
 }
 
+fn earlier(one: Option<i64>, other: Option<i64>) -> Option<i64> {
+    one.into_iter().chain(other).min()
+}
+
 fn send(to: Bytes, headers: Bytes, out: &mut Vec<Action>) {
     out.push(Action::Status {
         to,
@@ -128,10 +132,7 @@ impl Waiting {
     }
 
     fn deadline_ns(&self) -> Option<i64> {
-        [self.expires_ns, self.heartbeat_due_ns]
-            .into_iter()
-            .flatten()
-            .min()
+        earlier(self.expires_ns, self.heartbeat_due_ns)
     }
 }
 
@@ -155,10 +156,7 @@ impl Pulls {
     }
 
     pub(super) fn next_deadline(&self) -> Option<i64> {
-        [self.deadline_ns, self.pinning.next_deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        earlier(self.deadline_ns, self.pinning.next_deadline())
     }
 
     /// Takes a request into the queue, or answers it at once.
@@ -170,20 +168,12 @@ impl Pulls {
         source: &dyn MessageSource,
         out: &mut Vec<Action>,
     ) {
-        let Arrival {
-            payload,
-            reply,
-            available,
-            is_short_of_memory,
-        } = arrival;
-        let request = match PullRequest::parse(payload) {
+        let (reply, available) = (arrival.reply, arrival.available);
+        let request = match PullRequest::parse(arrival.payload) {
             Ok(request) => request,
             Err(error) => {
-                return send(
-                    reply,
-                    status::line(&format!("400 Bad Request - {error}")),
-                    out,
-                );
+                let refusal = format!("400 Bad Request - {error}");
+                return send(reply, status::line(&refusal), out);
             }
         };
         if let Some(refusal) = exceeded(&request, config) {
@@ -200,7 +190,8 @@ impl Pulls {
             }
             self.pinning.refresh(now_ns, config);
         }
-        let most = match is_short_of_memory && self.memory_bytes() >= SHORT_OF_MEMORY_BYTES {
+        let most = match arrival.is_short_of_memory && self.memory_bytes() >= SHORT_OF_MEMORY_BYTES
+        {
             true => self.len().min(capacity(config)),
             false => capacity(config),
         };
@@ -262,10 +253,7 @@ impl Pulls {
         self.snapshot_credit = SNAPSHOTS_PER_PULL;
         self.no_wait += usize::from(waiting.no_wait);
         self.reply_bytes += waiting.reply.len();
-        self.deadline_ns = [self.deadline_ns, waiting.deadline_ns()]
-            .into_iter()
-            .flatten()
-            .min();
+        self.deadline_ns = earlier(self.deadline_ns, waiting.deadline_ns());
         self.enqueue(waiting);
     }
 
@@ -290,13 +278,11 @@ impl Pulls {
                 .position(|waiting| waiting.terms.are_met(offer.load)),
             PriorityPolicy::PinnedClient => self.pinned_request(out),
         };
-        let served = index.and_then(|index| self.waiting.remove(index));
-        let is_served = served.is_some();
-        self.waiting.extend(served);
-        if is_served {
-            self.waiting.rotate_right(1);
-        }
-        is_served
+        let Some(served) = index.and_then(|index| self.waiting.remove(index)) else {
+            return false;
+        };
+        self.waiting.push_front(served);
+        true
     }
 
     /// The index of the pinned client's first request. Without a pin, the index of the first request that has no pin ID.
@@ -439,10 +425,7 @@ impl Pulls {
         source: &dyn MessageSource,
         out: &mut Vec<Action>,
     ) -> Option<i64> {
-        if self
-            .deadline_ns
-            .is_none_or(|deadline_ns| now_ns < deadline_ns)
-        {
+        if now_ns < self.deadline_ns? {
             return None;
         }
         let expired_ns = self.expire(now_ns, out);
@@ -515,11 +498,7 @@ impl Pulls {
             .partition(is_over);
         self.waiting = rest;
         self.has_changed = true;
-        self.no_wait = self
-            .waiting
-            .iter()
-            .filter(|waiting| waiting.no_wait)
-            .count();
+        self.no_wait -= over.iter().filter(|it| it.no_wait).count();
         self.reply_bytes -= over.iter().map(|it| it.reply.len()).sum::<usize>();
         over.into_iter().for_each(&mut bury);
         true
