@@ -6,27 +6,20 @@ use crate::json::is_default;
 use crate::timestamp::Timestamp;
 
 /// The Raft group of a stream or consumer: its leader and its replicas.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterInfo {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub raft_group: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub leader: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub leader_since: Option<Timestamp>,
     /// Whether replication counts as traffic of the system account.
-    #[serde(skip_serializing_if = "is_default")]
     pub system_account: bool,
     /// The account to which replication traffic is attributed.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub traffic_account: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<PeerInfo>,
     /// The desired placement, while the replicas have not all reached it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub desired: Option<DesiredCluster>,
 }
 

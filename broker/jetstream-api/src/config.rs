@@ -126,21 +126,17 @@ pub struct SourceConsumer {
 }
 
 /// The origin of a mirror or of one source.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StreamSource {
+    #[serde_with(skip_apply)]
     pub name: String,
-    #[serde(skip_serializing_if = "is_default")]
     pub opt_start_seq: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub opt_start_time: Option<Timestamp>,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub filter_subject: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subject_transforms: Vec<SubjectTransform>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub external: Option<External>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub consumer: Option<SourceConsumer>,
 }
 

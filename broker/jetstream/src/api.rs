@@ -162,24 +162,19 @@ pub fn refuse(name: &str, error: &ApiError) -> Vec<u8> {
 }
 
 /// The empty fields that accompany an error in a response.
+#[serde_with::apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Default, Serialize)]
 struct Nothing {
     #[serde(flatten)]
+    #[serde_with(skip_apply)]
     paged: Option<Paged>,
     /// Serialized as `[]` in a list response and as `null` in a names response.
-    #[serde(skip_serializing_if = "Option::is_none")]
     streams: Option<Option<[(); 0]>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     consumers: Option<[(); 0]>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     purged: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     reset_seq: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     paused: Option<bool>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pause_until: Option<Timestamp>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     deliver_subject: Option<&'static str>,
 }
 

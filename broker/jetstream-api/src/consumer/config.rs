@@ -73,86 +73,66 @@ pub enum PriorityPolicy {
 /// A consumer's configuration.
 ///
 /// Serialised with the API's field names. Durations are nanoseconds.
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_default")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsumerConfig {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub durable_name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
+    #[serde_with(skip_apply)]
     pub deliver_policy: DeliverPolicy,
-    #[serde(skip_serializing_if = "is_default")]
     pub opt_start_seq: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub opt_start_time: Option<Timestamp>,
+    #[serde_with(skip_apply)]
     pub ack_policy: AckPolicy,
-    #[serde(rename = "ack_wait", skip_serializing_if = "is_default")]
+    #[serde(rename = "ack_wait")]
     pub ack_wait_ns: i64,
     /// How often a message is delivered at most; -1 for no limit.
-    #[serde(skip_serializing_if = "is_default")]
     pub max_deliver: i64,
     /// Ack waits of the first, second, … delivery; the last one repeats.
-    #[serde(rename = "backoff", skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "backoff")]
     pub backoff_ns: Vec<i64>,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub filter_subject: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub filter_subjects: Vec<String>,
+    #[serde_with(skip_apply)]
     pub replay_policy: ReplayPolicy,
     /// Bits per second; 0 for no limit.
-    #[serde(skip_serializing_if = "is_default")]
     pub rate_limit_bps: u64,
     /// Share of acknowledgements that are reported, as in `50%`.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub sample_freq: String,
     /// How many pull requests may wait.
-    #[serde(skip_serializing_if = "is_default")]
     pub max_waiting: i64,
     /// How many messages may be unacknowledged; -1 for no limit.
-    #[serde(skip_serializing_if = "is_default")]
     pub max_ack_pending: i64,
-    #[serde(skip_serializing_if = "is_default")]
     pub flow_control: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub headers_only: bool,
     /// Largest batch of one pull request; 0 for no limit.
-    #[serde(skip_serializing_if = "is_default")]
     pub max_batch: i64,
     /// Longest expiry of one pull request; 0 for no limit.
-    #[serde(rename = "max_expires", skip_serializing_if = "is_default")]
+    #[serde(rename = "max_expires")]
     pub max_expires_ns: i64,
     /// Largest `max_bytes` of one pull request; 0 for no limit.
-    #[serde(skip_serializing_if = "is_default")]
     pub max_bytes: i64,
     /// Where messages are pushed to; empty for a pull consumer.
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub deliver_subject: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub deliver_group: String,
-    #[serde(rename = "idle_heartbeat", skip_serializing_if = "is_default")]
+    #[serde(rename = "idle_heartbeat")]
     pub idle_heartbeat_ns: i64,
     /// After this time without use the consumer is deleted; 0 for never (durables only).
-    #[serde(rename = "inactive_threshold", skip_serializing_if = "is_default")]
+    #[serde(rename = "inactive_threshold")]
     pub inactive_threshold_ns: i64,
     /// The number of replicas; 0 inherits the stream's number.
+    #[serde_with(skip_apply)]
     pub num_replicas: i64,
-    #[serde(skip_serializing_if = "is_default")]
     pub mem_storage: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub direct: bool,
-    #[serde(skip_serializing_if = "is_default")]
     pub sourcing: bool,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_until: Option<Timestamp>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub priority_groups: Vec<String>,
-    #[serde(skip_serializing_if = "is_default")]
     pub priority_policy: PriorityPolicy,
-    #[serde(rename = "priority_timeout", skip_serializing_if = "is_default")]
+    #[serde(rename = "priority_timeout")]
     pub priority_timeout_ns: i64,
 }
 

@@ -16,13 +16,13 @@ pub struct SequenceInfo {
 }
 
 /// A consumer as `CONSUMER.INFO` shows it. `Cluster` is the engine's cluster information.
+#[serde_with::apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ConsumerInfo<Cluster = crate::cluster::ClusterInfo> {
     pub stream_name: String,
     pub name: String,
     pub created: Timestamp,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<ConsumerConfig>,
     pub delivered: SequenceInfo,
     pub ack_floor: SequenceInfo,
@@ -30,46 +30,35 @@ pub struct ConsumerInfo<Cluster = crate::cluster::ClusterInfo> {
     pub num_redelivered: u64,
     pub num_waiting: u64,
     pub num_pending: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Cluster>,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub push_bound: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default")]
     pub paused: bool,
     /// The remaining duration of the pause, in nanoseconds.
-    #[serde(
-        rename = "pause_remaining",
-        default,
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(rename = "pause_remaining", skip_serializing_if = "is_default")]
     pub pause_remaining_ns: i64,
     /// When this info was collected.
     pub ts: Timestamp,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub priority_groups: Vec<PriorityGroupState>,
     /// A Weir extension, present only for a consumer with a dead-letter stream.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterInfo>,
     /// A Weir extension, present only for a consumer that orders by key or has tenants or priorities. Only the leader
     /// reports it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<SchedulingInfo>,
     /// A Weir extension, present only for a consumer with a delivery rate.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivery_rate: Option<DeliveryRateInfo>,
 }
 
 /// The [delivery rates](super::rate::DeliveryRates) that are in effect.
+#[serde_with::apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeliveryRateInfo {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_deliveries: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub burst: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_deliveries_per_tenant: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_per_tenant: Option<u64>,
     /// How long a rate has held messages back under this leader.
     #[serde(rename = "throttled")]
@@ -79,20 +68,15 @@ pub struct DeliveryRateInfo {
 }
 
 /// The [scheduling settings](super::scheduling::Scheduling) that are in effect, and the state of the keys.
+#[serde_with::apply(Option => #[serde(skip_serializing_if = "Option::is_none")])]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SchedulingInfo {
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub order_by: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub on_max_deliver: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub fair_by: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_in_flight_per_tenant: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub max_delayed: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub priority_mode: Option<String>,
     /// The priority classes. The last class has an empty filter, and covers all remaining subjects.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -107,7 +91,6 @@ pub struct SchedulingInfo {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub oldest_blocked: Vec<BlockedKey>,
     /// Why new messages are held back.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
