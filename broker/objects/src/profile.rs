@@ -50,21 +50,14 @@ impl Profile {
         {
             return Ok(credential.clone());
         }
-        let credential = self
-            .export()
-            .await
-            .map_err(|reason| object_store::Error::Generic {
-                store: "S3",
-                source: format!(
-                    "cannot get the credentials of AWS profile {}: {reason}",
-                    self.name
-                )
-                .into(),
-            })?;
-        Ok(exported
-            .insert((Instant::now(), Arc::new(credential)))
-            .1
-            .clone())
+        let credential = Arc::new(self.export().await.map_err(|reason| {
+            let (store, name) = ("S3", &self.name);
+            let source =
+                format!("cannot get the credentials of AWS profile {name}: {reason}").into();
+            object_store::Error::Generic { store, source }
+        })?);
+        *exported = Some((Instant::now(), credential.clone()));
+        Ok(credential)
     }
 
     async fn export(&self) -> Result<AwsCredential, String> {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt};
+use object_store::{Error, GetOptions, GetResult, ObjectStore, ObjectStoreExt};
 use storage::fs::{DiskFs, FileSystem};
 use tokio::sync::OnceCell;
 
@@ -126,40 +126,27 @@ impl Store {
 
     /// Reads a part of an object. The range may end beyond the object's end.
     pub async fn get_range(&self, name: &str, range: std::ops::Range<u64>) -> io::Result<Bytes> {
-        let options = GetOptions {
-            range: Some(range.into()),
-            ..GetOptions::default()
-        };
+        let options = GetOptions::new().with_range(Some(range));
         self.read(name, options).await
     }
 
     /// The size of an object.
     pub async fn size(&self, name: &str) -> io::Result<u64> {
-        let found = in_time(async {
-            let roots = self.roots().await?;
-            let mut found = self.objects.head(&below(&roots[0], name)).await;
-            if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
-                found = self.objects.head(&below(other, name)).await;
-            }
-            found.map(|it| it.size)
-        });
+        let head = GetOptions::new().with_head(true);
+        let found = in_time(async { Ok(self.find(name, &head).await?.meta.size) });
         self.confirm_absence(name, found.await).await
     }
 
     pub async fn exists(&self, name: &str) -> io::Result<bool> {
-        let options = GetOptions {
-            head: true,
-            ..GetOptions::default()
-        };
-        match self.read(name, options).await {
+        match self.size(name).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             found => found.map(|_| true),
         }
     }
 
     async fn read(&self, name: &str, options: GetOptions) -> io::Result<Bytes> {
-        let found = self.request(name, options).await;
-        self.confirm_absence(name, found).await
+        let found = in_time(async { self.find(name, &options).await?.bytes().await });
+        self.confirm_absence(name, found.await).await
     }
 
     /// Turns a missing object into an outage if the store itself is missing.
@@ -190,25 +177,16 @@ impl Store {
         .await
     }
 
-    async fn request(&self, name: &str, options: GetOptions) -> io::Result<Bytes> {
-        in_time(async {
-            let roots = self.roots().await?;
-            let mut found = self
-                .objects
-                .get_opts(&below(&roots[0], name), options.clone())
-                .await;
-            if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
-                found = self
-                    .objects
-                    .get_opts(&below(other, name), options.clone())
-                    .await;
-            }
-            match options.head {
-                true => found.map(|_| Bytes::new()),
-                false => found?.bytes().await,
-            }
-        })
-        .await
+    /// Requests an object below the first root that has it.
+    async fn find(&self, name: &str, options: &GetOptions) -> object_store::Result<GetResult> {
+        let roots = self.roots().await?;
+        let path = below(&roots[0], name);
+        let found = self.objects.get_opts(&path, options.clone()).await;
+        if let (Err(Error::NotFound { .. }), Some(other)) = (&found, roots.get(1)) {
+            let path = below(other, name);
+            return self.objects.get_opts(&path, options.clone()).await;
+        }
+        found
     }
 
     /// Deleting a missing object succeeds, but only if the store itself is there.

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::upgrade::{DEFLATE, Headers, KEY_BYTES, MAX_HEADERS, accept_value};
+use crate::upgrade::{DEFLATE, DEFLATE_HEADER, Headers, KEY_BYTES, MAX_HEADERS, accept_value};
 
 pub struct Request<'a> {
     /// `host:port`.
@@ -26,9 +26,7 @@ impl Request<'_> {
             path.trim_start_matches('/')
         );
         if self.compression {
-            head += &format!(
-                "Sec-WebSocket-Extensions: {DEFLATE}; server_no_context_takeover; client_no_context_takeover\r\n"
-            );
+            head += DEFLATE_HEADER;
         }
         if self.no_masking {
             head += "Nats-No-Masking: true\r\n";

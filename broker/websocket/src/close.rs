@@ -3,28 +3,20 @@
 /// The codes a server sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CloseCode {
-    Normal,
-    GoingAway,
-    ProtocolError,
+    Normal = 1000,
+    GoingAway = 1001,
+    ProtocolError = 1002,
     /// Data of a kind that it claims to be and is not: a reason that is no UTF-8, a broken
     /// compression.
-    InvalidData,
-    PolicyViolation,
-    MessageTooBig,
-    InternalError,
+    InvalidData = 1007,
+    PolicyViolation = 1008,
+    MessageTooBig = 1009,
+    InternalError = 1011,
 }
 
 impl CloseCode {
     pub fn number(self) -> u16 {
-        match self {
-            CloseCode::Normal => 1000,
-            CloseCode::GoingAway => 1001,
-            CloseCode::ProtocolError => 1002,
-            CloseCode::InvalidData => 1007,
-            CloseCode::PolicyViolation => 1008,
-            CloseCode::MessageTooBig => 1009,
-            CloseCode::InternalError => 1011,
-        }
+        self as u16
     }
 }
 

@@ -18,12 +18,12 @@ const LENGTH_64: u8 = 127;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opcode {
-    Continuation,
-    Text,
-    Binary,
-    Close,
-    Ping,
-    Pong,
+    Continuation = 0,
+    Text = 1,
+    Binary = 2,
+    Close = 8,
+    Ping = 9,
+    Pong = 10,
 }
 
 impl Opcode {
@@ -37,17 +37,6 @@ impl Opcode {
             10 => Opcode::Pong,
             _ => return None,
         })
-    }
-
-    fn bits(self) -> u8 {
-        match self {
-            Opcode::Continuation => 0,
-            Opcode::Text => 1,
-            Opcode::Binary => 2,
-            Opcode::Close => 8,
-            Opcode::Ping => 9,
-            Opcode::Pong => 10,
-        }
     }
 
     pub fn is_control(self) -> bool {
@@ -117,7 +106,7 @@ impl Header {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let fin = if self.last { FIN } else { 0 };
         let rsv1 = if self.compressed { RSV1 } else { 0 };
-        out.push(fin | rsv1 | self.opcode.bits());
+        out.push(fin | rsv1 | self.opcode as u8);
         let masked = if self.mask.is_some() { MASKED } else { 0 };
         if let Ok(short) = u8::try_from(self.length)
             && short < LENGTH_16

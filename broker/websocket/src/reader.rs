@@ -137,21 +137,14 @@ impl Reader {
                 }
                 continue;
             }
-            let Some(frame) = &self.frame else {
-                if rest.is_empty() {
+            let (consumed, filled) = match &self.frame {
+                _ if rest.is_empty() => return Ok(progress),
+                None => (self.read_header(rest)?, 0),
+                Some(frame) if room.is_empty() && !frame.opcode.is_control() => {
                     return Ok(progress);
                 }
-                progress.consumed += self.read_header(rest)?;
-                progress.event = self.end_frame()?;
-                if progress.event.is_some() {
-                    return Ok(progress);
-                }
-                continue;
+                Some(_) => self.read_payload(rest, room)?,
             };
-            if rest.is_empty() || (room.is_empty() && !frame.opcode.is_control()) {
-                return Ok(progress);
-            }
-            let (consumed, filled) = self.read_payload(rest, room)?;
             progress.consumed += consumed;
             progress.filled += filled;
             progress.event = self.end_frame()?;
@@ -313,7 +306,12 @@ impl Reader {
         };
         if frame.opcode.is_control() {
             let payload = std::mem::take(&mut self.control);
-            return self.control_event(frame.opcode, payload);
+            if frame.opcode == Opcode::Close {
+                let code = close_code(&payload)?;
+                self.is_closed = true;
+                return Ok(Some(Event::Close(code)));
+            }
+            return Ok((frame.opcode == Opcode::Ping).then_some(Event::Ping(payload)));
         }
         if frame.last
             && let Some(message) = &mut self.message
@@ -349,32 +347,13 @@ impl Reader {
         }
         Ok(filled)
     }
-
-    fn control_event(
-        &mut self,
-        opcode: Opcode,
-        payload: Vec<u8>,
-    ) -> Result<Option<Event>, Failure> {
-        match opcode {
-            Opcode::Ping => Ok(Some(Event::Ping(payload))),
-            Opcode::Close => {
-                let code = close_code(&payload)?;
-                self.is_closed = true;
-                Ok(Some(Event::Close(code)))
-            }
-            _ => Ok(None),
-        }
-    }
 }
 
 fn close_code(payload: &[u8]) -> Result<Option<u16>, Failure> {
-    let Some((number, reason)) = payload.split_first_chunk() else {
-        return if payload.is_empty() {
-            Ok(None)
-        } else {
-            Err(Failure::Protocol)
-        };
-    };
+    if payload.is_empty() {
+        return Ok(None);
+    }
+    let (number, reason) = payload.split_first_chunk().ok_or(Failure::Protocol)?;
     let number = u16::from_be_bytes(*number);
     if !close::may_be_received(number) {
         return Err(Failure::Protocol);
@@ -388,13 +367,11 @@ pub(crate) fn unmask(payload: &mut [u8], mask: [u8; 4], offset: u64) {
     let mut turned = mask;
     turned.rotate_left((offset % 4) as usize);
     let word = u64::from_ne_bytes([turned, turned].concat().try_into().unwrap_or_default());
-    let mut words = payload.chunks_exact_mut(8);
-    for chunk in &mut words {
-        if let Ok(bytes) = <[u8; 8]>::try_from(&*chunk) {
-            chunk.copy_from_slice(&(u64::from_ne_bytes(bytes) ^ word).to_ne_bytes());
-        }
+    let (words, rest) = payload.as_chunks_mut();
+    for bytes in words {
+        *bytes = (u64::from_ne_bytes(*bytes) ^ word).to_ne_bytes();
     }
-    for (byte, mask) in words.into_remainder().iter_mut().zip(turned.iter().cycle()) {
+    for (byte, mask) in rest.iter_mut().zip(turned.iter().cycle()) {
         *byte ^= mask;
     }
 }

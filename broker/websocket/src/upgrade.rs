@@ -16,6 +16,7 @@ pub(crate) const MAX_HEADERS: usize = 128;
 const ACCEPT_SUFFIX: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 pub(crate) const KEY_BYTES: usize = 16;
 pub(crate) const DEFLATE: &str = "permessage-deflate";
+pub(crate) const DEFLATE_HEADER: &str = "Sec-WebSocket-Extensions: permessage-deflate; server_no_context_takeover; client_no_context_takeover\r\n";
 
 /// What a request asks for.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -177,10 +178,7 @@ pub fn accept(upgrade: &Upgrade, granted: &Granted<'_>) -> String {
         accept_value(&upgrade.key)
     );
     if granted.compression {
-        let _ = write!(
-            answer,
-            "Sec-WebSocket-Extensions: {DEFLATE}; server_no_context_takeover; client_no_context_takeover\r\n"
-        );
+        answer.push_str(DEFLATE_HEADER);
     }
     if granted.no_masking {
         answer.push_str("Nats-No-Masking: true\r\n");

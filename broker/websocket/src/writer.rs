@@ -59,16 +59,10 @@ impl Writer {
             self.control(Opcode::Close, &[], out);
             return;
         };
-        let mut end = reason.len().min(header::MAX_CONTROL_BYTES - 2);
-        while !reason.is_char_boundary(end) {
-            end -= 1;
-        }
+        let end = reason.floor_char_boundary(header::MAX_CONTROL_BYTES - 2);
         let reason = reason.get(..end).unwrap_or_default();
-        self.control(
-            Opcode::Close,
-            &[&code.to_be_bytes(), reason.as_bytes()].concat(),
-            out,
-        );
+        let payload = [&code.to_be_bytes(), reason.as_bytes()].concat();
+        self.control(Opcode::Close, &payload, out);
     }
 
     fn frames(&self, payload: &[u8], compressed: bool, out: &mut Vec<u8>) {
