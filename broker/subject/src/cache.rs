@@ -77,7 +77,7 @@ fn update(counter: &AtomicU64, change: impl FnOnce(u64) -> u64) {
     counter.store(change(counter.load(Relaxed)), Relaxed);
 }
 
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 struct Slot<T> {
     /// The low bits of the subject's hash.
     hash: u16,
@@ -92,18 +92,6 @@ struct Slot<T> {
 }
 
 impl<T> Slot<T> {
-    fn unused() -> Slot<T> {
-        Slot {
-            hash: 0,
-            is_used: false,
-            is_weak: false,
-            receivers: 0,
-            generation: 0,
-            subject: SmallVec::new(),
-            matches: Matches::default(),
-        }
-    }
-
     #[inline]
     fn is_for(&self, subject: &[u8]) -> bool {
         self.is_used && *self.subject == *subject
@@ -250,7 +238,7 @@ impl<T: Clone> MatchCache<T> {
             return;
         }
         let old = std::mem::take(&mut self.slots);
-        self.slots.resize_with(old.len() + added, Slot::unused);
+        self.slots.resize_with(old.len() + added, Slot::default);
         for slot in old.into_iter().filter(|slot| slot.is_used) {
             // Each set was split in two, so there is room.
             if let Some(at) = self.unused_slot(slot.hash) {

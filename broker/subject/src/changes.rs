@@ -10,25 +10,16 @@ const BUCKETS: usize = 64;
 
 /// The number of the last change for each literal prefix of a filter. A filter matches only subjects that begin with
 /// its prefix. Prefixes share buckets by hash, so an unrelated change occasionally counts too.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub struct Changes {
     generation: AtomicU64,
     /// For filters that begin with a wildcard.
     unprefixed: AtomicU64,
     /// Keeps any number of changes below one token, such as `_INBOX`, from affecting the others.
+    #[default(std::array::from_fn(|_| AtomicU64::new(0)))]
     by_first_token: [AtomicU64; BUCKETS],
+    #[default(std::array::from_fn(|_| AtomicU64::new(0)))]
     by_prefix: [AtomicU64; BUCKETS],
-}
-
-impl Default for Changes {
-    fn default() -> Changes {
-        Changes {
-            generation: AtomicU64::new(0),
-            unprefixed: AtomicU64::new(0),
-            by_first_token: [const { AtomicU64::new(0) }; BUCKETS],
-            by_prefix: [const { AtomicU64::new(0) }; BUCKETS],
-        }
-    }
 }
 
 impl Changes {

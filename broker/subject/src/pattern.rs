@@ -39,7 +39,7 @@ impl<'a> Iterator for Tokens<'a> {
 pub fn is_valid_subscribe(subject: &[u8]) -> bool {
     let mut tokens = tokens(subject);
     while let Some(token) = tokens.next() {
-        if token.is_empty() || token.iter().any(|byte| is_space(*byte)) {
+        if token.is_empty() || token.iter().any(u8::is_ascii_whitespace) {
             return false;
         }
         if token == b">" && tokens.rest.is_some() {
@@ -52,7 +52,7 @@ pub fn is_valid_subscribe(subject: &[u8]) -> bool {
 /// Whether a message may carry this subject: valid, and without wildcard tokens.
 pub fn is_valid_publish(subject: &[u8]) -> bool {
     tokens(subject).all(|token| {
-        !token.is_empty() && !is_wildcard(token) && !token.iter().any(|byte| is_space(*byte))
+        !token.is_empty() && !is_wildcard(token) && !token.iter().any(u8::is_ascii_whitespace)
     })
 }
 
@@ -145,10 +145,6 @@ pub fn is_subset(sub: &[u8], of: &[u8]) -> bool {
 #[inline]
 pub(crate) fn is_wildcard(token: &[u8]) -> bool {
     token == b"*" || token == b">"
-}
-
-fn is_space(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | 0x0c)
 }
 
 #[cfg(test)]

@@ -10,14 +10,8 @@ use crate::pattern::{is_wildcard, overlaps, tokens};
 ///
 /// Two patterns that overlap have the same tokens up to the first wildcard of either. So those that overlap with another
 /// one are among its neighbours in alphabetical order, and those that have a wildcard where it has a token.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, smart_default::SmartDefault)]
 pub struct PatternMap<T>(BTreeMap<Vec<u8>, Vec<T>>);
-
-impl<T> Default for PatternMap<T> {
-    fn default() -> Self {
-        PatternMap(BTreeMap::new())
-    }
-}
 
 impl<T> PatternMap<T> {
     /// Adds a value; the same one may be added several times.

@@ -25,24 +25,13 @@ use wildcards::Wildcards;
 /// The interest index of one account.
 ///
 /// Answers come in an order that depends on the changes made to the list and on nothing else.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub struct Sublist<T> {
     literals: Literals<T>,
     wildcards: Wildcards<T>,
     /// Keyed per list, so that nobody can choose subjects that collide.
     hasher: RandomState,
     count: usize,
-}
-
-impl<T> Default for Sublist<T> {
-    fn default() -> Sublist<T> {
-        Sublist {
-            literals: Literals::default(),
-            wildcards: Wildcards::default(),
-            hasher: RandomState::new(),
-            count: 0,
-        }
-    }
 }
 
 impl<T: Clone + PartialEq + Hash> Sublist<T> {

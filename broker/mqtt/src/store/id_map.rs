@@ -12,7 +12,7 @@ const MAX_GAP: usize = 16;
 /// Capacity that is kept for the next burst.
 const SPARE_SLOTS: usize = 1024;
 
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub(super) struct IdMap<T> {
     /// The entries before the window.
     older: BTreeMap<u64, T>,
@@ -20,17 +20,6 @@ pub(super) struct IdMap<T> {
     window: VecDeque<Option<T>>,
     first: u64,
     occupied: usize,
-}
-
-impl<T> Default for IdMap<T> {
-    fn default() -> Self {
-        IdMap {
-            older: BTreeMap::new(),
-            window: VecDeque::new(),
-            first: 0,
-            occupied: 0,
-        }
-    }
 }
 
 impl<T: PartialEq> PartialEq for IdMap<T> {

@@ -13,7 +13,7 @@ use crate::work;
 /// Longer lists get indexes.
 const SCAN_MAX: usize = 32;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, smart_default::SmartDefault)]
 pub(super) struct List<T> {
     values: SmallVec<[T; 2]>,
     indexes: Option<Box<Indexes>>,
@@ -26,15 +26,6 @@ struct Indexes {
     positions: HashTable<u32>,
     /// For each value, the sum of the weights up to and including its own.
     weight_sums: OnceLock<Box<[u64]>>,
-}
-
-impl<T> Default for List<T> {
-    fn default() -> List<T> {
-        List {
-            values: SmallVec::new(),
-            indexes: None,
-        }
-    }
 }
 
 impl<T> Deref for List<T> {
@@ -104,11 +95,7 @@ impl<T: PartialEq + Hash> List<T> {
 impl Indexes {
     /// Finds a value, and updates the indexes for its removal.
     fn swap_remove<T: PartialEq + Hash>(&mut self, values: &[T], value: &T) -> Option<usize> {
-        let Indexes {
-            hasher,
-            positions,
-            weight_sums,
-        } = self;
+        let (hasher, positions) = (&self.hasher, &mut self.positions);
         let hash_at = |at: &u32| hasher.hash_one(&values[*at as usize]);
         work::add(1 + values.len() - positions.len());
         for at in positions.len() as u32..values.len() as u32 {
@@ -124,7 +111,7 @@ impl Indexes {
         if let Some(moved) = positions.find_mut(hash_at(&last), |at| *at == last) {
             *moved = found;
         }
-        weight_sums.take();
+        self.weight_sums.take();
         Some(found as usize)
     }
 }

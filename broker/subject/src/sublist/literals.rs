@@ -9,7 +9,7 @@ use super::interest::Interest;
 use super::widen;
 
 /// Subscriptions without wildcards.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub(super) struct Literals<T> {
     /// Dense, so that walking through it is fast and its order depends on history alone.
     slots: Vec<Slot<T>>,
@@ -26,15 +26,6 @@ struct Slot<T> {
 struct Entry {
     hash: u32,
     slot: u32,
-}
-
-impl<T> Default for Literals<T> {
-    fn default() -> Literals<T> {
-        Literals {
-            slots: Vec::new(),
-            index: HashTable::new(),
-        }
-    }
 }
 
 impl<T: Clone + PartialEq + Hash> Literals<T> {

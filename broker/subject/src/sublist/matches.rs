@@ -13,7 +13,7 @@ const STRONG_MAX: usize = 32;
 
 /// The subscriptions interested in one subject. It shares the index's list for each matching filter, so its size and
 /// cost do not depend on the number of subscribers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, smart_default::SmartDefault)]
 pub struct Matches<T> {
     parts: SmallVec<[Part<T>; 2]>,
 }
@@ -51,14 +51,6 @@ impl<T> Part<T> {
 
     fn is_long(&self) -> bool {
         matches!(self, Part::Many(all) if all.len > STRONG_MAX)
-    }
-}
-
-impl<T> Default for Matches<T> {
-    fn default() -> Matches<T> {
-        Matches {
-            parts: SmallVec::new(),
-        }
     }
 }
 

@@ -21,7 +21,7 @@ const NONE: u32 = ROOT;
 const USUAL_TOKENS: usize = 16;
 
 /// Subscriptions with wildcards.
-#[derive(Debug)]
+#[derive(Debug, smart_default::SmartDefault)]
 pub(super) struct Wildcards<T> {
     /// The first node is the root. Empty until the first insertion.
     nodes: Vec<Node<T>>,
@@ -54,16 +54,6 @@ enum Step {
     Star,
     Rest,
     Token,
-}
-
-impl<T> Default for Wildcards<T> {
-    fn default() -> Wildcards<T> {
-        Wildcards {
-            nodes: Vec::new(),
-            free: Vec::new(),
-            edges: HashTable::new(),
-        }
-    }
 }
 
 impl<T: Clone + PartialEq + Hash> Wildcards<T> {
@@ -165,7 +155,7 @@ impl<T: Clone + PartialEq + Hash> Wildcards<T> {
     }
 
     fn filter_of(&self, node: &Node<T>) -> Vec<u8> {
-        let mut path = vec![&node.token];
+        let mut path = vec![&node.token[..]];
         let mut parent = node.parent;
         while parent != ROOT {
             let node = &self.nodes[parent as usize];
@@ -173,10 +163,7 @@ impl<T: Clone + PartialEq + Hash> Wildcards<T> {
             parent = node.parent;
         }
         path.reverse();
-        path.iter()
-            .map(|token| token.as_slice())
-            .collect::<Vec<_>>()
-            .join(&b'.')
+        path.join(&b'.')
     }
 
     fn next(&self, hasher: &RandomState, id: u32, step: Step, token: &[u8]) -> Option<u32> {

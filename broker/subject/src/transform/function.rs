@@ -8,17 +8,17 @@ pub(super) enum Function {
     Literal(String),
     /// A last token `>`: everything the source's `>` matched.
     Rest,
-    Wildcard([usize; 1]),
+    Wildcard(usize),
     Partition {
         count: u32,
         of: Vec<usize>,
     },
     Split {
-        of: [usize; 1],
+        of: usize,
         delimiter: String,
     },
     Cut {
-        of: [usize; 1],
+        of: usize,
         size: usize,
         how: Cut,
     },
@@ -56,7 +56,7 @@ impl Function {
             .strip_prefix('$')
             .and_then(|digits| digits.parse().ok())
         {
-            return Ok(Function::Wildcard([index]));
+            return Ok(Function::Wildcard(index));
         }
         let Some(call) = token
             .strip_prefix("{{")
@@ -77,7 +77,9 @@ impl Function {
     /// The wildcards this function reads, counted from 1.
     pub(super) fn arguments(&self) -> &[usize] {
         match self {
-            Function::Wildcard(of) | Function::Split { of, .. } | Function::Cut { of, .. } => of,
+            Function::Wildcard(of) | Function::Split { of, .. } | Function::Cut { of, .. } => {
+                std::slice::from_ref(of)
+            }
             Function::Partition { of, .. } => of,
             Function::Literal(_) | Function::Rest | Function::Random { .. } => &[],
         }
@@ -95,7 +97,7 @@ impl Function {
     /// The wildcard this function copies, if that is all it does.
     pub(super) fn as_wildcard(&self) -> Option<usize> {
         match self {
-            Function::Wildcard([index]) => Some(*index),
+            Function::Wildcard(index) => Some(*index),
             _ => None,
         }
     }
@@ -113,43 +115,28 @@ impl Function {
         match self {
             Function::Literal(text) => out.extend_from_slice(text.as_bytes()),
             Function::Rest => {}
-            Function::Wildcard([index]) => out.extend_from_slice(token(*index)),
+            Function::Wildcard(index) => out.extend_from_slice(token(*index)),
             Function::Partition { count, of } => {
                 let hash = match of.is_empty() {
                     true => fnv1a(subject),
-                    false => fnv1a(
-                        &of.iter()
-                            .map(|index| token(*index))
-                            .collect::<Vec<_>>()
-                            .concat(),
-                    ),
+                    false => fnv1a(of.iter().flat_map(|index| token(*index))),
                 };
-                out.extend_from_slice(
-                    (hash.checked_rem(*count).unwrap_or(0))
-                        .to_string()
-                        .as_bytes(),
-                );
+                let number = hash.checked_rem(*count).unwrap_or(0);
+                out.extend_from_slice(number.to_string().as_bytes());
             }
             Function::Random { below } => {
                 let number = fnv1a(&seed.to_le_bytes()).checked_rem(*below).unwrap_or(0);
                 out.extend_from_slice(number.to_string().as_bytes());
             }
-            Function::Split {
-                of: [index],
-                delimiter,
-            } => {
-                let text = String::from_utf8_lossy(token(*index)).into_owned();
+            Function::Split { of, delimiter } => {
+                let text = String::from_utf8_lossy(token(*of));
                 let parts: Vec<&str> = text
                     .split(delimiter.as_str())
                     .filter(|part| !part.is_empty())
                     .collect();
                 out.extend_from_slice(parts.join(".").as_bytes());
             }
-            Function::Cut {
-                of: [index],
-                size,
-                how,
-            } => how.write(out, token(*index), *size),
+            Function::Cut { of, size, how } => how.write(out, token(*of), *size),
         }
     }
 }
@@ -165,11 +152,7 @@ impl Cut {
             Cut::SplitFromLeft => vec![&token[..size], &token[size..]],
             Cut::SplitFromRight => vec![&token[..back], &token[back..]],
             Cut::SliceFromLeft => token.chunks(size).collect(),
-            Cut::SliceFromRight => {
-                let mut parts: Vec<&[u8]> = token.rchunks(size).collect();
-                parts.reverse();
-                parts
-            }
+            Cut::SliceFromRight => token.rchunks(size).rev().collect(),
             Cut::Left => vec![&token[..size]],
             Cut::Right => vec![&token[back..]],
         };
@@ -188,7 +171,7 @@ fn call_function(token: &str, name: &str, arguments: &[&str]) -> Result<Function
     let number = |text: &str| text.parse::<u32>().map_err(|_| refuse(token, INVALID));
     let cut = |how: Cut| {
         arity(2)?;
-        let of = [number(arguments[0])? as usize];
+        let of = number(arguments[0])? as usize;
         Ok(Function::Cut {
             of,
             size: number(arguments[1])? as usize,
@@ -198,7 +181,7 @@ fn call_function(token: &str, name: &str, arguments: &[&str]) -> Result<Function
     match name {
         "wildcard" => {
             arity(1)?;
-            Ok(Function::Wildcard([number(arguments[0])? as usize]))
+            Ok(Function::Wildcard(number(arguments[0])? as usize))
         }
         "partition" => {
             let of = arguments[1..]
@@ -216,7 +199,7 @@ fn call_function(token: &str, name: &str, arguments: &[&str]) -> Result<Function
                 return Err(refuse(token, INVALID));
             }
             Ok(Function::Split {
-                of: [number(arguments[0])? as usize],
+                of: number(arguments[0])? as usize,
                 delimiter,
             })
         }
@@ -241,8 +224,8 @@ fn call_function(token: &str, name: &str, arguments: &[&str]) -> Result<Function
 }
 
 /// The hash that spreads subjects over partitions; clients depend on it.
-fn fnv1a(bytes: &[u8]) -> u32 {
-    bytes.iter().fold(0x811c_9dc5, |hash, byte| {
+fn fnv1a<'a>(bytes: impl IntoIterator<Item = &'a u8>) -> u32 {
+    bytes.into_iter().fold(0x811c_9dc5, |hash, byte| {
         (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
     })
 }

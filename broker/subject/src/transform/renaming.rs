@@ -73,7 +73,7 @@ impl Renaming {
 
 /// The way from `from` to `to`, the filter of the new names, and `from` in terms of their wildcards.
 fn resolve(from: &str, to: &str) -> Result<(Transform, String, String), TransformError> {
-    let to = numbered(to);
+    let to = numbered(to, |wildcard| wildcard);
     let there = Transform::new(from, &to)?;
     let functions = there.destination.as_deref().unwrap_or_default();
     let used: Option<Vec<usize>> = functions
@@ -97,30 +97,22 @@ fn resolve(from: &str, to: &str) -> Result<(Transform, String, String), Transfor
             None => token,
         })
         .collect();
-    let mut wildcard = 0;
-    let original: Vec<String> = from
-        .split('.')
-        .map(|token| match token {
-            "*" => {
-                wildcard += 1;
-                let place = used.iter().position(|index| *index == wildcard);
-                format!("${}", place.map_or(0, |place| place + 1))
-            }
-            token => token.to_owned(),
-        })
-        .collect();
-    Ok((there, pattern.join("."), original.join(".")))
+    let original = numbered(from, |wildcard| {
+        let place = used.iter().position(|index| *index == wildcard);
+        place.map_or(0, |place| place + 1)
+    });
+    Ok((there, pattern.join("."), original))
 }
 
-/// `to` with its plain wildcards numbered in their order.
-fn numbered(to: &str) -> String {
+/// Replaces each `*` with `$` and the `number` of its position among them, which counts from 1.
+fn numbered(filter: &str, number: impl Fn(usize) -> usize) -> String {
     let mut wildcard = 0;
-    let tokens: Vec<String> = to
+    let tokens: Vec<String> = filter
         .split('.')
         .map(|token| match token {
             "*" => {
                 wildcard += 1;
-                format!("${wildcard}")
+                format!("${}", number(wildcard))
             }
             token => token.to_owned(),
         })
