@@ -221,10 +221,8 @@ impl Archival for FileStore {
 
     fn sparse_message_bytes(&self, seqs: RangeInclusive<u64>) -> Option<u64> {
         let index = &self.index;
-        let (first, last) = (
-            index.live.next(*seqs.start())?,
-            index.live.prev(*seqs.end())?,
-        );
+        let first = index.live.next(*seqs.start())?;
+        let last = index.live.prev(*seqs.end())?;
         if first > last {
             return None;
         }

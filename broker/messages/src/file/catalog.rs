@@ -68,14 +68,10 @@ fn encode<'a>(records: impl Iterator<Item = (&'a [u8], PagedSummary)>) -> Vec<u8
 }
 
 fn decode_into<'a>(rest: &'a [u8], all: &mut HashMap<&'a [u8], PagedSummary>) -> Option<()> {
-    let mut from = Decoder { rest };
+    let mut from = Decoder::new(rest);
     while !from.rest.is_empty() {
-        let (name, count, start, len) = (
-            from.bytes()?,
-            from.varint()?,
-            from.varint()?,
-            from.varint()?,
-        );
+        let name = from.bytes()?;
+        let (count, start, len) = (from.varint()?, from.varint()?, from.varint()?);
         let bounds = start..start.checked_add(len).filter(|_| len >= count)?;
         match count {
             0 => all.remove(name),
@@ -96,10 +92,8 @@ impl StoredCatalog {
         index: &mut Index<D>,
     ) -> Option<Catalog> {
         let read = |part: &Part| read_file(fs, &dir.join(part_file(part.id)), PART_BYTES_MAX).ok();
-        let (files, mut all) = (
-            self.parts.iter().map(read).collect::<Option<Vec<_>>>()?,
-            HashMap::new(),
-        );
+        let files = self.parts.iter().map(read).collect::<Option<Vec<_>>>()?;
+        let mut all = HashMap::new();
         for file in &files {
             decode_into(checked(file)?, &mut all)?;
         }
@@ -114,9 +108,7 @@ impl StoredCatalog {
             index.subjects.restore_paged(name, summary);
         }
         // The inline changes are not in any part yet.
-        let mut from = Decoder {
-            rest: &self.changes,
-        };
+        let mut from = Decoder::new(&self.changes);
         while let Some((name, _)) = from
             .bytes()
             .zip(from.varint().and(from.varint()).and(from.varint()))

@@ -1,6 +1,6 @@
 //! Reading and writing the small files beside the segments.
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut};
 use primitives::varint;
 pub(super) use primitives::varint::{put as put_varint, put_bytes};
 use storage::format::{NewerFormat, check_magic};
@@ -35,6 +35,10 @@ pub(super) struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
+    pub(super) fn new(rest: &'a [u8]) -> Self {
+        Decoder { rest }
+    }
+
     pub(super) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         self.rest.split_off(..len)
     }
@@ -47,8 +51,12 @@ impl<'a> Decoder<'a> {
         self.varint()?.try_into().ok()
     }
 
+    pub(super) fn u32(&mut self) -> Option<u32> {
+        self.rest.try_get_u32_le().ok()
+    }
+
     pub(super) fn u64(&mut self) -> Option<u64> {
-        Some(u64::from_le_bytes(*self.take(8)?.first_chunk()?))
+        self.rest.try_get_u64_le().ok()
     }
 
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {

@@ -46,7 +46,7 @@ pub(super) fn decode(bytes: &[u8], base_seq: u64, live_max: u64) -> Option<Vec<R
 }
 
 fn runs_from_runs(bytes: &[u8]) -> Option<Vec<Range<u64>>> {
-    let mut decoder = Decoder { rest: bytes };
+    let mut decoder = Decoder::new(bytes);
     let mut runs = Vec::new();
     let mut end = 0u64;
     while !decoder.rest.is_empty() {

@@ -200,11 +200,7 @@ impl Manifest {
             put_name(&mut out, segment.name);
             put_varint(&mut out, u64::from(segment.size_bytes));
             let finished = if segment.is_finished { FINISHED } else { 0 };
-            let archived = if segment.archived.is_some() {
-                ARCHIVED
-            } else {
-                0
-            };
+            let archived = segment.archived.map_or(0, |_| ARCHIVED);
             let borrowed = if segment.has_borrowed { BORROWED } else { 0 };
             let shared = if segment.is_shared() { SHARED } else { 0 };
             out.push(finished | archived | borrowed | shared);
@@ -222,20 +218,14 @@ impl Manifest {
             );
             fields.extend(segment.index.as_deref().map(|index| (out.len(), index)));
         }
-        put_varint(&mut out, self.damaged.len() as u64);
-        self.damaged
-            .iter()
-            .for_each(|seq| put_varint(&mut out, *seq));
+        put_seqs(&mut out, &self.damaged);
         put_varint(&mut out, self.erasures.len() as u64);
         for erasure in &self.erasures {
             put_name(&mut out, erasure.segment);
             put_varint(&mut out, u64::from(erasure.offset));
             put_varint(&mut out, u64::from(erasure.size_bytes));
         }
-        put_varint(&mut out, self.given_up.len() as u64);
-        self.given_up
-            .iter()
-            .for_each(|seq| put_varint(&mut out, *seq));
+        put_seqs(&mut out, &self.given_up);
         if let Some(catalog) = &self.catalog {
             self.encode_paging(catalog, &mut out);
         }
@@ -272,16 +262,14 @@ impl Manifest {
                 let last_delta = from.varint_u32()?.checked_add(entries - 1)?;
                 let table = TableId {
                     directory_bytes: from.varint_u32()?,
-                    source_crc: u32::from_le_bytes(*from.take(4)?.first_chunk()?),
+                    source_crc: from.u32()?,
                     last_time_ns: Some(from.u64()? as i64).filter(|time| *time != NO_TIME),
                 };
-                segment.paged = Some((
-                    Paged {
-                        entries,
-                        last_delta,
-                    },
-                    table,
-                ));
+                let paged = Paged {
+                    entries,
+                    last_delta,
+                };
+                segment.paged = Some((paged, table));
             }
         }
         let mut parts = Vec::new();
@@ -298,9 +286,7 @@ impl Manifest {
     }
 
     fn decode(bytes: &Bytes) -> Option<Manifest> {
-        let mut from = Decoder {
-            rest: checked(bytes)?,
-        };
+        let mut from = Decoder::new(checked(bytes)?);
         let magic = from.take(MAGIC.len())?;
         let has_index =
             [MAGIC, MAGIC_WITHOUT_SHARING, MAGIC_WITHOUT_BORROWING].contains(&magic.first_chunk()?);
@@ -406,7 +392,7 @@ fn object(from: &mut Decoder<'_>, is_shared: bool) -> Option<Object> {
         is_shared,
         tag: from.u64()?,
         size_bytes: from.varint()?,
-        crc: u32::from_le_bytes(*from.take(4)?.first_chunk()?),
+        crc: from.u32()?,
     })
 }
 
@@ -437,6 +423,11 @@ fn framed(from: &mut Decoder<'_>) -> Option<Option<Framed>> {
     let key = from.varint_u32()?;
     let form = Form { compression, key };
     Some(Some(Framed { end, form }))
+}
+
+fn put_seqs(out: &mut Vec<u8>, seqs: &[u64]) {
+    put_varint(out, seqs.len() as u64);
+    seqs.iter().for_each(|seq| put_varint(out, *seq));
 }
 
 fn put_name(out: &mut Vec<u8>, name: SegmentName) {

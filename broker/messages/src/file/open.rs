@@ -341,9 +341,7 @@ impl FileRecords {
             .clear(index.blocks.back().map_or(0, Block::entry_count));
         Ok(index)
     }
-}
 
-impl FileRecords {
     /// Marks as corrupt the messages that lie beyond the end of the last block's file, so that they are repaired from
     /// replicas. The block must be paged.
     fn check_length(&self, index: &Index<Segment>) -> Result<(), Error> {
@@ -354,13 +352,8 @@ impl FileRecords {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             file => file?.len()?,
         };
-        if file_len
-            >= block
-                .data
-                .frames
-                .as_ref()
-                .map_or(block.end_offset.into(), |it| it.end)
-        {
+        let frames = block.data.frames.as_ref();
+        if file_len >= frames.map_or(block.end_offset.into(), |it| it.end) {
             return Ok(());
         }
         let frames = self.frames_of(index, block)?;

@@ -124,10 +124,8 @@ impl Reader {
             is_region: false,
             generation: buffers.generation,
         };
-        let (extent, file) = (
-            plan(&buffers, CACHED_SKIP_BYTES_MAX),
-            buffers.file(block.id),
-        );
+        let extent = plan(&buffers, CACHED_SKIP_BYTES_MAX);
+        let file = buffers.file(block.id);
         // A failed load is repeated with access to the store, so that only a current file is found corrupt.
         let may_wait = may_wait() || buffers.has_failed(block.id, &record);
         drop(buffers);

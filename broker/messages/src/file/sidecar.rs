@@ -187,7 +187,7 @@ impl Sidecar {
 
     /// Decodes the sidecar. Returns `None` unless it is valid for this segment.
     pub(super) fn decode(&self, name: SegmentName, size_bytes: u32) -> Option<Contents<'_>> {
-        let mut from = Decoder { rest: &self.bytes };
+        let mut from = Decoder::new(&self.bytes);
         let magic = from.take(MAGIC.len())?;
         let formats = [
             MAGIC,

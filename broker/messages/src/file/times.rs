@@ -37,9 +37,7 @@ struct Mark {
 impl Mark {
     /// Moves past the next entries that have one time.
     fn advance(&mut self, steps: &[u8]) -> Option<()> {
-        let mut from = Decoder {
-            rest: &steps[self.offset..],
-        };
+        let mut from = Decoder::new(&steps[self.offset..]);
         let step = from.varint()?;
         let count = if step == 0 { from.varint()? } else { 1 };
         *self = Mark {

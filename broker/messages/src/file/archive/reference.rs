@@ -142,7 +142,7 @@ impl FileRecords {
 
 /// A failure leaves the messages of the store as they were.
 pub(super) fn append(store: &mut FileStore, encoded: &[u8]) -> Result<(), Error> {
-    let mut from = Decoder { rest: encoded };
+    let mut from = Decoder::new(encoded);
     let header = Header::decode(&mut from).ok_or(Error::InvalidReference)?;
     let remains = Remains::of(from.rest)?.ok_or(Error::InvalidReference)?;
     let mut rows = header.rows(&remains).ok_or(Error::InvalidReference)?;

@@ -61,9 +61,7 @@ impl Remains {
 
     /// The encoded index and the times.
     fn decode(bytes: &[u8]) -> Option<(Vec<u8>, Vec<i64>)> {
-        let mut from = Decoder {
-            rest: checked(bytes)?,
-        };
+        let mut from = Decoder::new(checked(bytes)?);
         if from.take(MAGIC.len())? != MAGIC {
             return None;
         }

@@ -121,9 +121,7 @@ impl Map {
     }
 
     fn decode(bytes: &[u8], size_bytes: u32) -> Option<Map> {
-        let mut from = Decoder {
-            rest: checked(bytes)?.strip_prefix(MAGIC)?,
-        };
+        let mut from = Decoder::new(checked(bytes)?.strip_prefix(MAGIC)?);
         let (mut map, mut end) = (Map::default(), 0);
         while !from.rest.is_empty() {
             let (start, len) = (from.varint_u32()?, from.varint_u32()?);
