@@ -79,9 +79,6 @@ pub struct Connect<'a> {
     pub receive_maximum: u16,
     /// At least 1; [`MAX_SIZE`] if the client names none.
     pub maximum_packet_size: usize,
-    pub topic_alias_maximum: u16,
-    pub request_response_information: bool,
-    pub request_problem_information: bool,
     pub authentication_method: Option<&'a str>,
 }
 

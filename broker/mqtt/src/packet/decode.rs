@@ -200,9 +200,6 @@ fn connect(mut body: Reader<'_>, version: Version, level: u8) -> Result<Connect<
         session_expiry_seconds: 0,
         receive_maximum: u16::MAX,
         maximum_packet_size: MAX_SIZE,
-        topic_alias_maximum: 0,
-        request_response_information: false,
-        request_problem_information: true,
         authentication_method: None,
     };
     let mut has_authentication_data = false;
@@ -212,9 +209,7 @@ fn connect(mut body: Reader<'_>, version: Version, level: u8) -> Result<Connect<
             SESSION_EXPIRY => connect.session_expiry_seconds = it.number,
             RECEIVE_MAXIMUM => connect.receive_maximum = it.number as u16,
             MAXIMUM_PACKET_SIZE => connect.maximum_packet_size = MAX_SIZE.min(it.number as usize),
-            TOPIC_ALIAS_MAXIMUM => connect.topic_alias_maximum = it.number as u16,
-            REQUEST_RESPONSE_INFORMATION => connect.request_response_information = it.number == 1,
-            REQUEST_PROBLEM_INFORMATION => connect.request_problem_information = it.number == 1,
+            TOPIC_ALIAS_MAXIMUM | REQUEST_RESPONSE_INFORMATION | REQUEST_PROBLEM_INFORMATION => {}
             AUTHENTICATION_METHOD => connect.authentication_method = Some(it.text),
             AUTHENTICATION_DATA => has_authentication_data = true,
             _ => return false,

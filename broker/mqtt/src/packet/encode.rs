@@ -18,9 +18,7 @@ pub struct ConnAck<'a> {
     pub maximum_qos: Option<QoS>,
     pub maximum_packet_size: Option<u32>,
     pub topic_alias_maximum: Option<u16>,
-    pub server_keep_alive_seconds: Option<u16>,
     pub assigned_client_id: &'a str,
-    pub response_information: &'a str,
     pub reason_string: &'a str,
 }
 
@@ -37,43 +35,18 @@ impl ConnAck<'_> {
             return;
         }
         let mut list = Vec::new();
+        let expiry = self.session_expiry_seconds.map(u32::to_be_bytes);
+        put_fixed(&mut list, SESSION_EXPIRY, expiry);
+        let receive_maximum = self.receive_maximum.map(u16::to_be_bytes);
+        put_fixed(&mut list, RECEIVE_MAXIMUM, receive_maximum);
         let maximum_qos = self.maximum_qos.filter(|qos| *qos < QoS::ExactlyOnce);
-        put_fixed(
-            &mut list,
-            SESSION_EXPIRY,
-            self.session_expiry_seconds.map(u32::to_be_bytes),
-        );
-        put_fixed(
-            &mut list,
-            RECEIVE_MAXIMUM,
-            self.receive_maximum.map(u16::to_be_bytes),
-        );
         put_fixed(&mut list, MAXIMUM_QOS, maximum_qos.map(|qos| [qos as u8]));
-        put_fixed(
-            &mut list,
-            MAXIMUM_PACKET_SIZE,
-            self.maximum_packet_size.map(u32::to_be_bytes),
-        );
-        put_fixed(
-            &mut list,
-            TOPIC_ALIAS_MAXIMUM,
-            self.topic_alias_maximum.map(u16::to_be_bytes),
-        );
-        put_fixed(
-            &mut list,
-            SERVER_KEEP_ALIVE,
-            self.server_keep_alive_seconds.map(u16::to_be_bytes),
-        );
-        put_text(
-            &mut list,
-            ASSIGNED_CLIENT_ID,
-            self.assigned_client_id.as_bytes(),
-        );
-        put_text(
-            &mut list,
-            RESPONSE_INFORMATION,
-            self.response_information.as_bytes(),
-        );
+        let packet_size = self.maximum_packet_size.map(u32::to_be_bytes);
+        put_fixed(&mut list, MAXIMUM_PACKET_SIZE, packet_size);
+        let aliases = self.topic_alias_maximum.map(u16::to_be_bytes);
+        put_fixed(&mut list, TOPIC_ALIAS_MAXIMUM, aliases);
+        let client_id = self.assigned_client_id.as_bytes();
+        put_text(&mut list, ASSIGNED_CLIENT_ID, client_id);
         let head = [flags, self.reason as u8];
         put_explained(out, 0x20, &head, list, self.reason_string, max_size);
     }
