@@ -62,11 +62,9 @@ impl Journal {
             return self.overflow();
         };
         if let Some(last) = self.runs.last_mut()
-            && (
-                last.first_seq + last.count,
-                last.is_removal,
-                last.subject_len as usize,
-            ) == (seq, is_removal, subject.len())
+            && last.first_seq + last.count == seq
+            && last.is_removal == is_removal
+            && last.subject_len as usize == subject.len()
             && (!is_removal || last.count < REMOVAL_RUN_MAX)
             && self.subjects.ends_with(subject)
         {

@@ -159,13 +159,9 @@ impl Keys {
         let (number, rest_of_head) = head.split_first_chunk::<4>()?;
         let (salt, count) = rest_of_head.split_first_chunk::<SALT_SIZE_BYTES>()?;
         let data = self.data.get(&u32::from_le_bytes(*number))?;
-        let derived;
         let key = match *salt == self.salt {
             true => &self.key,
-            false => {
-                derived = data.derive(salt);
-                &derived
-            }
+            false => &data.derive(salt),
         };
         let nonce = nonce(u64::from_le_bytes(*count.first_chunk()?));
         let size_bytes = rest.len().checked_sub(TAG_SIZE_BYTES)?;

@@ -131,27 +131,19 @@ pub fn open(
 
 fn find(fs: &dyn FileSystem, path: &Path) -> io::Result<Found> {
     let mut bytes = match read_plain(fs, path, FILE_SIZE_BYTES_MAX) {
-        Ok(bytes) => bytes,
-        Err(error) => {
-            return match error.kind() {
-                io::ErrorKind::NotFound => Ok(Found::Absent),
-                io::ErrorKind::InvalidData => Ok(Found::Damaged),
-                _ => Err(error),
-            };
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Absent),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(Found::Damaged),
+        bytes => bytes?,
     };
     let Some((content, crc)) = bytes.split_last_chunk() else {
         return Ok(Found::Damaged);
     };
-    let is_whole = crc32fast::hash(content) == u32::from_le_bytes(*crc);
-    if is_whole {
-        check_magic("key file", KEY_FILE_MAGIC, content)?;
+    if crc32fast::hash(content) != u32::from_le_bytes(*crc) {
+        return Ok(Found::Damaged);
     }
+    check_magic("key file", KEY_FILE_MAGIC, content)?;
     bytes.truncate(content.len());
-    Ok(match is_whole {
-        true => Found::Whole(bytes),
-        false => Found::Damaged,
-    })
+    Ok(Found::Whole(bytes))
 }
 
 /// Decrypts one of the key files. Also returns whether the current key opened it, rather than the previous one. A crash

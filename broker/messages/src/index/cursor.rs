@@ -134,10 +134,8 @@ impl<D> Index<D> {
                 .clamp(TABLE_LOOKAHEAD_MIN, LOOKAHEAD.1) as u64;
             // A span of this length holds `lookahead` matches if they are evenly spread.
             let span = ((end_seq - block.base_seq) * lookahead).div_ceil(total.max(1));
-            let (mut seqs, mut found) = (
-                from_seq..end_seq.min(from_seq.saturating_add(span)),
-                Vec::new(),
-            );
+            let mut seqs = from_seq..end_seq.min(from_seq.saturating_add(span));
+            let mut found = Vec::new();
             for list in lists {
                 for at in postings.narrow(list, &seqs)? {
                     found.push(postings.get(at)?);

@@ -89,10 +89,8 @@ impl<D> Index<D> {
         }
         let (mut block, mut ids) = (Block::new(old.id, old.base_seq, ()), SubjectIds::default());
         self.table(old).for_each_entry(|entry| {
-            let (seq, size_bytes) = (
-                old.base_seq + u64::from(entry.seq_delta),
-                entry.record.len() as u32,
-            );
+            let seq = old.base_seq + u64::from(entry.seq_delta);
+            let size_bytes = entry.record.len() as u32;
             match self.live.contains(seq) {
                 true => block.push(seq, ids.get(self, old, entry.subject)?, size_bytes),
                 false => block.push_dead(seq, size_bytes),
@@ -379,10 +377,8 @@ impl<D> Index<D> {
         matches: impl Fn(&[u8]) -> bool,
     ) -> Result<u64, Error> {
         let (table, mut count) = (self.table(block), 0);
-        let (start, end) = (
-            seqs.start.max(block.base_seq),
-            seqs.end.min(block.last_seq() + 1),
-        );
+        let start = seqs.start.max(block.base_seq);
+        let end = seqs.end.min(block.last_seq() + 1);
         for seq in self.live.gaps(start..end).flatten() {
             if let Some(entry) = table
                 .entry(seq)?

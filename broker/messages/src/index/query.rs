@@ -228,10 +228,8 @@ impl<D> Index<D> {
                 _ => {}
             }
         }
-        let (mut walk, mut tally) = (
-            Walk::new(&self.subjects, filter, from_seq, usize::MAX),
-            Tally::default(),
-        );
+        let mut walk = Walk::new(&self.subjects, filter, from_seq, usize::MAX);
+        let mut tally = Tally::default();
         while let Some(visit) = walk.next() {
             match visit {
                 Visit::Nothing => {}

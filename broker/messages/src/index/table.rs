@@ -384,12 +384,8 @@ impl<'a, D> Table<'a, D> {
 
     pub(super) fn annex(&self) -> Result<Bytes, Error> {
         let directory = self.page(DIRECTORY_PAGE)?;
-        self.page(
-            self.require(Directory::parse(&directory))?
-                .page_ends
-                .len()
-                .saturating_sub(1),
-        )
+        let page_ends = self.require(Directory::parse(&directory))?.page_ends;
+        self.page(page_ends.len().saturating_sub(1))
     }
 
     /// Begins a search by subject.

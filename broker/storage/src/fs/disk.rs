@@ -126,11 +126,8 @@ impl FileSystem for DiskFs {
             .truncate(false)
             .open(path)?;
         // The lock is released when the file is closed.
-        match file.try_lock() {
-            Ok(()) => Ok(Box::new(file)),
-            Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(fs::TryLockError::Error(error)) => Err(error),
-        }
+        file.try_lock()?;
+        Ok(Box::new(file))
     }
 }
 
@@ -195,10 +192,8 @@ impl File for DiskFile {
 
     #[cfg(target_os = "linux")]
     fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
-        let (flags, len) = (
-            FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
-            range.end - range.start,
-        );
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let len = range.end - range.start;
         Ok(blocking(|| {
             rustix::fs::fallocate(&self.file, flags, range.start, len)
         })?)

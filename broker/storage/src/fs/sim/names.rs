@@ -17,6 +17,7 @@ pub(super) enum Node {
 }
 
 /// A change that is not durable yet: these paths now hold these nodes (or nothing).
+#[derive(Clone)]
 struct Change {
     dir: PathBuf,
     set: Vec<(PathBuf, Option<Node>)>,
@@ -140,9 +141,7 @@ impl Names {
     }
 
     pub(super) fn remove_dir_all(&mut self, path: &Path) -> io::Result<()> {
-        if !matches!(self.now.get(path), Some(Node::Dir)) {
-            return Err(io::ErrorKind::NotFound.into());
-        }
+        self.require_dir(path)?;
         let dir = self.existing_parent(path)?;
         let below = self.now.keys().filter(|name| name.starts_with(path));
         let set = below.map(|name| (name.clone(), None)).collect();
@@ -151,9 +150,7 @@ impl Names {
     }
 
     pub(super) fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        if !matches!(self.now.get(path), Some(Node::Dir)) {
-            return Err(io::ErrorKind::NotFound.into());
-        }
+        self.require_dir(path)?;
         let children = self
             .now
             .iter()
@@ -170,9 +167,7 @@ impl Names {
 
     /// Makes the changes in one directory durable.
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
-        if !matches!(self.now.get(path), Some(Node::Dir)) {
-            return Err(io::ErrorKind::NotFound.into());
-        }
+        self.require_dir(path)?;
         // Changes are keyed by path, so the removal of an earlier directory at this path must not be applied after the
         // new directory's changes.
         let removes_it = |change: &Change| {
@@ -213,20 +208,18 @@ impl Names {
     }
 
     fn change(&mut self, dir: PathBuf, set: Vec<(PathBuf, Option<Node>)>) {
-        let change = Change {
-            dir,
-            set: set.clone(),
-        };
-        apply(
-            &mut self.now,
-            vec![Change {
-                dir: PathBuf::new(),
-                set,
-            }],
-        );
+        let change = Change { dir, set };
+        apply(&mut self.now, vec![change.clone()]);
         match self.need_sync {
             true => self.changes.push(change),
             false => apply(&mut self.durable, vec![change]),
+        }
+    }
+
+    fn require_dir(&self, path: &Path) -> io::Result<()> {
+        match self.now.get(path) {
+            Some(Node::Dir) => Ok(()),
+            _ => Err(io::ErrorKind::NotFound.into()),
         }
     }
 
