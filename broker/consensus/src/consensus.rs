@@ -121,10 +121,7 @@ impl Consensus {
     /// Makes this and all earlier changes of kind ([`Consensus::leave_others`], [`Consensus::admit_others`]) durable.
     pub async fn sync_kind(&self, group: GroupId) -> Result<(), OpenError> {
         let synced = Kind::sync(&self.shared.options.wal.log(group)).await;
-        let reason = |error: storage::wal::Error| error.to_string();
-        Ok(synced
-            .map_err(reason)
-            .map_err(|reason| StorageError::Log { group, reason })?)
+        Ok(synced.map_err(|error| StorageError::log(group, error))?)
     }
 
     /// Opens this server's replica of a replicated group. Returns when the replica is running and has replayed the
@@ -272,8 +269,7 @@ impl Consensus {
     pub fn retire(&self, group: GroupId) -> Result<(), OpenError> {
         let _closed = self.shared.begin(group)?;
         let written = raft::tombstone::write(&self.shared.options.wal, group);
-        let reason = written.map_err(|error| error.to_string());
-        Ok(reason.map_err(|reason| StorageError::Log { group, reason })?)
+        Ok(written.map_err(|error| StorageError::log(group, error))?)
     }
 
     /// Hands over every leadership, then stops all groups.

@@ -80,6 +80,18 @@ pub enum StorageError {
     },
 }
 
+impl StorageError {
+    pub(crate) fn log(group: GroupId, cause: impl ToString) -> Self {
+        let reason = cause.to_string();
+        StorageError::Log { group, reason }
+    }
+
+    pub(crate) fn machine(group: GroupId, cause: impl ToString) -> Self {
+        let reason = cause.to_string();
+        StorageError::Machine { group, reason }
+    }
+}
+
 /// A checkpoint, transfer or membership change did not happen (or is not known to have happened).
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {

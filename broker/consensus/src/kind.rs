@@ -52,10 +52,7 @@ impl Kind {
             }),
             None => log
                 .set_state_lazy(KEY, self.mark())
-                .map_err(|error| StorageError::Log {
-                    group,
-                    reason: error.to_string(),
-                }),
+                .map_err(|error| StorageError::log(group, error)),
         }
     }
 }

@@ -259,10 +259,7 @@ impl Local {
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<(), ChangeError> {
-        let failed = |error: MachineError| StorageError::Machine {
-            group: self.group,
-            reason: error.to_string(),
-        };
+        let failed = |error: MachineError| StorageError::machine(self.group, error);
         let _turn = self.checkpointer.prepare().await.map_err(failed)?;
         if self.applied_index() == 0 {
             return Ok(());
@@ -279,7 +276,7 @@ impl Local {
         // A purge after the group was removed would create its log again.
         let _files = written.await.map_err(failed)?;
         let purged = self.log.purge_to(index);
-        Ok(purged.map_err(|error| log_error(self.group, &error))?)
+        Ok(purged.map_err(|error| StorageError::log(self.group, error))?)
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -361,10 +358,7 @@ pub(crate) async fn apply_all(
     machine: &dyn Machine,
 ) -> Result<u64, StorageError> {
     let sealed = match machine.seal() {
-        Some(seal) => decode_seal(seal).map_err(|error| StorageError::Machine {
-            group,
-            reason: error.to_string(),
-        })?,
+        Some(seal) => decode_seal(seal).map_err(|error| StorageError::machine(group, error))?,
         None => 0,
     };
     Ok(replay(group, log, machine, sealed).await? - 1)
@@ -382,7 +376,7 @@ async fn replay(
         // Nothing is newer than the checkpoint, which may have outlived the log.
         if stored.end != 0 {
             log.purge_to(sealed)
-                .map_err(|error| log_error(group, &error))?;
+                .map_err(|error| StorageError::log(group, error))?;
         }
         return Ok(sealed + 1);
     }
@@ -397,7 +391,7 @@ async fn replay(
     while next < stored.end {
         let commands = log
             .read(next..stored.end, REPLAY_READ_BYTES_MAX)
-            .map_err(|error| log_error(group, &error))?;
+            .map_err(|error| StorageError::log(group, error))?;
         let count = commands.len() as u64;
         let mut batch: Vec<(u64, Bytes)> = (next..).zip(commands).collect();
         OptionFuture::from(machine.apply_batch(&mut batch)).await;
@@ -428,13 +422,6 @@ fn decode_seal(mut from: Bytes) -> Result<u64, Malformed> {
         return Err(Malformed("checkpoint metadata of an unreplicated group"));
     }
     Ok(applied)
-}
-
-fn log_error(group: GroupId, error: &wal::Error) -> StorageError {
-    StorageError::Log {
-        group,
-        reason: error.to_string(),
-    }
 }
 
 fn propose_error(error: wal::Error) -> ProposeError {

@@ -127,13 +127,8 @@ impl Shared {
     }
 
     pub(crate) fn remove(&self, group: GroupId) -> Result<(), StorageError> {
-        self.options
-            .wal
-            .remove(group)
-            .map_err(|error| StorageError::Log {
-                group,
-                reason: error.to_string(),
-            })
+        let removed = self.options.wal.remove(group);
+        removed.map_err(|error| StorageError::log(group, error))
     }
 }
 
@@ -149,10 +144,7 @@ impl Opening {
     /// Opening replays the log on the caller's task, which a panic of the machine must not end.
     pub(crate) async fn run<T>(&self, step: impl Future<Output = T>) -> Result<T, StorageError> {
         let outcome = self.stop.contain_task(step).await;
-        outcome.map_err(|error| StorageError::Machine {
-            group: self.group,
-            reason: error.to_string(),
-        })
+        outcome.map_err(|error| StorageError::machine(self.group, error))
     }
 
     pub(crate) fn finish(mut self, driver: Driver) {

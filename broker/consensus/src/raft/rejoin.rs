@@ -33,20 +33,15 @@ pub(super) async fn settle(
         return Ok(start);
     };
     // The membership from before the rejoin may be out of date, and belongs to a replica that was removed.
-    let next = take_varint(&mut position.clone()).map_err(|error| StorageError::Log {
-        group,
-        reason: error.to_string(),
-    })?;
+    let next =
+        take_varint(&mut position.clone()).map_err(|error| StorageError::log(group, error))?;
     state.forget_members_before(next);
     Ok(Start::Join)
 }
 
 async fn begin_anew(log: &Log, release: &Release, next_index: u64) -> Result<(), StorageError> {
     let group = log.group();
-    let failed = |error: storage::wal::Error| StorageError::Log {
-        group,
-        reason: error.to_string(),
-    };
+    let failed = |error: storage::wal::Error| StorageError::log(group, error);
     let mut position = BytesMut::new();
     put_varint(&mut position, next_index);
     let vote = Vote {

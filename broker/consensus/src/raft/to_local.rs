@@ -26,7 +26,7 @@ pub(crate) async fn convert_to_local(
     machine: Arc<dyn Machine>,
 ) -> Result<(), StorageError> {
     let log = options.wal.log(group);
-    let failed = |error: wal::Error| log_error(group, &error);
+    let failed = |error: wal::Error| StorageError::log(group, error);
     let seal = machine.seal();
     // An empty local group's seal survives `convert_to_replicated`, so it does not show that this conversion has
     // checkpointed. Any other local seal does: a crash then left only the log to remove.
@@ -36,10 +36,7 @@ pub(crate) async fn convert_to_local(
         if let Some(last) = next.checked_sub(1) {
             let checkpoint = move || machine.checkpoint(encode_seal(last));
             let done = blocking::run(options.blocking, checkpoint).await;
-            done.map_err(|error| StorageError::Machine {
-                group,
-                reason: error.to_string(),
-            })?;
+            done.map_err(|error| StorageError::machine(group, error))?;
         }
     }
     options.wal.remove(group).map_err(failed)?;
@@ -53,10 +50,7 @@ async fn apply_all(
     seal: Option<Bytes>,
     machine: &dyn Machine,
 ) -> Result<u64, StorageError> {
-    let malformed = |error: Malformed| StorageError::Log {
-        group,
-        reason: error.to_string(),
-    };
+    let malformed = |error: Malformed| StorageError::log(group, error);
     let seal = seal.map(Seal::decode).transpose().map_err(malformed)?;
     let applied = seal.and_then(|seal| seal.applied);
     let mut next = applied.map_or(0, |position| position.index + 1);
@@ -67,7 +61,7 @@ async fn apply_all(
     while next < log.next_index() {
         let records = log.read(next..log.next_index(), READ_BYTES_MAX);
         let mut commands = Vec::new();
-        for record in records.map_err(|error| log_error(group, &error))? {
+        for record in records.map_err(|error| StorageError::log(group, error))? {
             let entry = decode_entry(record).map_err(malformed)?;
             if let EntryPayload::Normal(command) = entry.payload {
                 commands.push((next, command.bytes));
@@ -77,11 +71,4 @@ async fn apply_all(
         OptionFuture::from(machine.apply_batch(&mut commands)).await;
     }
     Ok(next)
-}
-
-pub(super) fn log_error(group: GroupId, error: &wal::Error) -> StorageError {
-    StorageError::Log {
-        group,
-        reason: error.to_string(),
-    }
 }

@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use super::record::Seal;
-use super::to_local::log_error;
 use super::types::{LogId, Membership, StoredMembership};
 use crate::codec::Malformed;
 use crate::kind::Kind;
@@ -21,20 +20,20 @@ pub(crate) async fn convert_to_replicated(
     machine: Arc<dyn Machine>,
 ) -> Result<(), StorageError> {
     let log = options.wal.log(group);
-    let failed = |reason: String| StorageError::Machine { group, reason };
     // A crash after the checkpoint leaves only the log to remove.
-    let is_converted = is_converted(&*machine).map_err(|error| failed(error.to_string()))?;
+    let is_converted =
+        is_converted(&*machine).map_err(|error| StorageError::machine(group, error))?;
     if !is_converted {
         let last = local::apply_all(group, &log, &*machine).await?;
         if last > 0 {
             let seal = seal(options, last);
             let checkpoint = move || machine.checkpoint(seal.encode());
             let done = blocking::run(options.blocking, checkpoint).await;
-            done.map_err(|error| failed(error.to_string()))?;
+            done.map_err(|error| StorageError::machine(group, error))?;
         }
     }
     let removed = options.wal.remove(group);
-    removed.map_err(|error| log_error(group, &error))?;
+    removed.map_err(|error| StorageError::log(group, error))?;
     Kind::Replicated.claim(group, &log)
 }
 

@@ -309,10 +309,7 @@ impl Replica {
     }
 
     pub(crate) async fn checkpoint(&self) -> Result<(), ChangeError> {
-        let failed = |error: crate::MachineError| StorageError::Machine {
-            group: self.group,
-            reason: error.to_string(),
-        };
+        let failed = |error: crate::MachineError| StorageError::machine(self.group, error);
         let _turn = self.checkpointer.prepare().await.map_err(failed)?;
         let captured = self
             .raft

@@ -27,10 +27,7 @@ impl Replica {
     ) -> Result<Arc<Self>, OpenError> {
         let invariants = Invariants::new(stop.clone());
         let mut state = State::open(group, machine.clone(), options.blocking, invariants.clone())
-            .map_err(|error| StorageError::Machine {
-            group,
-            reason: error.to_string(),
-        })?;
+            .map_err(|error| StorageError::machine(group, error))?;
         let settled = rejoin::settle(options, group, start.clone(), &mut state).await?;
         let (applied, continuity) = (state.applied(), state.continuity());
         let checkpointer = state.checkpointer();
@@ -38,16 +35,12 @@ impl Replica {
         Kind::Replicated.claim(group, &log)?;
         let mut store = open_log(options, &log, invariants, &applied)?;
         if let Start::Alone(voter_sets) = &start {
-            tombstone::forget(&log).map_err(|error| StorageError::Log {
-                group,
-                reason: error.to_string(),
-            })?;
+            tombstone::forget(&log).map_err(|error| StorageError::log(group, error))?;
             let continued =
                 sole_voter::force_membership(voter_sets, options.node, &mut store, &mut state);
-            continued.await.map_err(|error| StorageError::Log {
-                group,
-                reason: error.to_string(),
-            })?;
+            continued
+                .await
+                .map_err(|error| StorageError::log(group, error))?;
         }
         let former_end = tombstone::former_end(&log);
         let is_new = match &settled {
@@ -57,10 +50,7 @@ impl Replica {
             }
             Start::Founding(founders) if state.voters().is_none() && former_end.is_none() => {
                 let written = store.bootstrap(founders).await;
-                written.map_err(|error| StorageError::Log {
-                    group,
-                    reason: error.to_string(),
-                })?
+                written.map_err(|error| StorageError::log(group, error))?
             }
             _ => false,
         };
@@ -155,10 +145,7 @@ fn open_log(
     applied: &Applied,
 ) -> Result<LogStore, OpenError> {
     let group = log.group();
-    let failed = |error: std::io::Error| StorageError::Log {
-        group,
-        reason: error.to_string(),
-    };
+    let failed = |error: std::io::Error| StorageError::log(group, error);
     let append_bytes_max = options.limits.append_bytes_max as u64;
     let store = LogStore::open(log.clone(), invariants, append_bytes_max).map_err(failed)?;
     match is_continuous(group, &store, applied).map_err(failed)? {
