@@ -127,13 +127,7 @@ impl Formation {
     /// Begins from what is on disk; the first event should be `Tick`.
     pub fn new(settings: Settings, mut identity: Identity) -> Self {
         // The responses to an attempt from before the restart are lost, so abandon the attempt.
-        if identity
-            .grant
-            .as_ref()
-            .is_some_and(|grant| grant.initiator == identity.node)
-        {
-            identity.grant = None;
-        }
+        identity.grant.take_if(|it| it.initiator == identity.node);
         Self {
             settings,
             identity,
@@ -165,12 +159,7 @@ impl Formation {
         if let Some(membership) = self.membership() {
             return format!("member of cluster {}", membership.cluster);
         }
-        if self
-            .peers
-            .values()
-            .flatten()
-            .any(|hello| hello.cluster.is_some())
-        {
+        if self.meets_cluster() {
             return "waiting to be admitted to the cluster; if that has lost its quorum for good, it needs a \
                     forced recovery"
 .to_owned();
@@ -313,6 +302,12 @@ impl Formation {
             self.send_hello(peer);
             self.send(peer, Message::Join);
         }
+    }
+
+    /// Whether a connected server is a member of a cluster.
+    fn meets_cluster(&self) -> bool {
+        let mut hellos = self.peers.values().flatten();
+        hellos.any(|hello| hello.cluster.is_some())
     }
 
     fn is_on_roster(&self) -> bool {

@@ -229,15 +229,11 @@ impl Local {
         {
             let mut queue = self.queue.lock();
             while batch.len() < APPLY_BATCH_MAX
-                && queue
-                    .commands
-                    .front()
-                    .is_some_and(|(index, ..)| *index < durable)
+                && let Some((index, command, permit)) =
+                    queue.commands.pop_front_if(|it| it.0 < durable)
             {
-                if let Some((index, command, permit)) = queue.commands.pop_front() {
-                    batch.push((index, command));
-                    permits.push(permit);
-                }
+                batch.push((index, command));
+                permits.push(permit);
             }
         }
         let Some((last, _)) = batch.last() else {

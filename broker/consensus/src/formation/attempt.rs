@@ -62,11 +62,7 @@ impl Formation {
     /// Begins an attempt if this server should be the initiator now.
     pub(super) fn consider_attempt(&mut self) {
         let fresh = self.identity.cluster.is_none() && self.identity.grant.is_none();
-        let meets_cluster = self
-            .peers
-            .values()
-            .flatten()
-            .any(|hello| hello.cluster.is_some());
+        let meets_cluster = self.meets_cluster();
         let candidates = self.candidates();
         let expected = self.expected();
         if !fresh || meets_cluster || self.is_join_only || !is_majority(candidates.len(), expected)
@@ -245,12 +241,12 @@ impl Formation {
         self.become_member(membership);
     }
 
+    fn is_running(&self, number: u64) -> bool {
+        self.attempt.as_ref().map(|it| it.grant.attempt) == Some(number)
+    }
+
     pub(super) fn denied(&mut self, number: u64) {
-        if self
-            .attempt
-            .as_ref()
-            .is_some_and(|attempt| attempt.grant.attempt == number)
-        {
+        if self.is_running(number) {
             self.give_up_attempt();
         }
     }
@@ -287,19 +283,11 @@ impl Formation {
         if held.initiator != self.identity.node {
             return;
         }
-        let running = self
-            .attempt
-            .as_ref()
-            .is_some_and(|attempt| attempt.grant.attempt == held.attempt);
+        let attempt = held.attempt;
         // The last attempt of a member may be the one that made the cluster.
-        let decided = self.identity.cluster.is_some() && held.attempt == self.identity.attempt;
-        if !running && !decided {
-            self.send(
-                peer,
-                Message::Released {
-                    attempt: held.attempt,
-                },
-            );
+        let decided = self.identity.cluster.is_some() && attempt == self.identity.attempt;
+        if !self.is_running(attempt) && !decided {
+            self.send(peer, Message::Released { attempt });
         }
     }
 }

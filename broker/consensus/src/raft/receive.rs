@@ -150,14 +150,9 @@ impl Replica {
             .await,
         );
         let mut current = self.receiver.current.lock();
-        let fits = current.as_ref().is_some_and(|transfer| {
-            (transfer.vote, transfer.id, transfer.next) == (part.vote, part.transfer, part.part)
-        });
-        if fits {
-            current.take().ok_or(Refused::Restart)
-        } else {
-            Err(Refused::Restart)
-        }
+        let fits =
+            |it: &mut Transfer| (it.vote, it.id, it.next) == (part.vote, part.transfer, part.part);
+        current.take_if(fits).ok_or(Refused::Restart)
     }
 
     /// Whether a complete transfer is still being installed. This also polls the install, because its original waiter

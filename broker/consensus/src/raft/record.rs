@@ -3,7 +3,7 @@
 //! An entry is `kind, term, index, payload`, and has the same form in the log and on the wire. The payload of a command
 //! is the rest of the record, so neither reading nor forwarding copies it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
@@ -178,14 +178,8 @@ fn take_membership(from: &mut Bytes) -> Result<Membership, Malformed> {
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(
-        configs,
-        nodes
-            .into_iter()
-            .map(|id| (id, ()))
-            .collect::<std::collections::BTreeMap<_, _>>(),
-    )
-    .map_err(|_| Malformed("membership"))
+    let nodes: BTreeMap<_, _> = nodes.into_iter().map(|id| (id, ())).collect();
+    Membership::new(configs, nodes).map_err(|_| Malformed("membership"))
 }
 
 fn put_nodes<'a>(to: &mut BytesMut, nodes: impl ExactSizeIterator<Item = &'a NodeId>) {

@@ -211,22 +211,15 @@ impl Replica {
     /// as many failures as before while they catch up.
     fn can_grow(&self, present: &BTreeSet<NodeId>, voters: &BTreeSet<NodeId>) -> bool {
         let carrying = self.carrying();
-        let spare = |voters: &BTreeSet<NodeId>| {
-            let current = voters.intersection(&carrying).count();
-            current.checked_sub(voters.len() / 2 + 1)
-        };
+        let spare = |voters| spare_voters((voters, &carrying));
         present.is_subset(voters) && spare(voters).is_some() && spare(voters) >= spare(present)
     }
 
     pub(crate) async fn release(&self, node: NodeId) -> Result<Release, ChangeError> {
         self.ensure_leader()?;
         let present = self.members();
-        let rest: BTreeSet<NodeId> = present
-            .voters
-            .iter()
-            .copied()
-            .filter(|voter| *voter != node)
-            .collect();
+        let mut rest = present.voters.clone();
+        rest.remove(&node);
         if node == self.options.node || rest.is_empty() {
             return Err(ChangeError::Members(
                 "cannot remove the leader or the last voter".to_owned(),
@@ -384,13 +377,14 @@ fn keeps_fault_tolerance(
     present: (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
     new: (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
 ) -> bool {
-    let spare = |(voters, current): (&BTreeSet<NodeId>, &BTreeSet<NodeId>)| {
-        voters
-            .intersection(current)
-            .count()
-            .checked_sub(voters.len() / 2 + 1)
-    };
-    spare(new).is_some() && spare(new) >= spare(present).min(spare((new.0, new.0)))
+    let spare = spare_voters(new);
+    spare.is_some() && spare >= spare_voters(present).min(spare_voters((new.0, new.0)))
+}
+
+/// How many of the current voters may fail; `None` if they are no majority.
+fn spare_voters((voters, current): (&BTreeSet<NodeId>, &BTreeSet<NodeId>)) -> Option<usize> {
+    let current = voters.intersection(current).count();
+    current.checked_sub(voters.len() / 2 + 1)
 }
 
 fn closed(_: Fatal<Types>) -> ChangeError {
