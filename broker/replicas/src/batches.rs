@@ -28,25 +28,18 @@ const FAST_PER_STREAM: u64 = 1000;
 const FAST_TOTAL: u64 = 50_000;
 
 /// The open batches on this server.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Batches {
     limits: Arc<RwLock<BatchLimits>>,
     atomic: Slots,
     fast: Slots,
 }
 
-impl Default for Batches {
-    fn default() -> Self {
-        Batches::new(BatchLimits::default())
-    }
-}
-
 impl Batches {
     pub fn new(limits: BatchLimits) -> Self {
         Batches {
             limits: Arc::new(RwLock::new(limits)),
-            atomic: Slots::default(),
-            fast: Slots::default(),
+            ..Batches::default()
         }
     }
 
@@ -67,10 +60,8 @@ impl Batches {
 
     /// The maximum number of messages in an atomic batch.
     pub fn messages_max(&self) -> usize {
-        let messages = usize::try_from(self.limits.read().messages.unwrap_or(MESSAGES));
-        messages.map_or(MAX_ATOMIC_MESSAGES, |messages| {
-            messages.min(MAX_ATOMIC_MESSAGES)
-        })
+        let messages = self.limits.read().messages.unwrap_or(MESSAGES);
+        messages.min(MAX_ATOMIC_MESSAGES as u64) as usize
     }
 
     fn open(&self, all: &Slots, account: &str, per_stream: u64, total: u64) -> OpenBatches {
@@ -102,13 +93,11 @@ impl OpenBatches {
     /// The current limits on the stream's batches.
     pub(crate) fn bounds(&self) -> BatchBounds {
         let limits = self.limits.read();
+        let per_stream = limits.per_stream.unwrap_or(self.per_stream);
         let total = limits.total.unwrap_or(self.total);
         let idle = limits.idle.unwrap_or(IDLE);
         BatchBounds {
-            count: limits
-                .per_stream
-                .unwrap_or(self.per_stream)
-                .min(self.own.max(total)),
+            count: per_stream.min(self.own.max(total)),
             idle_ns: i64::try_from(idle.as_nanos()).unwrap_or(i64::MAX),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use consensus::{Consensus, NodeId};
 use jetstream::config::Storage;
 use parking_lot::RwLock;
+use smart_default::SmartDefault;
 use storage::fs::FileSystem;
 use storage::wal::Wal;
 
@@ -73,45 +74,32 @@ impl Offer {
 
 /// The configured maximums for this server's streams and consumers, regardless of their accounts' limits. Zero means no
 /// limit, unless a field states otherwise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, SmartDefault)]
 pub struct Ceilings {
     pub max_ack_pending: i64,
     /// The maximum number of messages that one pull request may ask for.
     pub max_request_batch: i64,
     pub duplicate_window_ns: i64,
     /// The limit on a stream's consumers, if neither the stream nor its account sets one.
+    #[default(1000)]
     pub max_consumers: i64,
     /// The limit on replicated streams on one server.
     pub max_replicated_streams: usize,
     /// The limit on the bytes of messages in files on one server.
     pub max_stored_bytes: u64,
     /// The maximum number of queued API requests for one stream or one account. Further ones are refused.
+    #[default(10_000)]
     pub max_waiting_requests: usize,
     /// The limits on the number and bytes of one stream's messages that wait to be proposed. Further ones are refused.
+    #[default(100_000)]
     pub max_buffered_messages: usize,
+    #[default(128 * 1024 * 1024)]
     pub max_buffered_bytes: usize,
     /// The feature level is not raised above this.
+    #[default(Level::NEWEST)]
     pub max_feature_level: Level,
     /// The limits of each account's MQTT session store.
     pub mqtt: mqtt::limits::Limits,
-}
-
-impl Default for Ceilings {
-    fn default() -> Self {
-        Ceilings {
-            max_ack_pending: 0,
-            max_request_batch: 0,
-            duplicate_window_ns: 0,
-            max_consumers: 1000,
-            max_replicated_streams: 0,
-            max_stored_bytes: 0,
-            max_waiting_requests: 10_000,
-            max_buffered_messages: 100_000,
-            max_buffered_bytes: 128 * 1024 * 1024,
-            max_feature_level: Level::NEWEST,
-            mqtt: mqtt::limits::Limits::default(),
-        }
-    }
 }
 
 /// The server's configuration and its external dependencies, except those of [`StorageEnv`].

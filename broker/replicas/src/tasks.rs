@@ -2,16 +2,12 @@
 
 use consensus::BoxFuture;
 use parking_lot::Mutex;
+use smart_default::SmartDefault;
 use tokio::task::JoinSet;
 
 /// `None` once JetStream has stopped.
-pub struct Tasks(Mutex<Option<JoinSet<()>>>);
-
-impl Default for Tasks {
-    fn default() -> Self {
-        Tasks(Mutex::new(Some(JoinSet::new())))
-    }
-}
+#[derive(SmartDefault)]
+pub struct Tasks(#[default(Mutex::new(Some(JoinSet::new())))] Mutex<Option<JoinSet<()>>>);
 
 impl Tasks {
     /// Spawns a task, or drops it if JetStream has stopped. A task that is being aborted may still try to spawn others.

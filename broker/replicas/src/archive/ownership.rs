@@ -1,9 +1,9 @@
 //! Whether this server may change the archive. `engine::controllers::archiving::proof` decides that.
 
-use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use smart_default::SmartDefault;
 use tokio::time::Instant;
 
 use super::record::Claim;
@@ -12,37 +12,28 @@ use super::record::Claim;
 const PROOF_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Why a server neither writes to the archive nor deletes from it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// The archive or the cluster does not respond, or the server has only just started.
+    #[error("the archive or a quorum of the cluster does not respond")]
     Unproven,
     /// Another running store renews the record.
+    #[error(
+        "another running copy of this store owns the archive; give this one its own copy of the archive, \
+         or stop the other to get a value to approve"
+    )]
     InUse,
     /// Another store has used the archive last.
+    #[error(
+        "this store was copied, moved or rolled back; if the original will never run again, approve {approval}"
+    )]
     Behind { approval: String },
     /// The archive lacks the record or the store's objects.
+    #[error(
+        "the archive lacks this store's ownership record or objects; correct its URL or mount, \
+         or approve {approval} to use it as it is"
+    )]
     Missing { approval: String },
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Obstacle::Unproven => f.write_str("the archive or a quorum of the cluster does not respond"),
-            Obstacle::InUse => f.write_str(
-                "another running copy of this store owns the archive; give this one its own copy of the archive, \
-                 or stop the other to get a value to approve",
-            ),
-            Obstacle::Behind { approval } => write!(
-                f,
-                "this store was copied, moved or rolled back; if the original will never run again, approve {approval}"
-            ),
-            Obstacle::Missing { approval } => write!(
-                f,
-                "the archive lacks this store's ownership record or objects; correct its URL or mount, \
-                 or approve {approval} to use it as it is"
-            ),
-        }
-    }
 }
 
 /// A store's claim, and the version of it that is on the disk.
@@ -51,25 +42,16 @@ pub struct StoredClaim {
     pub durable: Claim,
 }
 
+#[derive(SmartDefault)]
 pub struct Ownership {
     /// The owner ID that was proven last or why none was, and when.
+    #[default(Mutex::new((Err(Obstacle::Unproven), Instant::now())))]
     verdict: Mutex<(Result<u64, Obstacle>, Instant)>,
     approvals: Mutex<Vec<String>>,
     /// `None` until it has been read. Locked while it is written.
     pub claim: tokio::sync::Mutex<Option<StoredClaim>>,
     /// See [`Location::namespace`](super::record::Location::namespace).
     pub namespace: Option<String>,
-}
-
-impl Default for Ownership {
-    fn default() -> Self {
-        Ownership {
-            verdict: Mutex::new((Err(Obstacle::Unproven), Instant::now())),
-            approvals: Mutex::default(),
-            claim: tokio::sync::Mutex::default(),
-            namespace: None,
-        }
-    }
 }
 
 impl Ownership {

@@ -6,6 +6,7 @@ use budget::{Cost, Limiter, Rates};
 use jetstream::config::rate_limit::{BYTES_KEY, MESSAGES_KEY};
 use jetstream::staging::{BATCH_ID, BATCH_SEQUENCE};
 use jetstream::{PubAck, StreamConfig, fast};
+use smart_default::SmartDefault;
 use tokio::time::Instant;
 
 use super::inbox::Request;
@@ -16,19 +17,14 @@ use crate::replica::acks::publish_reply;
 /// The limit on how far batches may overdraw the rate, and so on how long they make other publishes wait.
 const DEBT_MAX: Duration = Duration::from_secs(60);
 
+#[derive(SmartDefault)]
 pub(super) struct RateLimit {
     limiter: Limiter,
+    #[default(Instant::now())]
     start: Instant,
 }
 
 impl RateLimit {
-    pub fn new() -> RateLimit {
-        RateLimit {
-            limiter: Limiter::default(),
-            start: Instant::now(),
-        }
-    }
-
     pub fn follow(&self, config: &StreamConfig) {
         // With `no_ack`, a refusal would reach no client, so the limit is off.
         let rate = |key| {

@@ -91,7 +91,7 @@ impl Subscriptions {
             requests,
             direct: Vec::new(),
             gets: GetHandler::new(local),
-            rate_limit: Arc::new(RateLimit::new()),
+            rate_limit: Arc::default(),
             no_ack: Arc::default(),
         };
         subscriptions.follow_config(replica, leadership);

@@ -4,22 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use jetstream::ApiError;
+use smart_default::SmartDefault;
 
 /// The bytes that streams with shared limits may still store in memory or in files, counting every replica. It is
 /// periodically set from all servers' reports. In between, it is adjusted as the streams led by this server store and
 /// remove messages.
-#[derive(Debug)]
+#[derive(Debug, SmartDefault)]
 pub struct Quota {
     /// [`Quota::UNLIMITED`], or bytes; negative when more is stored than allowed.
+    #[default(AtomicI64::new(Quota::UNLIMITED))]
     left: AtomicI64,
-}
-
-impl Default for Quota {
-    fn default() -> Self {
-        Quota {
-            left: AtomicI64::new(Quota::UNLIMITED),
-        }
-    }
 }
 
 impl Quota {

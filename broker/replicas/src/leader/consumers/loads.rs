@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use messages::{ColdRead, Loaded};
 use parking_lot::Mutex;
+use smart_default::SmartDefault;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Consumers, Queue};
@@ -14,7 +15,9 @@ use crate::replica::Replica;
 /// The maximum number of one stream's consumers that wait for a disk read or hold its result at the same time.
 const LOADS_MAX: usize = 64;
 
+#[derive(SmartDefault)]
 pub(super) struct Loads {
+    #[default(Arc::new(Semaphore::new(LOADS_MAX)))]
     slots: Arc<Semaphore>,
     running: BTreeSet<u32>,
     /// Consumers that wait for a free slot for their disk read.
@@ -29,18 +32,6 @@ pub(super) struct Load {
     /// The loaded data; `None` after a timeout, in which case the consumer requests the read again.
     _loaded: Option<Loaded>,
     _slot: OwnedSemaphorePermit,
-}
-
-impl Default for Loads {
-    fn default() -> Self {
-        Loads {
-            slots: Arc::new(Semaphore::new(LOADS_MAX)),
-            running: BTreeSet::new(),
-            deferred: Queue::default(),
-            archived: Queue::default(),
-            finished: Arc::default(),
-        }
-    }
 }
 
 impl Loads {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use messages::StoredMessage;
 use parking_lot::Mutex;
+use smart_default::SmartDefault;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -26,20 +27,13 @@ const EXCERPT_BYTES_MAX: u64 = 2 << 20;
 const RECENT_MAX: usize = 64;
 
 /// What the gets of one replica share.
+#[derive(SmartDefault)]
 pub(super) struct Gets {
+    #[default(Arc::new(Semaphore::new(DETACHED_MAX)))]
     detached: Arc<Semaphore>,
     recent: Mutex<VecDeque<u64>>,
+    #[default(Mutex::new(Instant::now()))]
     served_at: Mutex<Instant>,
-}
-
-impl Default for Gets {
-    fn default() -> Gets {
-        Gets {
-            detached: Arc::new(Semaphore::new(DETACHED_MAX)),
-            recent: Mutex::default(),
-            served_at: Mutex::new(Instant::now()),
-        }
-    }
 }
 
 impl Gets {

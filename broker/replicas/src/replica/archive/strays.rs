@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jetstream::archive::{count_messages, first_message};
 use messages::{MessageStore, Place};
+use smart_default::SmartDefault;
 use tokio::time::Instant;
 
 use crate::replica::Replica;
@@ -18,13 +19,8 @@ const ERASURES_MAX: usize = 256;
 const GRACE_PERIOD: Duration = Duration::from_secs(3 * 24 * 3600);
 
 /// Each stray, with the time at which it was found.
+#[derive(SmartDefault)]
 pub(super) struct Strays<N>(BTreeMap<N, Instant>);
-
-impl<N> Default for Strays<N> {
-    fn default() -> Self {
-        Strays(BTreeMap::new())
-    }
-}
 
 impl<N: Ord> Strays<N> {
     /// Replaces the strays with those of a new listing.
