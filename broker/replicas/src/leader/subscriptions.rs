@@ -10,21 +10,22 @@ use jetstream::config::source::short_hash;
 
 use super::rate_limit::RateLimit;
 use super::{GetHandler, Leadership, LocalStream};
-use crate::bus::{Bus, Handler, Incoming, SubscriptionId, Trace};
+use crate::bus::{Bus, Handler, Incoming, Trace};
 use crate::leader::inbox::RequestKind;
+use crate::listening::Listening;
 use crate::memory;
 use crate::replica::Replica;
 use crate::replica::acks::publish_reply;
 
-/// Listening ends when this is dropped.
+/// Listening ends when this is dropped, in the order of the fields.
 pub struct Subscriptions {
     bus: Arc<dyn Bus>,
     account: String,
     /// The stream's subjects, each with its subscription.
-    subjects: Vec<(String, SubscriptionId)>,
-    requests: Vec<SubscriptionId>,
+    subjects: Vec<(String, Listening)>,
+    _requests: Vec<Listening>,
     /// The direct get subjects that are served, each with its subscription.
-    direct: Vec<(String, SubscriptionId)>,
+    direct: Vec<(String, Listening)>,
     gets: Arc<GetHandler>,
     rate_limit: Arc<RateLimit>,
     no_ack: Arc<AtomicBool>,
@@ -60,18 +61,6 @@ fn scope(replica: &Replica) -> String {
     format!("{domain}.{}.", short_hash(replica.account().as_bytes()))
 }
 
-impl Drop for Subscriptions {
-    fn drop(&mut self) {
-        for (_, id) in self.subjects.drain(..) {
-            self.bus.unsubscribe(id);
-        }
-        let direct = self.direct.drain(..).map(|(_, id)| id);
-        for id in self.requests.drain(..).chain(direct) {
-            self.bus.unsubscribe(id);
-        }
-    }
-}
-
 impl Subscriptions {
     /// Listens for publishes to the stream and for acknowledgements.
     pub fn open(local: &Arc<LocalStream>, leadership: &Arc<Leadership>) -> Self {
@@ -81,14 +70,14 @@ impl Subscriptions {
         let acks = ack_subjects(replica).map(|subject| (RequestKind::Ack, subject));
         let flow_control = [(RequestKind::FlowControl, format!("$JS.FC.{stream}.*.*"))];
         let requests = acks.into_iter().chain(flow_control).map(|(kind, subject)| {
-            bus.subscribe(&account, &subject, Requests::new(&bus, leadership, kind))
+            let handler = Requests::new(&bus, leadership, kind);
+            Listening::open(&bus, &account, &subject, handler)
         });
-        let requests = requests.collect();
         let mut subscriptions = Subscriptions {
+            _requests: requests.collect(),
             bus,
             account,
             subjects: Vec::new(),
-            requests,
             direct: Vec::new(),
             gets: GetHandler::new(local),
             rate_limit: Arc::default(),
@@ -100,21 +89,16 @@ impl Subscriptions {
 
     /// Subscribes to exactly these direct get subjects, given without the prefix up to `DIRECT.GET.`.
     pub fn answer_direct_gets(&mut self, desired: &[String]) {
-        self.direct.retain(|(known, id)| {
-            let stays = desired.contains(known);
-            if !stays {
-                self.bus.unsubscribe(*id);
-            }
-            stays
-        });
+        self.direct.retain(|(known, _)| desired.contains(known));
         for gets in desired {
             if self.direct.iter().any(|(known, _)| known == gets) {
                 continue;
             }
             let subject = format!("$JS.API.DIRECT.GET.{gets}");
-            let (bus, account) = (&self.bus, &self.account);
+            let (bus, account) = (self.bus.clone(), &self.account);
             let id = bus.subscribe_in_group(account, &subject, DIRECT_GROUP, self.gets.clone());
-            self.direct.push((gets.clone(), id));
+            let listening = Listening { bus, ids: vec![id] };
+            self.direct.push((gets.clone(), listening));
         }
     }
 
@@ -123,13 +107,7 @@ impl Subscriptions {
         let config = replica.config();
         self.rate_limit.follow(&config);
         self.no_ack.store(config.no_ack, Ordering::Relaxed);
-        self.subjects.retain(|(subject, id)| {
-            let desired = config.subjects.contains(subject);
-            if !desired {
-                self.bus.unsubscribe(*id);
-            }
-            desired
-        });
+        self.subjects.retain(|(it, _)| config.subjects.contains(it));
         let captured = replica.assignment.read().for_mqtt();
         let publishes: Arc<dyn Handler> = Arc::new(Publishes {
             bus: self.bus.clone(),
@@ -142,16 +120,11 @@ impl Subscriptions {
             no_ack: self.no_ack.clone(),
         });
         // The MQTT session store proposes its records itself.
-        for subject in config
-            .subjects
-            .into_iter()
-            .filter(|it| it != wire::mqtt::STATE)
-        {
-            if !self.subjects.iter().any(|(known, _)| *known == subject) {
-                let id = self
-                    .bus
-                    .subscribe(&self.account, &subject, publishes.clone());
-                self.subjects.push((subject, id));
+        for subject in config.subjects {
+            let is_known = self.subjects.iter().any(|(known, _)| *known == subject);
+            if !is_known && subject != wire::mqtt::STATE {
+                let opened = Listening::open(&self.bus, &self.account, &subject, publishes.clone());
+                self.subjects.push((subject, opened));
             }
         }
     }

@@ -15,8 +15,9 @@ use tokio::time::Instant;
 use super::external::Reachability;
 use super::schedule::Waker;
 use super::without_domain;
-use crate::bus::{Bus, Handler, Incoming, Outgoing, SubscriptionId};
+use crate::bus::{Handler, Incoming, Outgoing};
 use crate::level::Feature;
+use crate::listening::Listening;
 use crate::replica::Replica;
 use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
 
@@ -39,10 +40,10 @@ const SMALL_BATCH_BYTES: usize = 64 << 10;
 pub(super) struct Source {
     pub copier: Copier,
     arrived: Arc<Arrived>,
-    answers: Option<Subscription>,
-    deliveries: Option<Subscription>,
+    answers: Option<Listening>,
+    deliveries: Option<Listening>,
     /// The reply subjects of the last probe and the last ping, with their subscriptions.
-    probes: Vec<(Expected, String, Subscription)>,
+    probes: Vec<(Expected, String, Listening)>,
     /// A batch that the log or a limit did not accept, to be proposed again.
     held: Option<Copied>,
     /// The sizes of the batches that are proposed but not applied.
@@ -340,16 +341,14 @@ impl Source {
         waker: &Waker,
         subject: &str,
         expected: Expected,
-    ) -> Subscription {
-        let bus = replica.env.bus.clone();
+    ) -> Listening {
         let handler = Arc::new(Receive {
             arrived: self.arrived.clone(),
             queue: self.queue.clone(),
             waker: waker.clone(),
             expected,
         });
-        let id = bus.subscribe(&replica.account(), subject, handler);
-        Subscription { bus, id }
+        Listening::open(&replica.env.bus, &replica.account(), subject, handler)
     }
 
     /// Takes the next batch to propose. Below feature level 3, a gap is not replicated but only logged, and a mark is
@@ -469,18 +468,6 @@ impl Drop for Source {
 fn size_of_batch(copied: &Copied) -> usize {
     let sizes = copied.messages.iter().map(|it| it.message.size());
     sizes.map(|size| size + MESSAGE_OVERHEAD_BYTES).sum()
-}
-
-/// A subscription that ends when it is dropped.
-struct Subscription {
-    bus: Arc<dyn Bus>,
-    id: SubscriptionId,
-}
-
-impl Drop for Subscription {
-    fn drop(&mut self) {
-        self.bus.unsubscribe(self.id);
-    }
 }
 
 struct Receive {
