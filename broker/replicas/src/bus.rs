@@ -38,6 +38,15 @@ pub struct Incoming<'a> {
 }
 
 impl<'a> Incoming<'a> {
+    /// Bytes of subject, headers and payload.
+    pub(crate) fn size(&self) -> usize {
+        self.subject.len() + self.headers.len() + self.payload.len()
+    }
+
+    pub(crate) fn size_with_reply(&self) -> usize {
+        self.size() + self.reply.map_or(0, <[u8]>::len)
+    }
+
     pub fn to_forwarded(self) -> Forwarded {
         Forwarded {
             subject: self.subject.to_vec(),

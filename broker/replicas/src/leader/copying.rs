@@ -8,6 +8,7 @@ mod source;
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use external::Retired;
 use jetstream::ApiError;
 use jetstream::api::source::SourceInfo;
@@ -16,6 +17,7 @@ use schedule::{Key, Schedule};
 use source::Source;
 
 use super::Leadership;
+use crate::bus::Outgoing;
 use crate::replica::Replica;
 
 /// The state of a stream's mirror or sources.
@@ -157,6 +159,14 @@ impl Copying {
             }
         });
         infos.collect()
+    }
+}
+
+/// A request to an origin's API.
+fn api_request(domain: &str, subject: String, reply: String, body: impl Into<Bytes>) -> Outgoing {
+    Outgoing {
+        reply: Some(reply.into()),
+        ..Outgoing::new(without_domain(domain, subject), body)
     }
 }
 

@@ -217,12 +217,12 @@ impl Inbox {
         follower: Option<Arc<dyn Follower>>,
     ) -> Result<(), Reason> {
         let mut queues = self.queues.lock();
-        let size = size(message);
+        let size = message.size();
         let queue = &self.settled.queue;
         let is_stalled = queue.is_stalled();
         let is_at_limit = queues.publishes.len() >= self.max_messages
             || queues.bytes + size > self.max_bytes && !queues.publishes.is_empty();
-        let charge = size + message.reply.map_or(0, <[u8]>::len) + PUBLISH_OVERHEAD_BYTES;
+        let charge = message.size_with_reply() + PUBLISH_OVERHEAD_BYTES;
         if is_stalled && is_at_limit || !queue.try_push(charge as u64) {
             return Err(match is_stalled {
                 true => Reason::StreamStalled,
@@ -234,7 +234,7 @@ impl Inbox {
             let position = queues.publishes.len();
             queues.traces.add(position, follower);
         }
-        queues.make_space(size + message.reply.map_or(0, <[u8]>::len));
+        queues.make_space(message.size_with_reply());
         queues.unanswered += u64::from(message.reply.is_none());
         queues.arena.extend_from_slice(message.subject);
         queues
@@ -431,7 +431,7 @@ impl Inbox {
 
     /// Charges a request to the queue if it fits beside the `count` requests already queued. The caller holds the lock.
     fn count_request(&self, count: usize, message: &Incoming<'_>) -> Result<(), Reason> {
-        let added = REQUEST_OVERHEAD_BYTES + size(message) + message.reply.map_or(0, <[u8]>::len);
+        let added = REQUEST_OVERHEAD_BYTES + message.size_with_reply();
         let held = self.requests.bytes() as usize;
         if count >= MAX_WAITING_REQUESTS || held + added > MAX_REQUEST_BYTES && held > 0 {
             return Err(Reason::RequestQueue);
@@ -493,10 +493,6 @@ impl Queues {
             self.arena_since.take().unwrap_or_else(Instant::now),
         )
     }
-}
-
-fn size(message: &Incoming<'_>) -> usize {
-    message.subject.len() + message.headers.len() + message.payload.len()
 }
 
 #[cfg(test)]

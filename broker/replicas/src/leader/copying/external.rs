@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use jetstream::copier::{Copier, Setup};
 
 use super::schedule::Waker;
-use super::without_domain;
-use crate::bus::{Bus, Outgoing, WatchId};
+use super::{api_request, without_domain};
+use crate::bus::{Bus, WatchId};
 use crate::replica::Replica;
 
 /// The maximum number of consumers whose deletion waits for the link to their origin. The oldest are dropped beyond it.
@@ -119,15 +119,9 @@ impl Retired {
                 return true;
             }
             let subject = setup.api_subject(&format!("CONSUMER.DELETE.{origin}.{name}"));
-            let request = Outgoing {
-                reply: Some(format!("$JSC.R.{name}").into()),
-                ..Outgoing::new(without_domain(&setup.domain, subject), "")
-            };
-            !replica
-                .env
-                .bus
-                .deliver(&setup.account, &[request])
-                .is_empty()
+            let request = api_request(&setup.domain, subject, format!("$JSC.R.{name}"), "");
+            let missed = replica.env.bus.deliver(&setup.account, &[request]);
+            !missed.is_empty()
         });
     }
 }

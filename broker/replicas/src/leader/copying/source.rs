@@ -12,9 +12,9 @@ use jetstream::copier::{Copier, Delivered, Send, Setup};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::api_request;
 use super::external::Reachability;
 use super::schedule::Waker;
-use super::without_domain;
 use crate::bus::{Handler, Incoming, Outgoing};
 use crate::level::Feature;
 use crate::listening::Listening;
@@ -39,7 +39,7 @@ const SMALL_BATCH_BYTES: usize = 64 << 10;
 
 pub(super) struct Source {
     pub copier: Copier,
-    arrived: Arc<Arrived>,
+    arrived: Arc<Mutex<Arrived>>,
     answers: Option<Listening>,
     deliveries: Option<Listening>,
     /// The reply subjects of the last probe and the last ping, with their subscriptions.
@@ -65,19 +65,9 @@ pub(super) struct Source {
 
 /// The messages received from the origin.
 #[derive(Default)]
-struct Arrived(Mutex<Received>);
-
-#[derive(Default)]
-struct Received {
-    inputs: Vec<Input>,
+struct Arrived {
+    inputs: Vec<(Expected, Delivered)>,
     bytes: usize,
-}
-
-enum Input {
-    Answer { headers: Bytes, payload: Bytes },
-    Probed { headers: Bytes, payload: Bytes },
-    Pong,
-    Message(Delivered),
 }
 
 /// The kind of message that a subscription receives.
@@ -161,7 +151,7 @@ impl Source {
         let held = self.held.as_ref().map_or(0, size_of_batch);
         let in_flight = self.in_flight.iter().map(Holding::amount).sum::<u64>();
         let taken = self.copier.waiting_bytes() + held + in_flight as usize;
-        let arrived = self.arrived.0.lock();
+        let arrived = self.arrived.lock();
         self.queue.set((arrived.bytes + taken) as u64);
     }
 
@@ -219,15 +209,13 @@ impl Source {
     }
 
     fn receive(&mut self, now_ns: i64) {
-        let inputs = std::mem::take(&mut *self.arrived.0.lock()).inputs;
-        for input in inputs {
-            match input {
-                Input::Answer { headers, payload } => {
-                    self.copier.answer(now_ns, &headers, &payload);
-                }
-                Input::Probed { headers, payload } => self.copier.probed(&headers, &payload),
-                Input::Pong => self.copier.ping_returned(now_ns),
-                Input::Message(delivered) => self.copier.message(now_ns, delivered),
+        let inputs = std::mem::take(&mut *self.arrived.lock()).inputs;
+        for (kind, input) in inputs {
+            match kind {
+                Expected::Answer => self.copier.answer(now_ns, &input.headers, &input.payload),
+                Expected::Probed => self.copier.probed(&input.headers, &input.payload),
+                Expected::Pong => self.copier.ping_returned(now_ns),
+                Expected::Message => self.copier.message(now_ns, input),
             }
         }
     }
@@ -282,11 +270,8 @@ impl Source {
                     self.arrived = Arc::default();
                     (self.deliveries, self.probes) = (None, Vec::new());
                     self.answers = Some(self.listen(replica, waker, &reply, Expected::Answer));
-                    Outgoing {
-                        reply: Some(reply.into()),
-                        headers,
-                        ..Outgoing::new(without_domain(&options.domain, subject), payload)
-                    }
+                    let request = api_request(&options.domain, subject, reply, payload);
+                    Outgoing { headers, ..request }
                 }
             };
             let is_request = message.reply.is_some();
@@ -321,18 +306,9 @@ impl Source {
             let answers = self.listen(replica, waker, &reply, expected);
             self.probes.push((expected, reply.clone(), answers));
         }
-        let request = Outgoing {
-            reply: Some(reply.into()),
-            ..Outgoing::new(
-                without_domain(&replica.env.options.domain, subject),
-                payload,
-            )
-        };
-        replica
-            .env
-            .bus
-            .deliver(&replica.account(), &[request])
-            .is_empty()
+        let request = api_request(&replica.env.options.domain, subject, reply, payload);
+        let missed = replica.env.bus.deliver(&replica.account(), &[request]);
+        missed.is_empty()
     }
 
     fn listen(
@@ -460,7 +436,7 @@ impl Drop for Source {
     /// Empties the queue, which releases the senders that wait for space in it.
     fn drop(&mut self) {
         (self.deliveries, self.answers, self.probes) = (None, None, Vec::new());
-        let _arrived = self.arrived.0.lock();
+        let _arrived = self.arrived.lock();
         self.queue.set(0);
     }
 }
@@ -471,7 +447,7 @@ fn size_of_batch(copied: &Copied) -> usize {
 }
 
 struct Receive {
-    arrived: Arc<Arrived>,
+    arrived: Arc<Mutex<Arrived>>,
     queue: Arc<Queue>,
     waker: Waker,
     expected: Expected,
@@ -489,31 +465,22 @@ impl Handler for Receive {
     }
 
     fn deliver(&self, message: &Incoming<'_>) {
-        let size = MESSAGE_OVERHEAD_BYTES
-            + message.subject.len()
-            + message.headers.len()
-            + message.payload.len();
-        let mut arrived = self.arrived.0.lock();
+        let size = MESSAGE_OVERHEAD_BYTES + message.size();
+        let mut arrived = self.arrived.lock();
         if self.expected != Expected::Message && arrived.inputs.is_empty() {
             // Accept a response even if memory is short, because the queued messages may be waiting for it.
             self.queue.push(size as u64);
         } else if arrived.bytes + size > MAX_ARRIVED_BYTES || !self.queue.try_push(size as u64) {
             return self.queue.share().refuse(Reason::QueueMemory, 1);
         }
-        let headers = Bytes::copy_from_slice(message.headers);
-        let payload = Bytes::copy_from_slice(message.payload);
+        let input = Delivered {
+            subject: Bytes::copy_from_slice(message.subject),
+            reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
+            headers: Bytes::copy_from_slice(message.headers),
+            payload: Bytes::copy_from_slice(message.payload),
+        };
         arrived.bytes += size;
-        arrived.inputs.push(match self.expected {
-            Expected::Answer => Input::Answer { headers, payload },
-            Expected::Probed => Input::Probed { headers, payload },
-            Expected::Pong => Input::Pong,
-            Expected::Message => Input::Message(Delivered {
-                subject: Bytes::copy_from_slice(message.subject),
-                reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
-                headers,
-                payload,
-            }),
-        });
+        arrived.inputs.push((self.expected, input));
         let first = arrived.inputs.len() == 1;
         drop(arrived);
         if first {

@@ -111,13 +111,7 @@ impl Lanes {
     }
 
     fn charge(&self, message: &Incoming<'_>) -> Result<Charge, Reason> {
-        let parts = [
-            message.subject,
-            message.reply.unwrap_or_default(),
-            message.headers,
-            message.payload,
-        ];
-        let bytes = (size_of::<Get>() + parts.map(<[u8]>::len).iter().sum::<usize>()) as u64;
+        let bytes = (size_of::<Get>() + message.size_with_reply()) as u64;
         let queue = &self.usage.queue;
         if self.waiting() >= WAITING_MAX || queue.bytes() + bytes > WAITING_BYTES_MAX {
             return Err(Reason::RequestQueue);
