@@ -13,6 +13,7 @@ use crate::batches::OpenBatches;
 use crate::bus::{Follower, Outgoing};
 use crate::replica::Replica;
 use crate::replica::advisory::batch_abandoned;
+use crate::replica::batch::PublishBatch;
 use crate::replica::traces::Traces;
 
 /// The size of a stream's open batches while its account may add no state.
@@ -27,15 +28,6 @@ pub struct AtomicBatches {
     followers: HashMap<String, Traces>,
 }
 
-/// A batch that is to be stored as a whole.
-pub struct Complete {
-    pub id: String,
-    pub messages: Vec<Publish>,
-    /// The reply subject of the message that committed the batch.
-    pub reply: Option<Bytes>,
-    pub traces: Traces,
-}
-
 impl AtomicBatches {
     pub fn new(replica: &Replica) -> Self {
         AtomicBatches {
@@ -47,6 +39,7 @@ impl AtomicBatches {
     }
 
     /// Stages a message until its batch is complete. Replies and other outgoing messages are added to `out`.
+    /// Returns a complete batch with its ID. Its only reply subject is that of the message that committed it.
     pub fn accept(
         &mut self,
         replica: &Replica,
@@ -54,7 +47,7 @@ impl AtomicBatches {
         reply: Option<Bytes>,
         follower: Option<Arc<dyn Follower>>,
         out: &mut Vec<Outgoing>,
-    ) -> Option<Complete> {
+    ) -> Option<(String, PublishBatch)> {
         let place = Place::of(&message);
         match self.stage(replica, message) {
             Outcome::Staged => {
@@ -86,12 +79,13 @@ impl AtomicBatches {
                 if let Some(follower) = follower {
                     traces.add(place.position, follower);
                 }
-                Some(Complete {
-                    id,
-                    messages,
-                    reply,
+                let batch = PublishBatch {
+                    publishes: messages,
+                    replies: vec![reply],
                     traces,
-                })
+                    ..PublishBatch::default()
+                };
+                Some((id, batch))
             }
         }
     }

@@ -9,13 +9,12 @@ use jetstream::command::{Action, ConsumerProgress};
 use jetstream::staging::is_batched;
 use jetstream::{ApiError, Publish};
 
-use super::atomic::{AtomicBatches, Complete};
+use super::atomic::AtomicBatches;
 use super::consumers::Collected;
 use crate::bus::Outgoing;
 use crate::replica::acks::publish_reply;
-use crate::replica::batch::{PublishBatch, Unanswered, place};
+use crate::replica::batch::{PublishBatch, place};
 use crate::replica::proposals::Waiter;
-use crate::replica::traces::Traces;
 use crate::replica::{Propose, Replica};
 
 /// The maximum number of commands with consumer progress that are buffered while the log is busy.
@@ -46,35 +45,13 @@ pub struct Outbox {
 }
 
 /// Messages for one command.
-enum Proposal {
-    /// Each is validated on its own.
-    Each(PublishBatch),
-    /// All are stored, or none.
-    Together(Complete),
+struct Proposal {
+    batch: PublishBatch,
+    /// Present if all messages are stored, or none. Otherwise each is validated on its own.
+    atomic_id: Option<String>,
 }
 
 impl Proposal {
-    fn replies(&self) -> Vec<Option<Bytes>> {
-        match self {
-            Proposal::Each(batch) => batch.replies.clone(),
-            Proposal::Together(batch) => vec![batch.reply.clone()],
-        }
-    }
-
-    fn unanswered(&self) -> Unanswered {
-        match self {
-            Proposal::Each(batch) => batch.unanswered.clone(),
-            Proposal::Together(_) => Unanswered::default(),
-        }
-    }
-
-    fn traces(&self) -> &Traces {
-        match self {
-            Proposal::Each(batch) => &batch.traces,
-            Proposal::Together(batch) => &batch.traces,
-        }
-    }
-
     /// Refuses the messages that exceed a limit of the server or the account. Returns false if none is left.
     fn admit(&mut self, replica: &Replica) -> bool {
         let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
@@ -99,18 +76,15 @@ impl Proposal {
         replica: &Replica,
         mut check: impl FnMut(&Publish) -> Result<(), ApiError>,
     ) -> bool {
-        let Proposal::Each(batch) = self else {
+        if self.atomic_id.is_some() {
             let checked = self.messages().iter().try_for_each(check);
             return checked
                 .map_err(|error| refuse(replica, self, error))
                 .is_ok();
-        };
+        }
         let (mut refused, sends_acks) = (Vec::new(), !replica.assignment.read().config.no_ack);
-        let mut kept = PublishBatch {
-            unanswered: batch.unanswered.clone(),
-            ..PublishBatch::default()
-        };
-        for (message, reply, follower) in std::mem::take(batch).into_each() {
+        let mut kept = self.batch.unanswered.new_batch();
+        for (message, reply, follower) in std::mem::take(&mut self.batch).into_each() {
             let Err(error) = check(&message) else {
                 kept.push(message, reply, follower);
                 continue;
@@ -118,41 +92,28 @@ impl Proposal {
             if let Some(follower) = follower {
                 follower.decided(Err(error.to_string()));
             }
-            refused.extend(
-                reply
-                    .filter(|_| sends_acks)
-                    .map(|reply| refusal(replica, reply, error)),
-            );
+            let reply = reply.filter(|_| sends_acks);
+            refused.extend(reply.map(|reply| refusal(replica, reply, error)));
         }
-        *batch = kept;
+        self.batch = kept;
         replica.send(&refused);
-        !batch.publishes.is_empty()
+        !self.messages().is_empty()
     }
 
     fn messages(&self) -> &[Publish] {
-        match self {
-            Proposal::Each(batch) => &batch.publishes,
-            Proposal::Together(batch) => &batch.messages,
-        }
+        &self.batch.publishes
     }
 
     fn action(&self, replica: &Replica) -> Action {
-        match self {
-            Proposal::Each(batch) => {
-                let messages = batch.publishes.clone();
-                match batch.has_fast() {
-                    true => Action::FastBatch {
-                        messages,
-                        replies: batch.places(),
-                        bounds: replica.admission.batches.bounds(),
-                    },
-                    false => Action::PublishBatch(messages),
-                }
-            }
-            Proposal::Together(batch) => Action::AtomicBatch {
-                id: batch.id.clone(),
-                messages: batch.messages.clone(),
+        let messages = self.messages().to_vec();
+        match self.atomic_id.clone() {
+            Some(id) => Action::AtomicBatch { id, messages },
+            None if self.batch.has_fast() => Action::FastBatch {
+                messages,
+                replies: self.batch.places(),
+                bounds: replica.admission.batches.bounds(),
             },
+            None => Action::PublishBatch(messages),
         }
     }
 }
@@ -242,7 +203,7 @@ impl Outbox {
             self.stage(replica, batch);
         } else {
             self.atomic.clear();
-            self.publishes.push_back(Proposal::Each(batch));
+            self.queue(batch, None);
         }
         self.propose(replica);
     }
@@ -262,11 +223,7 @@ impl Outbox {
     /// Sets the messages of atomic batches aside until their batch is complete.
     fn stage(&mut self, replica: &Replica, batch: PublishBatch) {
         let unanswered = batch.unanswered.clone();
-        let next = || PublishBatch {
-            unanswered: unanswered.clone(),
-            ..PublishBatch::default()
-        };
-        let mut each = next();
+        let mut each = unanswered.new_batch();
         let mut out = Vec::new();
         for (message, reply, follower) in batch.into_each() {
             if !is_batched(&message) || place(&message, reply.as_ref()).is_some() {
@@ -276,9 +233,9 @@ impl Outbox {
             let accepted = self
                 .atomic
                 .accept(replica, message, reply, follower, &mut out);
-            if let Some(complete) = accepted {
-                self.add_each(std::mem::replace(&mut each, next()));
-                self.publishes.push_back(Proposal::Together(complete));
+            if let Some((id, complete)) = accepted {
+                self.add_each(std::mem::replace(&mut each, unanswered.new_batch()));
+                self.queue(complete, Some(id));
             }
         }
         self.add_each(each);
@@ -289,8 +246,12 @@ impl Outbox {
 
     fn add_each(&mut self, each: PublishBatch) {
         if !each.publishes.is_empty() {
-            self.publishes.push_back(Proposal::Each(each));
+            self.queue(each, None);
         }
+    }
+
+    fn queue(&mut self, batch: PublishBatch, atomic_id: Option<String>) {
+        self.publishes.push_back(Proposal { batch, atomic_id });
     }
 
     fn propose(&mut self, replica: &Replica) {
@@ -298,10 +259,10 @@ impl Outbox {
             if !proposal.admit(replica) {
                 continue;
             }
-            let replies = proposal.replies();
+            let (batch, replies) = (&proposal.batch, proposal.batch.replies.clone());
             let propose = self.way_of(&replies);
             let waiter =
-                Waiter::Publishers(replies, proposal.unanswered(), proposal.traces().clone());
+                Waiter::Publishers(replies, batch.unanswered.clone(), batch.traces.clone());
             let action = proposal.action(replica);
             match replica.propose_as(self.role_count, propose, action, Some(waiter)) {
                 Err(ProposeError::Busy) => return self.publishes.push_front(proposal),
@@ -340,16 +301,16 @@ fn is_busy(outcome: Result<(), ProposeError>) -> bool {
 
 /// Defers a proposal to the next leader. Atomic batches are refused instead, and their clients send them again.
 fn leave(replica: &Replica, proposal: Proposal) {
-    match proposal {
-        Proposal::Each(batch) => replica.defer(batch),
-        Proposal::Together(_) => refuse(replica, &proposal, ApiError::CLUSTER_NOT_AVAIL),
+    match proposal.atomic_id {
+        None => replica.defer(proposal.batch),
+        Some(_) => refuse(replica, &proposal, ApiError::CLUSTER_NOT_AVAIL),
     }
 }
 
 /// Notifies the publishers of why nothing was stored. This changes no state, so the next publish is attempted as usual.
 fn refuse(replica: &Replica, proposal: &Proposal, error: ApiError) {
-    proposal.traces().refuse(&error.to_string());
-    replica.refuse(proposal.replies().into_iter().flatten(), error);
+    proposal.batch.traces.refuse(&error.to_string());
+    replica.refuse(proposal.batch.replies.iter().flatten().cloned(), error);
 }
 
 pub(super) fn refusal(replica: &Replica, reply: Bytes, error: ApiError) -> Outgoing {

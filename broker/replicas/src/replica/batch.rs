@@ -39,10 +39,7 @@ impl PublishBatch {
 
     /// Leaves out the publishes that are [retried](Follower::is_retried).
     pub fn without_retried(self) -> PublishBatch {
-        let mut kept = PublishBatch {
-            unanswered: self.unanswered.clone(),
-            ..PublishBatch::default()
-        };
+        let mut kept = self.unanswered.new_batch();
         for (message, reply, follower) in self.into_each() {
             if !follower.as_ref().is_some_and(|it| it.is_retried()) {
                 kept.push(message, reply, follower);
@@ -87,6 +84,14 @@ pub struct Unanswered {
 }
 
 impl Unanswered {
+    /// An empty batch that shares this guard.
+    pub(crate) fn new_batch(&self) -> PublishBatch {
+        PublishBatch {
+            unanswered: self.clone(),
+            ..PublishBatch::default()
+        }
+    }
+
     pub(super) fn arrived(&self) -> Option<Instant> {
         Some(self._unsettled.as_ref()?.arrived)
     }
