@@ -115,6 +115,12 @@ impl Outgoing {
         self.headers.len() + self.payload.len()
     }
 
+    /// A message that has only headers, such as a status.
+    pub(crate) fn status(subject: impl Into<Bytes>, headers: Bytes) -> Self {
+        let empty = Outgoing::new(subject, "");
+        Outgoing { headers, ..empty }
+    }
+
     /// A message without reply subject and headers.
     pub fn new(subject: impl Into<Bytes>, payload: impl Into<Bytes>) -> Self {
         Outgoing {

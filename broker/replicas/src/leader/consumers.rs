@@ -203,10 +203,8 @@ impl Consumers {
                 ChangeEvent::ConsumerChanged(name) => {
                     let before = self.pause_of(&name);
                     let is_wide = replica.read(|machine| {
-                        machine
-                            .consumers()
-                            .get(&name)
-                            .is_some_and(|one| one.config.has_wildcards())
+                        let consumer = machine.consumers().get(&name);
+                        consumer.is_some_and(|one| one.config.has_wildcards())
                     });
                     crate::blocking::run(is_wide && replica.is_large(), || {
                         self.open(replica, &name)
@@ -216,10 +214,8 @@ impl Consumers {
                 ChangeEvent::ConsumerDeleted(name) => self.close(replica, &name, &mut out),
                 ChangeEvent::DeadLettersWaiting(name) => self.copy_dead_letters(name),
                 ChangeEvent::BarrierCommitted(name, number) => {
-                    if let Some((_, consumer)) =
-                        self.wake(&name).and_then(|id| self.all.get_mut(id))
-                    {
-                        consumer.delivery.barrier_committed(number);
+                    if let Some(delivery) = self.wake_delivery(&name) {
+                        delivery.barrier_committed(number);
                     }
                 }
                 ChangeEvent::ConfigUpdated => self.config_changes += 1,
@@ -265,28 +261,26 @@ impl Consumers {
         if let Some(due_ns) = consumer.inactivity_check_ns {
             self.inactivity_checks.remove(&(due_ns, id));
         }
-        self.feed
-            .unsubscribe(consumer.subscription, &consumer.filters);
         if self.all.is_empty() {
             replica.read(|machine| machine.store().set_journaling(false));
         }
         self.reports.consumer_deleted(name);
         let mut actions = Vec::new();
         consumer.delivery.end(End::ConsumerDeleted, &mut actions);
-        actions::perform(
-            replica,
-            &consumer.delivery,
-            name,
-            actions,
-            out,
-            &mut self.confirmations,
-        );
+        consumer.perform(replica, name, actions, out, &mut self.confirmations);
         out.push(crate::replica::advisory::consumer_deleted(replica, name));
+        self.feed
+            .unsubscribe(consumer.subscription, &consumer.filters);
     }
 
     /// Schedules a consumer for the next round, and returns its ID.
     fn wake(&mut self, name: &str) -> Option<u32> {
         self.all.id(name).inspect(|id| self.ready.push(*id))
+    }
+
+    fn wake_delivery(&mut self, name: &str) -> Option<&mut Delivery> {
+        let id = self.wake(name)?;
+        Some(&mut self.all.get_mut(id)?.1.delivery)
     }
 
     /// Restarts a consumer at `seq`, or after its ack floor if `seq` is 0. Returns the new start sequence, or `None` if
@@ -363,9 +357,9 @@ impl Consumers {
     /// Ends a hold, if there is one. The consumer's inactivity period starts now.
     pub(super) fn release(&mut self, name: &str, now_ns: i64) {
         if self.held.remove(name)
-            && let Some((_, consumer)) = self.wake(name).and_then(|id| self.all.get_mut(id))
+            && let Some(delivery) = self.wake_delivery(name)
         {
-            consumer.delivery.mark_used(now_ns);
+            delivery.mark_used(now_ns);
         }
     }
 
@@ -396,13 +390,8 @@ impl Consumers {
         let timers = [self.deadlines.first(), self.inactivity_checks.first()];
         let timers = timers.into_iter().flatten().map(|(due_ns, _)| *due_ns);
         let poll = (!self.polled.is_empty()).then_some(self.next_interest_poll_ns);
-        Some(
-            timers
-                .chain(poll)
-                .chain(self.deferred_until_ns)
-                .min()
-                .unwrap_or(i64::MAX),
-        )
+        let deadlines = timers.chain(poll).chain(self.deferred_until_ns);
+        Some(deadlines.min().unwrap_or(i64::MAX))
     }
 
     /// Ends the waiting pull requests, unless they were handed over to the next leader.
@@ -420,10 +409,7 @@ impl Consumers {
         }
         for action in actions {
             if let Action::Status { to, headers, .. } = action {
-                out.push(Outgoing {
-                    headers,
-                    ..Outgoing::new(to, "")
-                });
+                out.push(Outgoing::status(to, headers));
             }
         }
         if !std::mem::replace(&mut self.has_ended, true) {
@@ -441,14 +427,7 @@ impl Consumers {
         if !actions.is_empty()
             && let Some((name, consumer)) = self.all.get(id)
         {
-            actions::perform(
-                replica,
-                &consumer.delivery,
-                name,
-                actions,
-                out,
-                &mut self.confirmations,
-            );
+            consumer.perform(replica, name, actions, out, &mut self.confirmations);
         }
     }
 }
@@ -459,12 +438,8 @@ impl Consumer {
         let pause_ns = self
             .paused_until
             .map(|until| until.0.saturating_sub(self.delivery.wall_ns(0)));
-        let due_ns = self
-            .delivery
-            .next_deadline()
-            .into_iter()
-            .chain(pause_ns)
-            .min()?;
+        let deadlines = [self.delivery.next_deadline(), pause_ns];
+        let due_ns = deadlines.into_iter().flatten().min()?;
         let has_slack =
             self.delivery.config().is_push() && due_ns.saturating_sub(now_ns) >= DISTANT_NS;
         Some(if has_slack {

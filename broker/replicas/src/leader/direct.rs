@@ -99,10 +99,8 @@ fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) 
 
 /// Sends a get to the leader. False if that is unreachable, or the get was forwarded before.
 fn forward(replica: &Replica, message: &Incoming<'_>) -> bool {
-    let (Some(call), Some(_)) = (
-        message.subject.strip_prefix(b"$JS.API."),
-        remote_leader(replica),
-    ) else {
+    let call = message.subject.strip_prefix(b"$JS.API.");
+    let (Some(call), Some(_)) = (call, remote_leader(replica)) else {
         return false;
     };
     let subject = [TO_LEADER.as_bytes(), call].concat();
@@ -121,8 +119,5 @@ fn remote_leader(replica: &Replica) -> Option<NodeId> {
 }
 
 fn refusal(reply: &[u8], status: &str) -> Outgoing {
-    Outgoing {
-        headers: status::line(status),
-        ..Outgoing::new(Bytes::copy_from_slice(reply), "")
-    }
+    Outgoing::status(Bytes::copy_from_slice(reply), status::line(status))
 }

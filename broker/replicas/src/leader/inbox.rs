@@ -265,14 +265,8 @@ impl Inbox {
         if kind == RequestKind::Pull
             && let Some(reply) = message.reply
         {
-            let headers = status::line("429 Too Many Requests");
-            bus.publish(
-                message.account,
-                &[Outgoing {
-                    headers,
-                    ..Outgoing::new(reply.to_vec(), "")
-                }],
-            );
+            let refusal = Outgoing::status(reply.to_vec(), status::line("429 Too Many Requests"));
+            bus.publish(message.account, &[refusal]);
         }
     }
 
@@ -425,8 +419,7 @@ impl Inbox {
     }
 
     pub fn is_empty(&self) -> bool {
-        let queues = self.queues.lock();
-        queues.publishes.is_empty() && queues.requests.is_empty()
+        self.waiting() == (0, 0)
     }
 
     /// Charges a request to the queue if it fits beside the `count` requests already queued. The caller holds the lock.

@@ -55,12 +55,8 @@ impl Pacer {
             account: account.to_owned(),
             subject: subject.clone(),
         };
-        let answers = join_all(
-            env.peers
-                .online()
-                .into_iter()
-                .map(|node| rpc::call(&*env.peers, node, &request, PROBE_TIMEOUT)),
-        );
+        let call = |node| rpc::call(&*env.peers, node, &request, PROBE_TIMEOUT);
+        let answers = join_all(env.peers.online().into_iter().map(call));
         let window = self.0.clone();
         tokio::spawn(async move {
             let is_congested = answers.await.contains(&Some(true));

@@ -48,14 +48,11 @@ impl RateLimit {
         if !self.limiter.is_limited() {
             return true;
         }
-        let bytes = (message.headers.len() + message.payload.len()) as u64;
-        let (cost, now) = (
-            Cost {
-                bytes,
-                is_api_request: false,
-            },
-            self.start.elapsed(),
-        );
+        let cost = Cost {
+            bytes: (message.headers.len() + message.payload.len()) as u64,
+            is_api_request: false,
+        };
+        let now = self.start.elapsed();
         let fast = message.reply.and_then(fast::Place::parse);
         if fast.is_some_and(|place| place.sequence > 1) {
             return self.limiter.borrow(cost, now, DEBT_MAX);
@@ -87,9 +84,7 @@ pub(super) fn answer(replica: &Replica, request: Request, out: &mut Vec<Outgoing
         ..PubAck::default()
     });
     let outcome = ack.ok_or_else(|| replica.refusal(budget::Reason::StreamRate, 1));
-    out.extend(
-        request
-            .reply
-            .map(|reply| publish_reply(&replica.acks, reply, &outcome)),
-    );
+    if let Some(reply) = request.reply {
+        out.push(publish_reply(&replica.acks, reply, &outcome));
+    }
 }

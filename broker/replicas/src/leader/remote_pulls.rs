@@ -67,11 +67,8 @@ impl RemotePulls {
 
     pub fn take(&self, is_wanted: impl Fn(&WaitingPulls) -> bool) -> Vec<WaitingPulls> {
         let mut known = self.0.lock();
-        let (taken, rest): (BTreeMap<_, _>, _) = std::mem::take(&mut known.by_consumer)
-            .into_iter()
-            .partition(|(_, waiting)| is_wanted(waiting));
-        known.by_consumer = rest;
-        taken.into_values().collect()
+        let taken = known.by_consumer.extract_if(.., |_, it| is_wanted(it));
+        taken.map(|(_, waiting)| waiting).collect()
     }
 }
 

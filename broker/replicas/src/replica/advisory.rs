@@ -192,7 +192,10 @@ pub fn restore_complete(replica: &Replica, transfer: &Transfer) {
 /// The advisory about one delivery of a consumer.
 pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advisory) -> Outgoing {
     let (_, stream) = replica.key();
-    let base = Delivery {
+    let delivery = |stream_seq, consumer_seq, deliveries| Delivery {
+        stream_seq,
+        consumer_seq,
+        deliveries,
         stream,
         consumer: consumer.to_owned(),
         domain: replica.env.options.domain.clone(),
@@ -202,39 +205,21 @@ pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advis
         consumer::Advisory::MaxDeliveries {
             stream_seq,
             deliveries,
-        } => Advisory::MaxDeliveries(Delivery {
-            stream_seq,
-            deliveries,
-            ..base
-        }),
+        } => Advisory::MaxDeliveries(delivery(stream_seq, None, deliveries)),
         consumer::Advisory::Nak {
             stream_seq,
             consumer_seq,
             deliveries,
-        } => {
-            let consumer_seq = Some(consumer_seq);
-            Advisory::Nak(Delivery {
-                stream_seq,
-                consumer_seq,
-                deliveries,
-                ..base
-            })
-        }
+        } => Advisory::Nak(delivery(stream_seq, Some(consumer_seq), deliveries)),
         consumer::Advisory::Terminated {
             stream_seq,
             consumer_seq,
             deliveries,
             reason,
-        } => {
-            let consumer_seq = Some(consumer_seq);
-            Advisory::Terminated(Delivery {
-                stream_seq,
-                consumer_seq,
-                deliveries,
-                reason,
-                ..base
-            })
-        }
+        } => Advisory::Terminated(Delivery {
+            reason,
+            ..delivery(stream_seq, Some(consumer_seq), deliveries)
+        }),
         consumer::Advisory::Pinned { group, id } => Advisory::Pinned(Pin {
             pinned_id: id,
             ..pin_of(replica, consumer, group)
@@ -249,11 +234,8 @@ pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advis
             deliveries,
             ack_time_ns,
         } => Advisory::AckMetric(Delivery {
-            stream_seq,
-            consumer_seq: Some(consumer_seq),
-            deliveries,
             ack_time_ns: Some(ack_time_ns),
-            ..base
+            ..delivery(stream_seq, Some(consumer_seq), deliveries)
         }),
     };
     message(&replica.env, &event)

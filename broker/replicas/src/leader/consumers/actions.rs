@@ -6,93 +6,90 @@ use bytes::Bytes;
 use jetstream::consumer::{Action, Delivery, status};
 use wire::headers::Builder;
 
+use super::Consumer;
 use crate::bus::Outgoing;
-use crate::replica::Replica;
+use crate::replica::{Replica, advisory};
 
 /// The usual length of the numbers in an ack subject.
 const ACK_NUMBERS_BYTES: usize = 48;
 
-/// Turns a delivery's actions into messages.
-pub fn perform(
-    replica: &Replica,
-    delivery: &Delivery,
-    name: &str,
-    actions: Vec<Action>,
-    out: &mut Vec<Outgoing>,
-    confirmations: &mut Vec<Outgoing>,
-) {
-    record_latency(replica, delivery, &actions);
-    // The run's ack subjects and rewritten header blocks share one buffer.
-    let ack_bytes = delivery.ack_prefix().as_bytes().len() + ACK_NUMBERS_BYTES;
-    let mut text = Vec::with_capacity(actions.len() * ack_bytes);
-    let mut lengths = Vec::with_capacity(actions.len());
-    for action in actions {
-        match action {
-            Action::Deliver {
-                to,
-                message,
-                ack,
-                headers_only,
-                pin_id,
-            } => {
-                let start = text.len();
-                delivery.ack_prefix().write(&ack, &mut text);
-                let ack_end = text.len();
-                let (mut headers, mut payload) = (message.headers, message.payload);
-                if headers_only {
-                    status::headers_only_block(&headers, payload.len(), &mut text);
-                    payload = Bytes::new();
+impl Consumer {
+    /// Turns its delivery's actions into messages.
+    pub(super) fn perform(
+        &self,
+        replica: &Replica,
+        name: &str,
+        actions: Vec<Action>,
+        out: &mut Vec<Outgoing>,
+        confirmations: &mut Vec<Outgoing>,
+    ) {
+        let delivery = &self.delivery;
+        record_latency(replica, delivery, &actions);
+        // The run's ack subjects and rewritten header blocks share one buffer.
+        let ack_bytes = delivery.ack_prefix().as_bytes().len() + ACK_NUMBERS_BYTES;
+        let mut text = Vec::with_capacity(actions.len() * ack_bytes);
+        let mut lengths = Vec::with_capacity(actions.len());
+        for action in actions {
+            match action {
+                Action::Deliver {
+                    to,
+                    message,
+                    ack,
+                    headers_only,
+                    pin_id,
+                } => {
+                    let start = text.len();
+                    delivery.ack_prefix().write(&ack, &mut text);
+                    let ack_end = text.len();
+                    let (mut headers, mut payload) = (message.headers, message.payload);
+                    if headers_only {
+                        status::headers_only_block(&headers, payload.len(), &mut text);
+                        payload = Bytes::new();
+                    }
+                    if let Some(id) = pin_id {
+                        let block = if headers_only {
+                            &text[ack_end..]
+                        } else {
+                            &headers[..]
+                        };
+                        headers = Builder::extending(block)
+                            .add("Nats-Pin-Id", id)
+                            .build()
+                            .into();
+                        text.truncate(ack_end);
+                    }
+                    lengths.push((out.len(), ack_end - start, text.len() - ack_end));
+                    let shown = Some(message.subject);
+                    out.push(Outgoing {
+                        subject: to,
+                        shown,
+                        reply: None,
+                        headers,
+                        payload,
+                    });
                 }
-                if let Some(id) = pin_id {
-                    let block = if headers_only {
-                        &text[ack_end..]
-                    } else {
-                        &headers[..]
+                Action::Status { to, reply, headers } => {
+                    let reply = (!reply.is_empty()).then_some(reply);
+                    let status = Outgoing::status(to, headers);
+                    out.push(Outgoing { reply, ..status });
+                }
+                Action::ConfirmAck { reply } => confirmations.push(Outgoing::new(reply, "")),
+                Action::Refused { lacks_memory } => {
+                    let reason = match lacks_memory {
+                        true => replica.memory_pressure().1,
+                        false => budget::Reason::MaxWaiting,
                     };
-                    headers = Builder::extending(block)
-                        .add("Nats-Pin-Id", id)
-                        .build()
-                        .into();
-                    text.truncate(ack_end);
+                    replica.memory_share().refuse(reason, 1);
                 }
-                lengths.push((out.len(), ack_end - start, text.len() - ack_end));
-                let shown = Some(message.subject);
-                out.push(Outgoing {
-                    subject: to,
-                    shown,
-                    reply: None,
-                    headers,
-                    payload,
-                });
-            }
-            Action::Status { to, reply, headers } => {
-                let reply = (!reply.is_empty()).then_some(reply);
-                out.push(Outgoing {
-                    reply,
-                    headers,
-                    ..Outgoing::new(to, "")
-                });
-            }
-            Action::ConfirmAck { reply } => confirmations.push(Outgoing::new(reply, "")),
-            Action::Refused { lacks_memory } => {
-                let reason = match lacks_memory {
-                    true => replica.memory_pressure().1,
-                    false => budget::Reason::MaxWaiting,
-                };
-                replica.memory_share().refuse(reason, 1);
-            }
-            Action::Advisory(advisory) => {
-                out.push(crate::replica::advisory::of_consumer(
-                    replica, name, &advisory,
-                ));
+                Action::Advisory(event) => out.push(advisory::of_consumer(replica, name, &event)),
             }
         }
-    }
-    let mut text = Bytes::from(text);
-    for (position, ack_bytes, header_bytes) in lengths {
-        out[position].reply = Some(text.split_to(ack_bytes));
-        if header_bytes > 0 {
-            out[position].headers = text.split_to(header_bytes);
+        let mut text = Bytes::from(text);
+        for (position, ack_bytes, header_bytes) in lengths {
+            out[position].reply = Some(text.split_to(ack_bytes));
+            if header_bytes > 0 {
+                out[position].headers = text.split_to(header_bytes);
+            }
         }
     }
 }

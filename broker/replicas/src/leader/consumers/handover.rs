@@ -148,7 +148,7 @@ impl Consumers {
         let version = local
             .remote_pulls
             .next_version(term, local.replica.env.now_ns());
-        let group = local.replica.assignment.read().group;
+        let group = local.replica.id();
         let has_snapshots = local.replica.env.level.has(Feature::PullHandover);
         let mut reports = Vec::new();
         for consumer in std::mem::take(&mut self.reports.changed) {

@@ -42,11 +42,8 @@ impl Consumers {
 
     pub(super) fn delete_inactive(&mut self, replica: &Replica, now_ns: i64) {
         for _ in 0..MAX_CHECKS_PER_ROUND {
-            if self
-                .inactivity_checks
-                .first()
-                .is_none_or(|(due_ns, _)| *due_ns > now_ns)
-            {
+            let next = self.inactivity_checks.first();
+            if next.is_none_or(|(due_ns, _)| *due_ns > now_ns) {
                 return;
             }
             if let Some((_, id)) = self.inactivity_checks.pop_first()

@@ -59,21 +59,13 @@ impl Consumers {
             return;
         }
         let yields = had_turn && loads.is_contended();
-        let Some(_slot) = loads
-            .slots
-            .clone()
-            .try_acquire_owned()
-            .ok()
-            .filter(|_| !yields)
-        else {
+        let slot = loads.slots.clone().try_acquire_owned().ok();
+        let Some(_slot) = slot.filter(|_| !yields) else {
             return loads.deferred.push(id);
         };
         loads.running.insert(id);
-        let (replica, finished, wake) = (
-            replica.clone(),
-            loads.finished.clone(),
-            self.mailbox.wake.clone(),
-        );
+        let (replica, finished) = (replica.clone(), loads.finished.clone());
+        let wake = self.mailbox.wake.clone();
         tokio::spawn(async move {
             let _loaded = replica.load(read).await.ok();
             finished.lock().push((id, Load { _loaded, _slot }));

@@ -37,14 +37,10 @@ impl Consumers {
         let Some(reply) = request.reply else { return };
         if jetstream::api::demands_higher_level(&request.headers) {
             let headers = status::line(status::REQUIRED_API_LEVEL);
-            out.push(Outgoing {
-                headers,
-                ..Outgoing::new(reply, "")
-            });
-            return;
+            return out.push(Outgoing::status(reply, headers));
         }
-        let name = last_token(&request.subject);
-        let Some(id) = self.wake(name) else {
+        let name = request.subject.rsplit(|byte| *byte == b'.').next();
+        let Some(id) = name.and_then(|name| self.wake_token(name)) else {
             return out.push(nobody_listens(&request.subject, reply));
         };
         let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
@@ -70,9 +66,7 @@ impl Consumers {
         let Some(ack) = AckSubject::parse(&request.subject) else {
             return;
         };
-        let id = std::str::from_utf8(ack.consumer)
-            .ok()
-            .and_then(|name| self.wake(name));
+        let id = self.wake_token(ack.consumer);
         let takes_acks = |id: &u32| {
             self.all
                 .get(*id)
@@ -81,12 +75,8 @@ impl Consumers {
         let Some(id) = id.filter(takes_acks) else {
             // Do not reply "no responders" if a leafnode has interest. During a migration, the consumer may belong to a
             // stream of the same name in another domain.
-            let is_unknown = |_: &Bytes| {
-                !replica
-                    .env
-                    .bus
-                    .has_leafnode_interest(&replica.account(), &request.subject)
-            };
+            let (bus, subject) = (&replica.env.bus, &request.subject);
+            let is_unknown = |_: &Bytes| !bus.has_leafnode_interest(&replica.account(), subject);
             let reply = request.reply.filter(is_unknown);
             return out.extend(reply.map(|reply| nobody_listens(&request.subject, reply)));
         };
@@ -94,29 +84,21 @@ impl Consumers {
         self.with_source(replica, id, |delivery, source| {
             let mut handle = |ack: AckSubject<'_>, request: &Request| {
                 let reply = request.reply.clone().unwrap_or_default();
-                delivery.ack(
-                    now_ns,
-                    &ack.token,
-                    &request.payload,
-                    reply,
-                    source,
-                    &mut actions,
-                );
+                let (token, body) = (&ack.token, &request.payload);
+                delivery.ack(now_ns, token, body, reply, source, &mut actions);
             };
             handle(ack, &request);
             for _ in 1..ACKS_PER_LOCK_MAX {
-                let Some(next) = following.as_slice().first() else {
+                if let Some(next) = following.as_slice().first()
+                    && let Some(same) = AckSubject::parse(&next.subject)
+                    && next.kind == RequestKind::Ack
+                    && same.consumer == ack.consumer
+                {
+                    handle(same, next);
+                    following.next();
+                } else {
                     break;
-                };
-                match AckSubject::parse(&next.subject) {
-                    Some(same)
-                        if next.kind == RequestKind::Ack && same.consumer == ack.consumer =>
-                    {
-                        handle(same, next)
-                    }
-                    _ => break,
                 }
-                following.next();
             }
         });
         self.perform(replica, id, actions, out);
@@ -127,10 +109,7 @@ impl Consumers {
         let Some(ack) = message.reply.as_deref().and_then(AckSubject::parse) else {
             return;
         };
-        let Some(id) = std::str::from_utf8(ack.consumer)
-            .ok()
-            .and_then(|name| self.wake(name))
-        else {
+        let Some(id) = self.wake_token(ack.consumer) else {
             return;
         };
         let now_ns = replica.now_ns();
@@ -142,37 +121,23 @@ impl Consumers {
     }
 
     fn flow_control(&mut self, replica: &Replica, request: &Request) {
-        let name = request
-            .subject
-            .rsplit(|byte| *byte == b'.')
-            .nth(1)
-            .and_then(|token| std::str::from_utf8(token).ok());
-        if let Some((_, consumer)) = name
-            .and_then(|name| self.wake(name))
-            .and_then(|id| self.all.get_mut(id))
+        let (subject, headers) = (&request.subject, &request.headers);
+        if let Some(name) = subject.rsplit(|byte| *byte == b'.').nth(1)
+            && let Ok(name) = std::str::from_utf8(name)
+            && let Some(delivery) = self.wake_delivery(name)
         {
-            consumer.delivery.flow_control_reply(
-                replica.now_ns(),
-                &request.subject,
-                &request.headers,
-            );
+            delivery.flow_control_reply(replica.now_ns(), subject, headers);
         }
+    }
+
+    /// Wakes the consumer that a token of a subject names.
+    fn wake_token(&mut self, name: &[u8]) -> Option<u32> {
+        self.wake(std::str::from_utf8(name).ok()?)
     }
 }
 
 /// The no-responders reply for a subject, which keeps clients from waiting.
 pub fn nobody_listens(subject: &[u8], reply: Bytes) -> Outgoing {
     let headers = Builder::with_status(503, "").add("Nats-Subject", subject);
-    Outgoing {
-        headers: headers.build().into(),
-        ..Outgoing::new(reply, "")
-    }
-}
-
-fn last_token(subject: &[u8]) -> &str {
-    let token = subject
-        .rsplit(|byte| *byte == b'.')
-        .next()
-        .unwrap_or_default();
-    std::str::from_utf8(token).unwrap_or_default()
+    Outgoing::status(reply, headers.build().into())
 }

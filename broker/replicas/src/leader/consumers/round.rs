@@ -14,7 +14,7 @@ use jetstream::consumer::delivery::{MAX_RUN_MESSAGES, Step};
 use jetstream::consumer::source::Gaps;
 use messages::Error;
 
-use super::{Consumer, Consumers, Rest, actions};
+use super::{Consumer, Consumers, Rest};
 use crate::blocking::parallel;
 use crate::bus::Outgoing;
 use crate::replica::Replica;
@@ -271,14 +271,7 @@ impl Job {
         for run in self.runs.iter_mut().filter(|run| !run.actions.is_empty()) {
             let ((name, consumer), first) = (&*run.entry, out.len());
             let actions = std::mem::take(&mut run.actions);
-            actions::perform(
-                replica,
-                &consumer.delivery,
-                name,
-                actions,
-                out,
-                &mut self.confirmations,
-            );
+            consumer.perform(replica, name, actions, out, &mut self.confirmations);
             consumer
                 .pacer
                 .sent(out[first..].iter().map(Outgoing::size).sum());

@@ -63,8 +63,8 @@ impl Consumers {
             return;
         }
         for (name, first_seq) in purges {
-            if let Some((_, consumer)) = self.wake(&name).and_then(|id| self.all.get_mut(id)) {
-                consumer.delivery.purged(first_seq);
+            if let Some(delivery) = self.wake_delivery(&name) {
+                delivery.purged(first_seq);
             }
         }
         let journal = machine.store().take_journal();
@@ -84,11 +84,8 @@ impl Consumers {
                 continue;
             };
             let mut actions = Vec::new();
-            consumer.delivery.catch_up(
-                &news,
-                &unattended(machine, &consumer.filters),
-                &mut actions,
-            );
+            let source = unattended(machine, &consumer.filters);
+            consumer.delivery.catch_up(&news, &source, &mut actions);
             consumer.memory.set(consumer.delivery.memory_bytes());
             if consumer.delivery.has_work() {
                 self.ready.push(id);
@@ -106,9 +103,8 @@ impl Consumers {
             self.feed
                 .skip(&mut consumer.subscription, machine.store().last_seq());
             let mut actions = Vec::new();
-            consumer
-                .delivery
-                .resync(&unattended(machine, &consumer.filters), &mut actions);
+            let source = unattended(machine, &consumer.filters);
+            consumer.delivery.resync(&source, &mut actions);
             self.ready.push(id);
             caused.extend((!actions.is_empty()).then_some((id, actions)));
         }
@@ -123,10 +119,8 @@ impl Consumers {
         now_ns: i64,
     ) -> Option<u32> {
         let (replicated, store) = (machine.consumers().get(name)?, machine.store());
-        let (config, filters) = (
-            Arc::new(replicated.config.clone()),
-            replicated.filters.clone(),
-        );
+        let config = Arc::new(replicated.config.clone());
+        let filters = replicated.filters.clone();
         let offset_ns = machine.timeline().offset_ns();
         let paused_until = config
             .pause_until
@@ -138,25 +132,21 @@ impl Consumers {
         if self.all.is_empty() {
             store.set_journaling(true);
         }
-        let former = self
-            .all
-            .id(name)
-            .and_then(|id| self.all.remove(id))
-            .map(|(_, former)| former);
+        let former = self.all.id(name).and_then(|id| self.all.remove(id));
         // An updated consumer gets the ID that it just freed, so its timers stay valid.
         let id = self.all.next_id();
         let source = unattended(machine, &filters);
         let is_scheduled = replicated.scheduling.is_some();
+        let subscribe =
+            |feed: &mut Feed| feed.subscribe(id, &filters, is_scheduled, store.last_seq());
         let mut consumer = match former {
-            Some(mut former) => {
+            Some((_, mut former)) => {
                 self.feed.unsubscribe(former.subscription, &former.filters);
                 former
                     .delivery
                     .update_config(now_ns, config, max_message_bytes, &source);
                 Consumer {
-                    subscription: self
-                        .feed
-                        .subscribe(id, &filters, is_scheduled, store.last_seq()),
+                    subscription: subscribe(&mut self.feed),
                     filters,
                     paused_until,
                     ..former
@@ -172,9 +162,7 @@ impl Consumers {
                 };
                 Consumer {
                     delivery: Delivery::new(setup, &source, now_ns),
-                    subscription: self
-                        .feed
-                        .subscribe(id, &filters, is_scheduled, store.last_seq()),
+                    subscription: subscribe(&mut self.feed),
                     filters,
                     paused_until,
                     pacer: Pacer::default(),

@@ -240,10 +240,7 @@ impl Source {
         let account = replica.account();
         for send in sends {
             let message = match send {
-                Send::FlowControl { subject, headers } => Outgoing {
-                    headers,
-                    ..Outgoing::new(subject, "")
-                },
+                Send::FlowControl { subject, headers } => Outgoing::status(subject, headers),
                 Send::Probe { subject, reply } => {
                     if !self.probe(replica, waker, subject, reply, "", Expected::Probed) {
                         self.copier.probe_undelivered();

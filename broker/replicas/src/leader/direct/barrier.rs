@@ -124,10 +124,8 @@ async fn round(local: &LocalStream) -> Option<Verdict> {
         group: group.id().0,
     };
     let index = rpc::call(&*env.peers, leader, &request, time_limit).await??;
-    Some(
-        match timeout(CATCH_UP_MAX, group.until_applied(index)).await {
-            Ok(true) => Verdict::Read,
-            Ok(false) | Err(_) => Verdict::Forward,
-        },
-    )
+    match timeout(CATCH_UP_MAX, group.until_applied(index)).await {
+        Ok(true) => Some(Verdict::Read),
+        Ok(false) | Err(_) => Some(Verdict::Forward),
+    }
 }
