@@ -69,7 +69,7 @@ pub use crate::replica::proposals::Undecided;
 /// Its locks are taken in this order:
 ///
 /// 1. those that are held during disk or network work: `files.{repairing, repacking, staging, writing}` and
-///    `files.archiving.{memory, fetching}`; also the index of a volatile log;
+///    `archiving.memory`, and that of a segment's download; also the index of a volatile log;
 /// 2. the lock of the `owner`;
 /// 3. all others, which are held briefly.
 pub struct Replica {
@@ -82,6 +82,7 @@ pub struct Replica {
     pub(crate) role: RoleState,
     pub(crate) log: Log,
     pub(crate) files: Files,
+    archiving: archive::Archiving,
     pub(crate) admission: Admission,
     reopening: Mutex<Reopening>,
     /// Set when this replica stops permanently.
@@ -118,6 +119,7 @@ impl Replica {
             role: RoleState::new(&env.random),
             log: Log::new(env.node().0 ^ env.options.start_id),
             files: Files::new(directory),
+            archiving: archive::Archiving::default(),
             reopening: Mutex::default(),
             ended: watch::Sender::new(false),
             env: env.common.clone(),

@@ -26,10 +26,10 @@ pub use collect::settled_version;
 use consensus::NodeId;
 pub use fetch::{read_ahead, request};
 pub use get::ArchivedGet;
-use jetstream::archive::{Change, ObjectName, ObjectTable, Step, first_message};
+use jetstream::archive::{Change, Object, ObjectName, ObjectTable, Step, first_message};
 use jetstream::command::Action;
 use jetstream::{StreamMachine, config};
-use messages::{Compression, Uploaded};
+use messages::{Compression, Place, Uploaded};
 pub use own::find_strays;
 use parking_lot::Mutex;
 pub(super) use probe::Sharing;
@@ -114,11 +114,9 @@ struct Pass<'a> {
 /// # Errors
 /// The archive, the disk or the log does not work. Nothing is lost, and the next pass continues.
 pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, ArchiveError> {
-    let archive = replica
-        .storage
-        .archive
-        .as_deref()
-        .ok_or(ArchiveError::None)?;
+    let Some(archive) = &replica.storage.archive else {
+        return Err(ArchiveError::None);
+    };
     if replica.failure().is_some() || replica.is_merging() {
         return Ok(false);
     }
@@ -127,7 +125,7 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
     let mut pass = Pass {
         replica,
         archive,
-        memory: &mut *replica.files.archiving.memory.lock().await,
+        memory: &mut *replica.archiving.memory.lock().await,
         owners,
         after,
         is_current: false,
@@ -156,22 +154,19 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         objects.filter(|it| !owners.contains(it.name.owner)).count()
     });
     replica
-        .files
         .archiving
         .inherited
         .store(inherited as u64, Ordering::Relaxed);
     if !pass.has_more {
         pass.memory.no_checkpoint_until = None;
     }
-    outcomes
-        .into_iter()
-        .collect::<Result<(), _>>()
-        .map(|()| pass.has_more)
+    outcomes.into_iter().collect::<Result<(), _>>()?;
+    Ok(pass.has_more)
 }
 
 /// The objects in a former cluster's folder that the stream still needs, as of the last pass.
 pub fn inherited_objects(replica: &Replica) -> u64 {
-    replica.files.archiving.inherited.load(Ordering::Relaxed)
+    replica.archiving.inherited.load(Ordering::Relaxed)
 }
 
 /// Schedules a check of the folders of a replica that was deleted or replaced.
@@ -214,7 +209,13 @@ pub(super) fn shared_folder(replica: &Replica, owner: u64) -> Folder {
     Folder::shared(owner, replica.id())
 }
 
-fn compression(machine: &StreamMachine) -> Compression {
+/// Whether this replica reads any of its messages from a shared object.
+fn is_needed(machine: &StreamMachine, object: &Object) -> bool {
+    let (store, seqs) = (machine.store(), object.seqs());
+    store.next_segment(seqs, Place::SharedObjects).is_some()
+}
+
+pub(super) fn compression(machine: &StreamMachine) -> Compression {
     match machine.config().compression {
         config::Compression::None => Compression::None,
         config::Compression::S2 => Compression::S2,
@@ -250,10 +251,8 @@ impl Pass<'_> {
             };
             let first =
                 replica.read(|machine| first_message(machine.store(), work.base_seq()..=u64::MAX));
-            match (
-                self.unless_unreadable(fetch::restore(replica, self.archive, work).await)?,
-                first,
-            ) {
+            let restored = fetch::restore(replica, self.archive, work).await;
+            match (self.unless_unreadable(restored)?, first) {
                 // The segment's index stays in memory until a checkpoint.
                 (Some(true), _) => {
                     self.memory.no_checkpoint_until = None;
@@ -295,11 +294,7 @@ impl Pass<'_> {
     /// deletes the files that neither checkpoint needs.
     async fn free_files(&mut self) -> Result<(), ArchiveError> {
         let (replica, now) = (self.replica, Instant::now());
-        if self
-            .memory
-            .no_checkpoint_until
-            .is_some_and(|until| now < until)
-        {
+        if self.memory.no_checkpoint_until.is_some_and(|it| now < it) {
             return Ok(());
         }
         for _ in 0..2 {

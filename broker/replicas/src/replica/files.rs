@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use consensus::{GroupId, MachineError};
 use parking_lot::Mutex;
 
-use super::archive::Archiving;
 use super::directory::Directory;
 use super::{Replica, snapshot};
 use crate::archive::Folder;
@@ -19,7 +18,6 @@ pub struct Files {
     pub(super) directory: Directory,
     /// The part of a snapshot that has been received.
     pub(super) staging: Mutex<snapshot::Staging>,
-    pub(super) archiving: Archiving,
     /// The size of the machine's state in the last checkpoint.
     pub(super) checkpoint_bytes: AtomicU64,
     /// Held while a segment is rewritten. No other task deletes or opens the files meanwhile.
@@ -37,7 +35,6 @@ impl Files {
         Files {
             directory,
             staging: Mutex::default(),
-            archiving: Archiving::default(),
             checkpoint_bytes: AtomicU64::new(0),
             repacking: Arc::default(),
             writing: Mutex::default(),

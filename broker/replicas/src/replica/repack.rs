@@ -1,10 +1,10 @@
 //! Rewrites finished segments whose compression or key is not the configured one.
 
 use consensus::MachineError;
-use jetstream::config;
-use messages::{Compression, Repack};
+use messages::Repack;
 
 use super::Replica;
+use super::archive::compression;
 
 /// Repacking writes a checkpoint when the unwritten segment indexes reach this size.
 const REPACKED_INDEX_BYTES_MAX: u64 = 8 << 20;
@@ -42,12 +42,6 @@ impl Replica {
     }
 
     fn next_repack(&self) -> Option<Repack> {
-        self.read(|machine| {
-            let compression = match machine.config().compression {
-                config::Compression::None => Compression::None,
-                config::Compression::S2 => Compression::S2,
-            };
-            machine.store().repack(compression)
-        })
+        self.read(|machine| machine.store().repack(compression(machine)))
     }
 }

@@ -16,7 +16,8 @@ use tokio::time::Instant;
 
 use super::strays::may_hold_erased;
 use super::{
-    BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, lost, shared_folder,
+    BUSY_CHECKPOINT_INTERVAL, CONSENSUS_TIMEOUT, Pass, SEGMENTS_PER_STAGE, is_needed, lost,
+    shared_folder,
 };
 use crate::archive::ArchiveError;
 use crate::peer::rpc;
@@ -37,11 +38,7 @@ pub(super) struct Settling {
 /// The table version up to which this replica needs none of the retired objects.
 pub fn settled_version(replica: &Replica) -> u64 {
     match replica.storage.archive {
-        Some(_) => replica
-            .files
-            .archiving
-            .settled_version
-            .load(Ordering::Acquire),
+        Some(_) => replica.archiving.settled_version.load(Ordering::Acquire),
         None => replica.read(|machine| match machine.store().archived() {
             (_, 0) => machine.archive().version(),
             _ => 0,
@@ -70,11 +67,7 @@ impl Pass<'_> {
         while self.replica.is_leader() {
             let (version, first_seqs) = self.replica.read(|machine| {
                 let (table, store) = (machine.archive(), machine.store());
-                let has_returned = |it: &Object| {
-                    store
-                        .next_segment(it.seqs(), Place::SharedObjects)
-                        .is_none()
-                };
+                let has_returned = |it: &Object| !is_needed(machine, it);
                 let unused: &mut dyn Iterator<Item = Object> = match self.after {
                     Some(_) => &mut table.emptied(store),
                     None => &mut table.live(0..=u64::MAX).filter(has_returned),
@@ -105,11 +98,8 @@ impl Pass<'_> {
                 (!unchecked.is_empty()).then_some(Settling { version, unchecked });
         }
         let mut transfers = 0;
-        while let Some(&object) = self
-            .memory
-            .settling
-            .as_ref()
-            .and_then(|it| it.unchecked.last())
+        while let Some(settling) = &self.memory.settling
+            && let Some(&object) = settling.unchecked.last()
         {
             self.has_more |= transfers >= SEGMENTS_PER_STAGE;
             if transfers >= SEGMENTS_PER_STAGE
@@ -132,7 +122,6 @@ impl Pass<'_> {
             self.memory.settled_at = Some(Instant::now());
             let version = self.memory.settling.take().map_or(settled, |it| it.version);
             replica
-                .files
                 .archiving
                 .settled_version
                 .store(version, Ordering::Release);
@@ -173,25 +162,12 @@ impl Pass<'_> {
         else {
             return Ok(());
         };
-        let (members, request) = (
-            group.members(),
-            rpc::ArchiveSettled {
-                group: group.id().0,
-            },
-        );
-        let others = Vec::from_iter(
-            members
-                .voters
-                .union(&members.learners)
-                .copied()
-                .filter(|it| *it != env.node()),
-        );
-        let answers = join_all(
-            others
-                .iter()
-                .map(|node| rpc::call(&*env.peers, *node, &request, CONSENSUS_TIMEOUT)),
-        )
-        .await;
+        let (members, group) = (group.members(), group.id().0);
+        let request = rpc::ArchiveSettled { group };
+        let mut others = &members.voters | &members.learners;
+        others.remove(&env.node());
+        let call = |node: &_| rpc::call(&*env.peers, *node, &request, CONSENSUS_TIMEOUT);
+        let answers = join_all(others.iter().map(call)).await;
         let answers = Vec::from_iter(answers.into_iter().map(Option::flatten));
 
         let silent = others
@@ -244,28 +220,16 @@ impl Pass<'_> {
         }
         let (version, mut listed) = (self.table(ObjectTable::version), BTreeSet::new());
         for owner in self.owners.iter() {
-            let names = self
-                .archive
-                .list(shared_folder(self.replica, owner))
-                .await?;
-            listed.extend(
-                names
-                    .iter()
-                    .filter_map(|name| ObjectName::parse(owner, name)),
-            );
+            let folder = shared_folder(self.replica, owner);
+            let names = self.archive.list(folder).await?;
+            listed.extend(names.iter().filter_map(|it| ObjectName::parse(owner, it)));
         }
         let is_unlisted = |it: &ObjectName| {
             it.version < version && self.owners.contains(it.owner) && !listed.contains(it)
         };
         let unlisted = self.replica.read(|machine| {
-            let is_needed = |it: &Object| {
-                machine
-                    .store()
-                    .next_segment(it.seqs(), Place::SharedObjects)
-                    .is_some()
-            };
             let live = machine.archive().live(0..=u64::MAX);
-            Vec::from_iter(live.filter(|it| is_unlisted(&it.name) && is_needed(it)))
+            Vec::from_iter(live.filter(|it| is_unlisted(&it.name) && is_needed(machine, it)))
         });
         if let Some(first) = unlisted.first() {
             let ((account, stream), count) = (self.replica.key(), unlisted.len());
@@ -282,11 +246,8 @@ impl Pass<'_> {
 
     async fn delete_garbage(&mut self) -> Result<(), ArchiveError> {
         let (replica, owners, suspects) = (self.replica, self.owners, &mut self.memory.suspects);
-        suspects.extend(
-            self.memory
-                .strays
-                .take_due(|name| may_hold_erased(replica, name.first_seq)),
-        );
+        let is_urgent = |name: &ObjectName| may_hold_erased(replica, name.first_seq);
+        suspects.extend(self.memory.strays.take_due(is_urgent));
         let version = replica.read(|machine| {
             suspects.retain(|name| owners.contains(name.owner) && !machine.archive().is_live(name));
             machine.archive().version()
@@ -297,11 +258,8 @@ impl Pass<'_> {
             self.commit(version, Step::Retire(Vec::new())).await?;
         }
         let garbage = self.table(|table| {
-            let garbage = self
-                .memory
-                .suspects
-                .iter()
-                .filter(|name| table.is_garbage(name));
+            let suspects = self.memory.suspects.iter();
+            let garbage = suspects.filter(|name| table.is_garbage(name));
             Vec::from_iter(garbage.copied().take(DELETES_PER_PASS))
         });
         if garbage.is_empty() {
@@ -313,13 +271,10 @@ impl Pass<'_> {
     async fn delete(&mut self, garbage: &[ObjectName]) -> Result<(), ArchiveError> {
         self.catch_up().await?;
         for owner in self.owners.iter() {
-            let names = garbage
-                .iter()
-                .filter(|it| it.owner == owner)
-                .map(ObjectName::to_string);
-            self.archive
-                .delete(shared_folder(self.replica, owner), names.collect())
-                .await?;
+            let folder = shared_folder(self.replica, owner);
+            let owned = garbage.iter().filter(|it| it.owner == owner);
+            let names = owned.map(ObjectName::to_string).collect();
+            self.archive.delete(folder, names).await?;
         }
         for name in garbage {
             self.memory.suspects.remove(name);

@@ -48,7 +48,8 @@ impl Pass<'_> {
         let mut visited = 0;
         for (object, live_bytes) in candidates {
             let is_wasteful = |bytes: u64| bytes > live_bytes + live_bytes.max(SAVED_BYTES_MIN);
-            let known = self.memory.sparse_bytes.get(&object.name.first_seq);
+            let first_seq = object.name.first_seq;
+            let known = self.memory.sparse_bytes.get(&first_seq);
             if known.is_some_and(|bytes| !is_wasteful(*bytes)) {
                 continue;
             }
@@ -60,21 +61,14 @@ impl Pass<'_> {
             visited += 1;
             let folder = shared_folder(replica, object.name.owner);
             let size = self.archive.size(folder, &object.name.to_string()).await;
-            let Some(mut bytes) = self.unless_unreadable(size)? else {
-                self.memory
-                    .sparse_bytes
-                    .insert(object.name.first_seq, live_bytes);
-                continue;
-            };
+            let mut bytes = self.unless_unreadable(size)?.unwrap_or(live_bytes);
             if is_wasteful(bytes) {
                 let uploaded = self.upload(object.seqs()).await;
                 self.unless_unreadable(uploaded)?;
                 // Even if the estimate is too low, the next attempt waits until half of these messages have gone.
                 bytes = live_bytes;
             }
-            self.memory
-                .sparse_bytes
-                .insert(object.name.first_seq, bytes);
+            self.memory.sparse_bytes.insert(first_seq, bytes);
         }
         Ok(())
     }

@@ -183,7 +183,7 @@ fn start(replica: &Arc<Replica>, seq: u64, requested_max: usize) {
     let Some(segment) = replica.read(|machine| machine.store().archived_segment(seq)) else {
         return;
     };
-    let requested = &mut replica.files.archiving.downloads.lock().requested;
+    let requested = &mut replica.archiving.downloads.lock().requested;
     if requested.len() >= requested_max || !requested.insert(segment) {
         return;
     }
@@ -194,13 +194,8 @@ fn start(replica: &Arc<Replica>, seq: u64, requested_max: usize) {
             tracing::warn!(account, stream, seq, %error, "cannot fetch segment from the archive");
             sleep(RETRY_DELAY).await;
         }
-        replica
-            .files
-            .archiving
-            .downloads
-            .lock()
-            .requested
-            .remove(&segment);
+        let mut downloads = replica.archiving.downloads.lock();
+        downloads.requested.remove(&segment);
     });
 }
 
@@ -211,14 +206,11 @@ async fn fetch(replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
     let Some(segment) = replica.read(|machine| machine.store().archived_segment(seq)) else {
         return Ok(());
     };
-    let lock = replica.files.archiving.downloads.lock().lock_of(segment);
+    let lock = replica.archiving.downloads.lock().lock_of(segment);
     let turn = lock.lock_owned().await;
-    if !matches!(
-        replica.message(seq).await,
-        Err(messages::Error::Archived { .. })
-    ) {
+    let Err(messages::Error::Archived { .. }) = replica.message(seq).await else {
         return Ok(());
-    }
+    };
     let admitted = replica.env.memory.admit_download().await;
     let replica = replica.this().ok_or(ArchiveError::Closed)?;
     let download = task_cpu::spawn("jetstream", async move {
@@ -312,10 +304,8 @@ async fn assemble(
         };
         tried.push(object);
         let name = object.name.to_string();
-        match archive
-            .get(shared_folder(replica, object.name.owner), &name)
-            .await
-        {
+        let folder = shared_folder(replica, object.name.owner);
+        match archive.get(folder, &name).await {
             Ok(content) => {
                 let keys = replica.read(|machine| keys(replica, machine.archive(), object.name));
                 let add = move || Ok((assembly.add(&content, keys.as_ref()), assembly));

@@ -59,17 +59,10 @@ pub struct ArchivedGet {
 
 impl ArchivedGet {
     pub fn new(replica: &Replica, arrived: Instant) -> ArchivedGet {
-        let slot = replica
-            .files
-            .archiving
-            .gets
-            .detached
-            .clone()
-            .try_acquire_owned()
-            .ok();
+        let slots = replica.archiving.gets.detached.clone();
         ArchivedGet {
             since: arrived,
-            slot,
+            slot: slots.try_acquire_owned().ok(),
             message: None,
         }
     }
@@ -86,15 +79,13 @@ impl ArchivedGet {
 
     /// Makes one message readable. The first get in a segment reads only that message, and the second fills the cache.
     pub async fn fetch(&mut self, replica: &Replica, seq: u64) -> Result<(), ArchiveError> {
-        self.message = self
-            .in_time(replica, read_excerpt(replica, seq))
-            .await?
-            .map(Arc::new);
+        let excerpt = self.in_time(replica, read_excerpt(replica, seq)).await?;
+        self.message = excerpt.map(Arc::new);
         let Some(message) = &self.message else {
             return self.fetch_segment(replica, seq).await;
         };
         replica.read(|machine| machine.store().keep_message(message));
-        *replica.files.archiving.gets.served_at.lock() = Instant::now();
+        *replica.archiving.gets.served_at.lock() = Instant::now();
         Ok(())
     }
 
@@ -105,7 +96,7 @@ impl ArchivedGet {
         seq: u64,
     ) -> Result<(), ArchiveError> {
         self.in_time(replica, replica.bring_back(seq)).await??;
-        *replica.files.archiving.gets.served_at.lock() = Instant::now();
+        *replica.archiving.gets.served_at.lock() = Instant::now();
         Ok(())
     }
 
@@ -118,7 +109,7 @@ impl ArchivedGet {
         loop {
             let mut deadline = self.since + TIMEOUT;
             if !self.may_detach() {
-                let served_at = *replica.files.archiving.gets.served_at.lock();
+                let served_at = *replica.archiving.gets.served_at.lock();
                 deadline = deadline.min(served_at.max(self.since) + QUEUED_TIMEOUT);
             }
             if deadline <= Instant::now() {
@@ -135,14 +126,11 @@ impl ArchivedGet {
 async fn read_excerpt(replica: &Replica, seq: u64) -> Option<StoredMessage> {
     let archive = replica.storage.archive.as_deref()?;
     let (segment, name) = replica.read(|machine| {
-        let object = machine.archive().live(seq..=seq).next()?;
+        let name = machine.archive().live(seq..=seq).next()?.name;
         let segment = machine.store().archived_segment(seq)?;
-        object
-            .name
-            .is_uncompressed()
-            .then_some((segment, object.name))
+        name.is_uncompressed().then_some((segment, name))
     })?;
-    if replica.files.archiving.gets.is_repeated(segment) {
+    if replica.archiving.gets.is_repeated(segment) {
         return None;
     }
     let planned = replica.read_messages(|machine| machine.store().excerpt(name.first_seq, seq));

@@ -34,7 +34,7 @@ pub fn report(replica: &Replica) -> Option<Loss> {
 }
 
 fn ranges(replica: &Replica) -> Ranges {
-    replica.files.archiving.lost.lock().clone()
+    replica.archiving.lost.lock().clone()
 }
 
 fn describe(replica: &Replica, lost: &Ranges) -> Option<Loss> {
@@ -49,12 +49,8 @@ fn describe(replica: &Replica, lost: &Ranges) -> Option<Loss> {
 
 /// Records that the object with these sequences is lost.
 pub(super) fn note(replica: &Replica, seqs: RangeInclusive<u64>) {
-    replica
-        .files
-        .archiving
-        .lost
-        .lock()
-        .insert(*seqs.start(), *seqs.end());
+    let (first, last) = seqs.into_inner();
+    replica.archiving.lost.lock().insert(first, last);
 }
 
 /// Records that the object of an archived message is lost.
@@ -119,7 +115,7 @@ impl Pass<'_> {
         }
         for (first, last) in lost {
             if self.first_archived(first..=last).is_none() {
-                replica.files.archiving.lost.lock().remove(&first);
+                replica.archiving.lost.lock().remove(&first);
             }
         }
         match self.memory.still_lost_at {
@@ -144,7 +140,7 @@ impl Pass<'_> {
                 self.memory.still_lost_at = Some(Instant::now());
                 break;
             }
-            replica.files.archiving.lost.lock().remove(&first);
+            replica.archiving.lost.lock().remove(&first);
             // Repaired messages stay in memory until a checkpoint.
             if !replica.checkpoint().await {
                 break;

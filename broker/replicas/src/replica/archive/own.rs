@@ -20,13 +20,11 @@ impl Pass<'_> {
                     .store()
                     .next_upload(compression(machine), before_ns, tag)
             });
-            match work.filter(|_| !self.keeps_all()) {
-                Some(work) => {
-                    if !self.upload_own(work).await? {
-                        return Ok(());
-                    }
-                }
-                None => return Ok(()),
+            let Some(work) = work.filter(|_| !self.keeps_all()) else {
+                return Ok(());
+            };
+            if !self.upload_own(work).await? {
+                return Ok(());
             }
         }
         self.has_more = true;
@@ -76,14 +74,11 @@ impl Pass<'_> {
             let first_seq = name.split('-').next().and_then(|it| it.parse().ok());
             first_seq.is_some_and(|seq| may_hold_erased(replica, seq))
         });
-        memory.own_garbage.extend(due);
-        memory
-            .own_garbage
-            .extend(replica.owner.take_unused_objects());
-        self.archive
-            .delete(own_folder(replica), memory.own_garbage.clone())
-            .await?;
-        memory.own_garbage.clear();
+        let (folder, garbage) = (own_folder(replica), &mut memory.own_garbage);
+        garbage.extend(due);
+        garbage.extend(replica.owner.take_unused_objects());
+        self.archive.delete(folder, garbage.clone()).await?;
+        garbage.clear();
         Ok(())
     }
 }
@@ -92,7 +87,7 @@ impl Pass<'_> {
 pub async fn find_strays(replica: &Replica, archive: &Archive) -> Result<(), ArchiveError> {
     let mut stored = archive.list(own_folder(replica)).await?;
     // No upload runs while this lock is held, so the store knows every listed object that it needs.
-    let mut memory = replica.files.archiving.memory.lock().await;
+    let mut memory = replica.archiving.memory.lock().await;
     let needed = replica.read(|machine| machine.store().objects());
     stored.retain(|object| !needed.contains(object));
     memory.own_strays.set(stored);

@@ -18,7 +18,7 @@ impl Sharing {
         let (Some(archive), Some(this)) = (replica.storage.archive.clone(), replica.this()) else {
             return Sharing::Separate;
         };
-        let mut sharing = replica.files.archiving.sharing.lock();
+        let mut sharing = replica.archiving.sharing.lock();
         if *sharing == Sharing::Unknown {
             *sharing = Sharing::Probing;
             task_cpu::spawn("jetstream", async move {
@@ -31,7 +31,7 @@ impl Sharing {
                         Sharing::Unknown
                     }
                 };
-                *this.files.archiving.sharing.lock() = found;
+                *this.archiving.sharing.lock() = found;
             });
         }
         *sharing

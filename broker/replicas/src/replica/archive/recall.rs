@@ -22,7 +22,7 @@ const SHORT_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Starts or extends a recall. True once all segments are durably on the disk.
 pub async fn request(replica: &Replica) -> bool {
-    *replica.files.archiving.recalled_at.lock() = Some(Instant::now());
+    *replica.archiving.recalled_at.lock() = Some(Instant::now());
     if !replica.read(space::uses_archive) {
         return true;
     }
@@ -41,7 +41,7 @@ pub async fn request(replica: &Replica) -> bool {
 /// Whether the segments must stay on the disk for an update that may not be in the stream's log yet.
 pub(super) fn is_active(replica: &Replica) -> bool {
     let is_assigned = reads_content(&replica.assignment.read().config);
-    let mut recalled_at = replica.files.archiving.recalled_at.lock();
+    let mut recalled_at = replica.archiving.recalled_at.lock();
     recalled_at.take_if(|at| {
         let age = at.elapsed();
         age > LIFETIME
@@ -51,13 +51,13 @@ pub(super) fn is_active(replica: &Replica) -> bool {
 }
 
 pub(super) fn note_progress(replica: &Replica) {
-    if let Some(at) = &mut *replica.files.archiving.recalled_at.lock() {
+    if let Some(at) = &mut *replica.archiving.recalled_at.lock() {
         *at = Instant::now();
     }
 }
 
 /// Records that a segment is archived, unless a recall has begun during its transfer.
 pub(super) fn finish_upload(replica: &Replica, done: Uploaded) -> bool {
-    let recalled_at = replica.files.archiving.recalled_at.lock();
+    let recalled_at = replica.archiving.recalled_at.lock();
     recalled_at.is_none() && replica.owner.uploaded(done)
 }

@@ -92,12 +92,8 @@ impl Pass<'_> {
             let inherited = table
                 .live(0..=u64::MAX)
                 .filter(|it| !self.owners.contains(it.name.owner));
-            Vec::from_iter(
-                table
-                    .outdated()
-                    .chain(inherited)
-                    .take(REPLACEMENTS_TRIED_MAX),
-            )
+            let objects = table.outdated().chain(inherited);
+            Vec::from_iter(objects.take(REPLACEMENTS_TRIED_MAX))
         });
         for object in objects {
             if !self.table(|table| table.is_live(&object.name)) {
@@ -148,15 +144,12 @@ impl Pass<'_> {
             last_seq: *seqs.end(),
         };
         let messages = self.write(object).await?;
-        self.commit(
-            version,
-            Step::Add {
-                object,
-                messages,
-                read_index,
-            },
-        )
-        .await
+        let step = Step::Add {
+            object,
+            messages,
+            read_index,
+        };
+        self.commit(version, step).await
     }
 
     /// Opens the object table, and adds a key derived from this server's current data key.
@@ -166,13 +159,8 @@ impl Pass<'_> {
         }
         let purpose = shared_folder(self.replica, self.owners.current).to_string();
         let new_key = self.table(|table| {
-            let key = Key(self
-                .replica
-                .storage
-                .fs
-                .keys()?
-                .derive_shared(purpose.as_bytes())
-                .into());
+            let keys = self.replica.storage.fs.keys()?;
+            let key = Key(keys.derive_shared(purpose.as_bytes()).into());
             (!table.keys().contains(&key)).then_some((table.version(), key))
         });
         match new_key {
@@ -212,14 +200,8 @@ impl Pass<'_> {
         }
         let (name, content) = (object.name.to_string(), writer.finish());
         self.memory.suspects.insert(object.name);
-        let stored = self
-            .archive
-            .put(
-                shared_folder(replica, object.name.owner),
-                &name,
-                content.clone(),
-            )
-            .await?;
+        let folder = shared_folder(replica, object.name.owner);
+        let stored = self.archive.put(folder, &name, content.clone()).await?;
         self.verified = (stored == content).then_some(object.name);
         self.verified
             .map(|_| messages)
@@ -287,14 +269,8 @@ impl Pass<'_> {
     async fn is_complete(&self, object: Object) -> Result<bool, ArchiveError> {
         let replica = self.replica;
         let _admitted = replica.env.memory.admit_upload().await;
-        let content = match self
-            .archive
-            .get(
-                shared_folder(replica, object.name.owner),
-                &object.name.to_string(),
-            )
-            .await
-        {
+        let folder = shared_folder(replica, object.name.owner);
+        let content = match self.archive.get(folder, &object.name.to_string()).await {
             Err(error) if error.is_loss() => return Ok(false),
             content => content?,
         };

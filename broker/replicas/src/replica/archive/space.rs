@@ -103,7 +103,7 @@ fn can_free_space(replica: &Replica) -> bool {
 
 /// Whether this server or a follower needs the space of the stream's finished segments.
 pub(super) fn is_urgent(replica: &Replica) -> bool {
-    let reported_at = replica.files.archiving.shortage.lock().reported_at;
+    let reported_at = replica.archiving.shortage.lock().reported_at;
     reported_at.is_some_and(|at| at.elapsed() < REPORT_LIFETIME)
         || spare_bytes(&replica.storage) == 0 && can_free_space(replica)
 }
@@ -114,7 +114,7 @@ pub(super) fn ends_stage(replica: &Replica, moved: usize) -> bool {
 }
 
 pub(super) fn end_pass(replica: &Replica, has_failed: bool) {
-    replica.files.archiving.shortage.lock().has_last_pass_failed = has_failed;
+    replica.archiving.shortage.lock().has_last_pass_failed = has_failed;
 }
 
 /// On a server without spare space: requests a pass if that would help, here and from the leader, which uploads.
@@ -125,10 +125,10 @@ pub async fn report_shortage(replica: &Replica) {
     };
     archive.request_pass(group);
     // A follower that cannot use the archive must not slow the others.
-    let is_working = !replica.files.archiving.shortage.lock().has_last_pass_failed;
+    let is_working = !replica.archiving.shortage.lock().has_last_pass_failed;
     if is_working
         && env.level.has(Feature::ArchiveCoordination)
-        && let Some(leader) = replica.leader().filter(|it| *it != env.node())
+        && let Some(leader) = replica.remote_leader()
     {
         let report = rpc::ReportShortage { group };
         rpc::call(&*env.peers, leader, &report, REPORT_LIFETIME).await;
@@ -137,7 +137,7 @@ pub async fn report_shortage(replica: &Replica) {
 
 pub fn note_follower_shortage(replica: &Replica) {
     if let Some(archive) = &replica.storage.archive {
-        replica.files.archiving.shortage.lock().reported_at = Some(Instant::now());
+        replica.archiving.shortage.lock().reported_at = Some(Instant::now());
         archive.request_pass(replica.id());
     }
 }
@@ -147,7 +147,7 @@ impl Replica {
     /// counts as the account's backpressure.
     pub(crate) fn delays_copying(&self, bytes: usize) -> bool {
         let is_urgent = self.storage.archive.is_some() && is_urgent(self);
-        let mut shortage = self.files.archiving.shortage.lock();
+        let mut shortage = self.archiving.shortage.lock();
         if is_urgent {
             if let Some(left) = shortage.quota_bytes.checked_sub(bytes) {
                 shortage.quota_bytes = left;

@@ -60,7 +60,7 @@ impl Erasures {
 /// Records that the removed messages among `seqs` may have been erased.
 pub(in crate::replica) fn note_erasure(replica: &Replica, seqs: RangeInclusive<u64>) {
     if replica.storage.archive.is_some() {
-        replica.files.archiving.erasures.lock().insert(seqs);
+        replica.archiving.erasures.lock().insert(seqs);
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn may_hold_erased(replica: &Replica, first_seq: u64) -> bool {
     replica.read(|machine| {
         let store = machine.store();
         let last_seq = segment_end(store, segment_end(store, first_seq) + 1);
-        let erasures = replica.files.archiving.erasures.lock();
+        let erasures = replica.archiving.erasures.lock();
         erasures.0.range(..=last_seq).any(|(&first, &last)| {
             let (first, last) = (first.max(first_seq), last.min(last_seq));
             first <= last && count_messages(store, first..=last) <= last - first

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jetstream::archive::ObjectName;
 use messages::Place;
 
-use super::{catch_up, own_folder, shared_folder};
+use super::{catch_up, is_needed, own_folder, shared_folder};
 use crate::archive::{Archive, ArchiveError, Folder};
 use crate::replica::Replica;
 
@@ -29,11 +29,7 @@ fn sample(replica: &Replica) -> Vec<String> {
         let shared = machine
             .archive()
             .newest()
-            .filter(|it| {
-                store
-                    .next_segment(it.seqs(), Place::SharedObjects)
-                    .is_some()
-            })
+            .filter(|it| is_needed(machine, it))
             .map(|it| Folder::shared(it.name.owner, own.group).path(&it.name.to_string()));
         // The store also lists own objects that it has finished with, and may have deleted.
         let has_own = store.next_segment(0..=u64::MAX, Place::OwnObject).is_some();

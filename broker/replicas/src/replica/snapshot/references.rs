@@ -22,8 +22,7 @@ pub(super) fn newest_objects(replica: &Replica, table: &ObjectTable) -> Vec<Stri
 }
 
 pub(super) fn are_accepted(replica: &Replica) -> bool {
-    replica.storage.archive.is_some()
-        && *replica.files.archiving.sharing.lock() != Sharing::Separate
+    replica.storage.archive.is_some() && *replica.archiving.sharing.lock() != Sharing::Separate
 }
 
 pub(super) fn append(
@@ -65,6 +64,6 @@ pub(super) fn check(
 }
 
 pub(super) fn note_installed(replica: &Replica) {
-    *replica.files.archiving.sharing.lock() = Sharing::Unknown;
+    *replica.archiving.sharing.lock() = Sharing::Unknown;
     note_leftovers(replica);
 }
