@@ -322,12 +322,8 @@ impl Replica {
     pub fn stop_reason(&self) -> Option<String> {
         let of_log = || {
             let group = self.group().filter(|group| group.is_stopped())?;
-            Some(
-                group
-                    .failure()
-                    .unwrap_or("its group was shut down")
-                    .to_owned(),
-            )
+            let reason = group.failure().unwrap_or("its group was shut down");
+            Some(reason.to_owned())
         };
         let of_machine = self.owner.try_read().and_then(|state| state.failure());
         of_machine.or_else(of_log)

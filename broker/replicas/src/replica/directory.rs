@@ -116,21 +116,17 @@ impl Directory {
                 false => assignment.first_config(),
             };
             let machine = StreamMachine::new(config.clone(), assignment.created_ns, store);
-            let machine = match assignment.is_restored {
+            return Ok(match assignment.is_restored {
                 true => machine.awaiting_restore(),
                 false => machine,
-            };
-            return Ok(machine);
+            });
         };
         let sealed = Sealed::decode(seal)?;
         consensus::check_seal(&sealed.consensus)?;
         *self.seal_at_open.lock() = Some(Bytes::copy_from_slice(&sealed.consensus));
         self.pages.list(fs)?;
-        let machine = StreamMachine::decode_paged_state(
-            sealed.machine,
-            store,
-            Some(&mut self.pages.open(fs)),
-        )?;
+        let mut pages = self.pages.open(fs);
+        let machine = StreamMachine::decode_paged_state(sealed.machine, store, Some(&mut pages))?;
         // Only now is it certain that no newer release wrote this directory.
         orphans.remove(fs)?;
         self.clear(fs, &self.generations.lock())?;

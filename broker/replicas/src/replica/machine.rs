@@ -123,10 +123,7 @@ impl Machine for Replica {
     }
 
     fn snapshot(&self) -> Result<Box<dyn SnapshotReader>, MachineError> {
-        let replica = self
-            .this
-            .upgrade()
-            .ok_or_else(|| MachineError::new("replica is closing"))?;
+        let replica = self.this().ok_or_else(closing)?;
         if let Some(reason) = self.failure() {
             return Err(MachineError::new(reason));
         }
@@ -134,10 +131,7 @@ impl Machine for Replica {
     }
 
     fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
-        let replica = self
-            .this
-            .upgrade()
-            .ok_or_else(|| MachineError::new("replica is closing"))?;
+        let replica = self.this().ok_or_else(closing)?;
         Ok(Box::new(snapshot::Writer::new(replica)))
     }
 
@@ -188,4 +182,8 @@ impl Replica {
             }
         }
     }
+}
+
+fn closing() -> MachineError {
+    MachineError::new("replica is closing")
 }

@@ -119,7 +119,7 @@ impl Observer for Outcome<'_> {
                 match (cause, &replica.storage.archive) {
                     // The replica is reopened with this message on the local disk.
                     (messages::Error::Archived { seq }, Some(archive)) => {
-                        archive.note_needed(replica.assignment.read().group, *seq);
+                        archive.note_needed(replica.id(), *seq);
                     }
                     (
                         messages::Error::Damaged { seq } | messages::Error::Unreadable { seq, .. },
@@ -189,7 +189,7 @@ impl Outcome<'_> {
     }
 
     pub(super) fn deliver(mut self) {
-        let replica = self.replica;
+        let (replica, share) = (self.replica, self.replica.memory_share());
         // Queue the events before the responses are sent, because a client may query the consumers right after its response.
         if let Some(mailbox) = &self.mailbox {
             mailbox.events.lock().append(&mut self.events);
@@ -199,18 +199,14 @@ impl Outcome<'_> {
             self.messages.splice(..0, self.republished);
         }
         if !self.messages.is_empty() {
-            (replica.env.bus).publish(replica.memory_share().account(), &self.messages);
+            replica.env.bus.publish(share.account(), &self.messages);
         }
         drop(self.unanswered);
         if self.refused_batches > 0 {
-            replica
-                .memory_share()
-                .refuse(budget::Reason::OpenBatches, self.refused_batches);
+            share.refuse(budget::Reason::OpenBatches, self.refused_batches);
         }
         if self.refused_as_full > 0 {
-            replica
-                .memory_share()
-                .refuse(budget::Reason::StreamFull, self.refused_as_full);
+            share.refuse(budget::Reason::StreamFull, self.refused_as_full);
         }
         if let Some(mailbox) = self.mailbox {
             mailbox.wake.notify_one();
@@ -260,12 +256,8 @@ impl Outcome<'_> {
                         .is_err_and(jetstream::stream::is_full_error);
                     self.refused_as_full += usize::from(is_full && reply.is_some());
                     if let Some(Some(reply)) = reply {
-                        self.messages.push(buffered_reply(
-                            acks,
-                            reply.clone(),
-                            &outcome,
-                            &mut buffer,
-                        ));
+                        let ack = buffered_reply(acks, reply.clone(), &outcome, &mut buffer);
+                        self.messages.push(ack);
                     }
                 }
                 Effect::BatchTold { position, reply } => {
@@ -288,15 +280,9 @@ impl Outcome<'_> {
                     headers,
                     payload,
                 } if republishes && !wire::reserved::is_destination(&subject) => {
-                    self.republished.push(Outgoing {
-                        subject,
-                        shown: None,
-                        reply: None,
-                        headers,
-                        payload,
-                    });
+                    let message = Outgoing::new(subject, payload);
+                    self.republished.push(Outgoing { headers, ..message });
                 }
-                Effect::Republish { .. } => {}
                 Effect::ConsumersPurged(purges) => {
                     self.purges.extend(purges);
                     self.events.push(ChangeEvent::MessagesChanged);

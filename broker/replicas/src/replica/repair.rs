@@ -112,15 +112,10 @@ pub(super) async fn fetch(replica: &Replica, seq: u64) -> Option<StoredMessage> 
 /// As [`fetch`], but fails if the message may still exist: no replica has replied, or one that is online has not.
 async fn search(replica: &Replica, seq: u64) -> Result<Option<StoredMessage>, MachineError> {
     let (mut has_reply, mut has_timeout) = (false, false);
-    let (group, replicas) = {
-        let assignment = replica.assignment.read();
-        (assignment.group, assignment.replicas.clone())
-    };
+    let (group, mut replicas) = (replica.id(), replica.assignment().replicas.clone());
+    replicas.retain(|node| *node != replica.env.node());
     let query = rpc::FetchMessage { group, seq };
-    for node in replicas
-        .into_iter()
-        .filter(|node| *node != replica.env.node())
-    {
+    for node in replicas {
         let call = rpc::call(&*replica.env.peers, node, &query, RESPONSE_TIMEOUT);
         match call.await {
             Some(Some(copy)) if copy.seq == seq => return Ok(Some(message(copy))),
@@ -138,10 +133,7 @@ async fn search(replica: &Replica, seq: u64) -> Result<Option<StoredMessage>, Ma
 
 /// Whether every other replica confirms that it lacks a message.
 pub(super) async fn is_lost_elsewhere(replica: &Replica, seq: u64) -> bool {
-    let (group, holders) = {
-        let assignment = replica.assignment.read();
-        (assignment.group, Vec::from_iter(assignment.holders()))
-    };
+    let (group, holders) = (replica.id(), Vec::from_iter(replica.assignment().holders()));
     let (env, query) = (&replica.env, rpc::LacksMessage { group, seq });
     for node in holders {
         if node != env.node() {

@@ -43,9 +43,6 @@ impl Traces {
 
     /// Takes the follower of one publish.
     pub fn take(&mut self, position: usize) -> Option<Arc<dyn Follower>> {
-        if self.is_empty() {
-            return None;
-        }
         let index = self.0.binary_search_by_key(&position, |(at, _)| *at).ok()?;
         Some(self.0.remove(index).1)
     }
@@ -92,16 +89,15 @@ impl Traces {
     ) {
         for (position, follower) in &self.0 {
             match (messages.get(*position), outcome) {
-                (Some(message), Err(_)) if *position == decisive => {
+                (Some(message), _) if outcome.is_ok() || *position == decisive => {
                     tell(&**follower, machine, message, outcome);
                 }
-                (Some(message), Ok(_)) => tell(&**follower, machine, message, outcome),
                 (_, Err(error)) => {
                     let number = decisive + 1;
                     follower.decided(Err(format!("batch rejected at message {number}: {error}")));
                 }
                 // The message only committed the batch, and is not stored.
-                (None, Ok(_)) => {}
+                (_, Ok(_)) => {}
             }
         }
     }
@@ -162,19 +158,14 @@ pub struct DryRun {
 /// Starts a dry run of a message, and reports the outcome to its follower. The publisher is notified only if the
 /// message would be refused.
 pub fn start_dry_run(replica: &Replica, dry_run: DryRun, out: &mut Vec<Outgoing>) {
-    let DryRun {
-        message,
-        reply,
-        follower,
-        ..
-    } = dry_run;
+    let (message, follower) = (dry_run.message, dry_run.follower);
     let outcome = replica.query(|machine| machine.rehearse(&message));
     let no_ack = replica.read(|machine| {
         tell(&*follower, machine, &message, &outcome);
         machine.config().no_ack
     });
     let is_taken = outcome.as_ref().is_ok_and(|ack| !ack.duplicate);
-    if let Some(reply) = reply.filter(|_| !is_taken && !no_ack) {
+    if let Some(reply) = dry_run.reply.filter(|_| !is_taken && !no_ack) {
         out.push(publish_reply(&replica.acks, reply, &outcome));
     }
 }

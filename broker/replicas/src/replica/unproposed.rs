@@ -98,7 +98,7 @@ impl Replica {
         let refusals: Vec<Outgoing> = replies
             .map(|reply| publish_reply(&self.acks, reply, &outcome))
             .collect();
-        self.env.bus.publish(&self.account(), &refusals);
+        self.send(&refusals);
     }
 }
 

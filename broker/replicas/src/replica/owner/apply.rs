@@ -69,11 +69,9 @@ impl Owner {
     ) -> Option<Blocked> {
         let mut state = self.write();
         observer.begin(&state.machine);
-        state
-            .machine
-            .store_mut()
-            .limit_buffer(observer.buffer_limit());
-        state.machine.store_mut().defer_writes(true);
+        let store = state.machine.store_mut();
+        store.limit_buffer(observer.buffer_limit());
+        store.defer_writes(true);
         let (mut blocked, mut effects) = (None, Vec::new());
         while blocked.is_none()
             && let Some(committed) = commands.next_if(|next| {

@@ -50,10 +50,8 @@ impl Owner {
 
     /// Adopts a repacked segment. Like the next two functions, it returns false if the segment has changed meanwhile.
     pub(in crate::replica) fn repacked(&self, mut done: Repacked) -> Result<bool, Error> {
-        self.lock_to_adopt(&mut done.file)?
-            .machine
-            .store_mut()
-            .repacked(done)
+        let mut state = self.lock_to_adopt(&mut done.file)?;
+        state.machine.store_mut().repacked(done)
     }
 
     pub(in crate::replica) fn uploaded(&self, done: Uploaded) -> bool {
@@ -61,10 +59,8 @@ impl Owner {
     }
 
     pub(in crate::replica) fn downloaded(&self, mut done: Downloaded) -> Result<bool, Error> {
-        self.lock_to_adopt(&mut done.file)?
-            .machine
-            .store_mut()
-            .returned(done)
+        let mut state = self.lock_to_adopt(&mut done.file)?;
+        state.machine.store_mut().returned(done)
     }
 
     /// Renames the file while readers continue, and only then takes the write lock.

@@ -114,15 +114,12 @@ impl Reader {
         if group.is_some_and(|group| group.members().voters.iter().all(|voter| *voter == here)) {
             store.give_up(seq);
         }
+        let gone = || MachineError::new(format!("message {seq} no longer exists"));
         let known = store.damaged_message(seq);
-        put_damaged(&mut self.out, &known.ok_or_else(|| gone(seq))?);
+        put_damaged(&mut self.out, &known.ok_or_else(gone)?);
         self.next_seq = seq + 1;
         Ok(())
     }
-}
-
-fn gone(seq: u64) -> MachineError {
-    MachineError::new(format!("message {seq} no longer exists"))
 }
 
 impl SnapshotReader for Reader {

@@ -60,10 +60,8 @@ pub(super) fn put_summary(out: &mut BytesMut, state: &State) {
 }
 
 pub(super) fn read_summary(fields: &mut Fields) -> Result<Summary, Damaged> {
-    let (messages, erased_until) = (
-        Some(fields.u64("message count")?),
-        fields.u64("last erasure")?,
-    );
+    let messages = Some(fields.u64("message count")?);
+    let erased_until = fields.u64("last erasure")?;
     let (mut gaps, mut end) = (Vec::new(), 0u64);
     while fields.remaining() > 0 {
         let start = end.saturating_add(fields.u64("gap")?);
@@ -123,10 +121,8 @@ pub(super) fn put_reference(out: &mut BytesMut, paths: &[String], reference: &[u
 pub(super) fn read_reference(fields: &mut Fields) -> Result<(Vec<String>, Bytes), Damaged> {
     let count = fields.count(PROBED_OBJECTS_MAX, "object count")?;
     let paths = (0..count).map(|_| fields.string(FIELD_BYTES_MAX, "object"));
-    Ok((
-        paths.collect::<Result<_, _>>()?,
-        fields.bytes(RECORD_BYTES_MAX, "reference")?,
-    ))
+    let paths = paths.collect::<Result<_, _>>()?;
+    Ok((paths, fields.bytes(RECORD_BYTES_MAX, "reference")?))
 }
 
 pub(super) fn put_damaged(out: &mut BytesMut, message: &DamagedMessage) {

@@ -101,23 +101,19 @@ impl Staging {
         }
     }
 
+    fn staged_seq(&self) -> u64 {
+        self.staged.as_ref().map_or(0, Staged::last_seq)
+    }
+
     fn discard(&mut self, replica: &Replica) {
         if let Some(Staged { generation, .. }) = self.staged.take() {
-            replica
-                .files
-                .directory
-                .give_up(&*replica.storage.fs, generation);
+            replica.delete_generation(generation);
         }
     }
 
     /// Prepares for the messages after `after_seq`.
     fn begin(&mut self, replica: &Replica, after_seq: u64) -> Result<(), MachineError> {
-        if after_seq > 0
-            && self
-                .staged
-                .as_ref()
-                .is_some_and(|staged| after_seq <= staged.last_seq())
-        {
+        if (1..=self.staged_seq()).contains(&after_seq) {
             return Ok(());
         }
         self.discard(replica);
@@ -146,16 +142,16 @@ impl Staging {
 
 pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
     let (staging, mut point) = (replica.files.staging.lock(), FieldWriter::default());
-    point.u64(
-        staging
-            .own_seq(replica)
-            .max(staging.staged.as_ref().map_or(0, Staged::last_seq)),
-    );
+    point.u64(staging.own_seq(replica).max(staging.staged_seq()));
     point.bool(references::are_accepted(replica));
     point.finish()
 }
 
 impl Replica {
+    fn delete_generation(&self, generation: u64) {
+        self.files.directory.give_up(&*self.storage.fs, generation);
+    }
+
     /// Whether a transfer is running or has left files.
     pub fn may_have_staging(&self) -> bool {
         self.files
@@ -167,10 +163,8 @@ impl Replica {
     /// Deletes the files of a transfer that was not resumed.
     pub fn expire_staging(&self) {
         if let Some(mut staging) = self.files.staging.try_lock()
-            && staging
-                .staged
-                .as_ref()
-                .is_some_and(|staged| staged.used.elapsed() > STAGING_TTL)
+            && let Some(staged) = &staging.staged
+            && staged.used.elapsed() > STAGING_TTL
         {
             crate::blocking::run(true, || staging.discard(self));
         }
@@ -228,10 +222,8 @@ impl Writer {
         }
         if !std::mem::replace(&mut self.has_begun, true) {
             if tag == record::RESUMED {
-                return staging.begin(
-                    &self.replica,
-                    record::read_seq(fields).map_err(MachineError::new)?,
-                );
+                let after_seq = record::read_seq(fields).map_err(MachineError::new)?;
+                return staging.begin(&self.replica, after_seq);
             }
             staging.begin(&self.replica, 0)?;
         }
@@ -305,12 +297,10 @@ impl Writer {
         received: &StreamMachine,
     ) -> Result<Option<Erase>, MachineError> {
         let mismatch = || Err(MachineError::new(NEEDS_EVERYTHING));
-        let Some(messages) = self.summary.messages else {
-            return if staged.after_seq == 0 {
-                Ok(None)
-            } else {
-                mismatch()
-            };
+        let messages = match self.summary.messages {
+            Some(messages) => messages,
+            None if staged.after_seq == 0 => return Ok(None),
+            None => return mismatch(),
         };
         if staged.store.last_seq() > end.last_seq {
             return mismatch();
@@ -320,12 +310,8 @@ impl Writer {
         }
         let state = self.replica.owner.read();
         let (own, everything) = (state.machine.store(), Filters::everything());
-        let doomed: u64 = self
-            .summary
-            .gaps
-            .iter()
-            .map(|gap| present(own, gap, &everything).count() as u64)
-            .sum();
+        let count = |gap| present(own, gap, &everything).count() as u64;
+        let doomed: u64 = self.summary.gaps.iter().map(count).sum();
         let total =
             own.state().messages + staged.store.count_matching(&everything, own.last_seq() + 1);
         let applied = state.machine.applied_index();
@@ -369,19 +355,13 @@ impl Writer {
 impl Complete {
     /// Replaces the replica's store with the staged one.
     fn replace(&mut self, replica: &Replica, seal: Bytes) -> Result<(), MachineError> {
-        let Staged {
-            store, generation, ..
-        } = &mut self.staged;
+        let (store, generation) = (&mut self.staged.store, self.staged.generation);
         store.skip_to(self.end.last_seq + 1);
-        store
-            .checkpoint(
-                &Sealed {
-                    consensus: seal,
-                    machine: self.end.machine.clone(),
-                }
-                .encode(),
-            )
-            .map_err(store_error)?;
+        let sealed = Sealed {
+            consensus: seal,
+            machine: self.end.machine.clone(),
+        };
+        store.checkpoint(&sealed.encode()).map_err(store_error)?;
         let adopt = || {
             if let Some(mut machine) = self.machine.take() {
                 machine.swap_store(store);
@@ -390,10 +370,8 @@ impl Complete {
                 replica.owner.replace(machine);
             }
         };
-        let switched = replica
-            .files
-            .directory
-            .switch_to(&*replica.storage.fs, *generation, adopt);
+        let (directory, fs) = (&replica.files.directory, &*replica.storage.fs);
+        let switched = directory.switch_to(fs, generation, adopt);
         switched.map_err(store_error)
     }
 
@@ -420,10 +398,7 @@ impl Complete {
         if let Some(machine) = self.machine.take() {
             replica.owner.finish_merge(machine, self.end.last_seq + 1);
         }
-        replica
-            .files
-            .directory
-            .give_up(&*replica.storage.fs, self.staged.generation);
+        replica.delete_generation(self.staged.generation);
         Machine::checkpoint(replica, seal)
     }
 
