@@ -85,10 +85,8 @@ impl Allowance {
         let Some(limits) = self.of(replicas) else {
             return Some(0);
         };
-        let (used, factor) = match self {
-            Allowance::Flat(_) => (total(used), 1),
-            Allowance::Tiered(_) => (used.get(&replicas).copied().unwrap_or_default(), replicas),
-        };
+        let tier = self.tier(replicas);
+        let (used, factor) = (usage_in(used, tier), tier.unwrap_or(1));
         let (used, limit) = match storage {
             Storage::Memory => (used.memory_bytes, limits.max_memory),
             Storage::File => (used.file_bytes, limits.max_storage),
@@ -101,40 +99,29 @@ impl Allowance {
     /// The account's quotas that have a limit, with their use.
     pub fn uses(&self, account: &str, used: &TierUsage) -> Vec<QuotaUse> {
         let tiers = match self {
-            Allowance::Flat(limits) => vec![(None, limits, total(used))],
-            Allowance::Tiered(tiers) => Vec::from_iter(tiers.iter().map(|(tier, limits)| {
-                (
-                    Some(*tier),
-                    limits,
-                    used.get(tier).copied().unwrap_or_default(),
-                )
-            })),
+            Allowance::Flat(limits) => vec![(None, limits)],
+            Allowance::Tiered(tiers) => tiers.iter().map(|(tier, it)| (Some(*tier), it)).collect(),
         };
-        let uses = tiers.into_iter().flat_map(|(tier, limits, used)| {
+        let mut uses = Vec::new();
+        for (tier, limits) in tiers {
+            let used = usage_in(used, tier);
             // The limits of a tier count each byte once.
-            let copies = tier.unwrap_or(1).max(1);
-            let resources = [
-                ("file_bytes", used.file_bytes / copies, limits.max_storage),
-                (
-                    "memory_bytes",
-                    used.memory_bytes / copies,
-                    limits.max_memory,
-                ),
+            let once = |bytes: u64| bytes / tier.unwrap_or(1).max(1);
+            for (resource, used, limit) in [
+                ("file_bytes", once(used.file_bytes), limits.max_storage),
+                ("memory_bytes", once(used.memory_bytes), limits.max_memory),
                 ("streams", used.streams, limits.max_streams),
-            ];
-            resources
-                .into_iter()
-                .filter_map(move |(resource, used, limit)| {
-                    Some(QuotaUse {
-                        limit: u64::try_from(limit).ok()?,
-                        account: account.to_owned(),
-                        tier,
-                        resource,
-                        used,
-                    })
-                })
-        });
-        uses.collect()
+            ] {
+                uses.extend(u64::try_from(limit).map(|limit| QuotaUse {
+                    account: account.to_owned(),
+                    tier,
+                    resource,
+                    used,
+                    limit,
+                }));
+            }
+        }
+        uses
     }
 
     /// The tier whose limits apply: the number of replicas, if the account has tiers.
@@ -151,6 +138,14 @@ pub fn max_bytes(config: &StreamConfig) -> u64 {
 /// The number of replicas that a stream is to have.
 pub fn replicas_of(config: &StreamConfig) -> u64 {
     u64::try_from(config.num_replicas).unwrap_or(1).max(1)
+}
+
+/// The usage of one tier, or of the whole account if it has none.
+fn usage_in(usage: &TierUsage, tier: Option<u64>) -> Usage {
+    match tier {
+        Some(tier) => usage.get(&tier).copied().unwrap_or_default(),
+        None => total(usage),
+    }
 }
 
 pub fn total(usage: &TierUsage) -> Usage {

@@ -23,10 +23,8 @@ pub fn staged_key((account, name): &StreamKey) -> StreamKey {
 
 /// The key of the live stream that a staged stream replaces; `None` if the given key is not that of a staged stream.
 pub fn replaced_key((account, name): &StreamKey) -> Option<StreamKey> {
-    Some((
-        account.clone(),
-        name.strip_suffix(STAGED_SUFFIX)?.to_owned(),
-    ))
+    let name = name.strip_suffix(STAGED_SUFFIX)?;
+    Some((account.clone(), name.to_owned()))
 }
 
 /// A stream and the servers that hold it.

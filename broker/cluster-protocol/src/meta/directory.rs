@@ -154,10 +154,7 @@ impl Directory {
             }
             let tier = promises.entry(entry.replicas).or_default();
             tier.streams += 1;
-            *match entry.storage {
-                Storage::File => &mut tier.file_bytes,
-                Storage::Memory => &mut tier.memory_bytes,
-            } += u128::from(entry.max_bytes);
+            *tier.bytes_of(entry.storage) += u128::from(entry.max_bytes);
         }
     }
 }

@@ -97,7 +97,7 @@ impl Promised {
         *self.bytes_of(storage)
     }
 
-    fn bytes_of(&mut self, storage: Storage) -> &mut u128 {
+    pub(super) fn bytes_of(&mut self, storage: Storage) -> &mut u128 {
         match storage {
             Storage::File => &mut self.file_bytes,
             Storage::Memory => &mut self.memory_bytes,

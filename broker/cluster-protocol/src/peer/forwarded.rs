@@ -56,11 +56,8 @@ pub struct WaitingPulls {
 
 impl WaitingPulls {
     pub fn is_empty(&self) -> bool {
-        self.readers.is_empty()
-            && self
-                .report
-                .as_ref()
-                .is_none_or(|it| it.pulls.is_empty() && it.rates.is_none())
+        let is_empty = |it: &PullReport| it.pulls.is_empty() && it.rates.is_none();
+        self.readers.is_empty() && self.report.as_ref().is_none_or(is_empty)
     }
 
     /// The number of pull requests and tenants.

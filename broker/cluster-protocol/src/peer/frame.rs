@@ -26,15 +26,13 @@ pub fn put_head(out: &mut BytesMut, kind: Kind, id: u64, prefix: &[u8], rest_byt
 
 /// Takes the first frame off `input`, once all of it is there.
 pub fn split(input: &mut BytesMut) -> io::Result<Option<(Kind, u64, Bytes)>> {
+    let invalid = |reason| io::Error::new(io::ErrorKind::InvalidData, reason);
     let Some(head) = input.first_chunk::<4>() else {
         return Ok(None);
     };
     let length = u32::from_le_bytes(*head) as usize;
     if !(9..=FRAME_BYTES_MAX).contains(&length) {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "frame length out of bounds",
-        ));
+        return Err(invalid("frame length out of bounds"));
     }
     if input.len() < 4 + length {
         return Ok(None);
@@ -46,12 +44,7 @@ pub fn split(input: &mut BytesMut) -> io::Result<Option<(Kind, u64, Bytes)>> {
         0 => Kind::Request,
         1 => Kind::Answer,
         2 => Kind::Error,
-        _ => {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "unknown frame kind",
-            ));
-        }
+        _ => return Err(invalid("unknown frame kind")),
     };
     let id = frame.get_u64_le();
     Ok(Some((kind, id, frame)))
