@@ -96,7 +96,7 @@ impl LocalStream {
     /// The other servers with a replica of the stream.
     pub fn other_replicas(&self) -> Vec<NodeId> {
         let here = self.replica.env.node();
-        let assignment = self.replica.assignment.read();
+        let assignment = self.replica.assignment();
         assignment.holders().filter(|node| *node != here).collect()
     }
 }

@@ -82,7 +82,7 @@ impl Proposal {
                 .map_err(|error| refuse(replica, self, error))
                 .is_ok();
         }
-        let (mut refused, sends_acks) = (Vec::new(), !replica.assignment.read().config.no_ack);
+        let (mut refused, sends_acks) = (Vec::new(), !replica.assignment().config.no_ack);
         let mut kept = self.batch.unanswered.new_batch();
         for (message, reply, follower) in std::mem::take(&mut self.batch).into_each() {
             let Err(error) = check(&message) else {

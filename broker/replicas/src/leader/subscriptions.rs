@@ -108,7 +108,7 @@ impl Subscriptions {
         self.rate_limit.follow(&config);
         self.no_ack.store(config.no_ack, Ordering::Relaxed);
         self.subjects.retain(|(it, _)| config.subjects.contains(it));
-        let captured = replica.assignment.read().for_mqtt();
+        let captured = replica.assignment().for_mqtt();
         let publishes: Arc<dyn Handler> = Arc::new(Publishes {
             bus: self.bus.clone(),
             acks: replica.acks.clone(),

@@ -57,7 +57,7 @@ impl Barrier {
 /// Whether a get can be served without waiting for a read index.
 pub(super) fn is_open(local: &LocalStream, is_leader: bool) -> bool {
     is_leader && read_index::is_reached(local)
-        || local.replica.assignment.read().config.allows_stale_reads()
+        || local.replica.assignment().config.allows_stale_reads()
 }
 
 pub(super) async fn wait(local: &Arc<LocalStream>, Ticket(round): Ticket) -> Verdict {
