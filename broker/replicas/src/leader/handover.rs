@@ -45,7 +45,8 @@ impl LocalStream {
         };
         let _only_transfer = leadership.transfer.lock().await;
         let (inbox, begun) = (&leadership.inbox, Instant::now());
-        let _hold = PublisherHold::begin(inbox);
+        inbox.hold_publishers(true);
+        let _hold = PublisherHold(inbox);
         while replica.is_leader() && inbox.had_backlog(QUIET) && begun.elapsed() < DRAIN_WAIT_MAX {
             sleep(POLL_INTERVAL).await;
         }
@@ -103,13 +104,6 @@ impl LocalStream {
 
 /// Keeps the publishers of a backlog paused until it is dropped.
 struct PublisherHold<'a>(&'a Inbox);
-
-impl<'a> PublisherHold<'a> {
-    fn begin(inbox: &'a Inbox) -> Self {
-        inbox.hold_publishers(true);
-        PublisherHold(inbox)
-    }
-}
 
 impl Drop for PublisherHold<'_> {
     fn drop(&mut self) {

@@ -190,7 +190,8 @@ impl Outbox {
             let waiter =
                 (!confirmations.is_empty()).then(|| Waiter::Confirmations(confirmations.clone()));
             let action = Action::ConsumerProgress(progress.clone());
-            if is_busy(replica.propose_as(self.role_count, Group::propose, action, waiter)) {
+            let proposed = replica.propose_as(self.role_count, Group::propose, action, waiter);
+            if let Err(ProposeError::Busy | ProposeError::Full) = proposed {
                 self.waiting.push_front((progress, confirmations));
                 return;
             }
@@ -293,10 +294,6 @@ impl Outbox {
             false => Group::propose,
         }
     }
-}
-
-fn is_busy(outcome: Result<(), ProposeError>) -> bool {
-    matches!(outcome, Err(ProposeError::Busy | ProposeError::Full))
 }
 
 /// Defers a proposal to the next leader. Atomic batches are refused instead, and their clients send them again.

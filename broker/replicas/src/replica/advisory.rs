@@ -191,8 +191,16 @@ pub fn restore_complete(replica: &Replica, transfer: &Transfer) {
 
 /// The advisory about one delivery of a consumer.
 pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advisory) -> Outgoing {
-    let (_, stream) = replica.key();
-    let delivery = |stream_seq, consumer_seq, deliveries| Delivery {
+    let (account, stream) = replica.key();
+    let pin = |stream, group| Pin {
+        account,
+        stream,
+        consumer: consumer.to_owned(),
+        domain: replica.env.options.domain.clone(),
+        group,
+        ..Pin::default()
+    };
+    let delivery = |stream, stream_seq, consumer_seq, deliveries| Delivery {
         stream_seq,
         consumer_seq,
         deliveries,
@@ -205,12 +213,12 @@ pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advis
         consumer::Advisory::MaxDeliveries {
             stream_seq,
             deliveries,
-        } => Advisory::MaxDeliveries(delivery(stream_seq, None, deliveries)),
+        } => Advisory::MaxDeliveries(delivery(stream, stream_seq, None, deliveries)),
         consumer::Advisory::Nak {
             stream_seq,
             consumer_seq,
             deliveries,
-        } => Advisory::Nak(delivery(stream_seq, Some(consumer_seq), deliveries)),
+        } => Advisory::Nak(delivery(stream, stream_seq, Some(consumer_seq), deliveries)),
         consumer::Advisory::Terminated {
             stream_seq,
             consumer_seq,
@@ -218,15 +226,15 @@ pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advis
             reason,
         } => Advisory::Terminated(Delivery {
             reason,
-            ..delivery(stream_seq, Some(consumer_seq), deliveries)
+            ..delivery(stream, stream_seq, Some(consumer_seq), deliveries)
         }),
         consumer::Advisory::Pinned { group, id } => Advisory::Pinned(Pin {
             pinned_id: id,
-            ..pin_of(replica, consumer, group)
+            ..pin(stream, group)
         }),
         consumer::Advisory::Unpinned { group, reason } => Advisory::Unpinned(Pin {
             reason: reason.to_owned(),
-            ..pin_of(replica, consumer, group)
+            ..pin(stream, group)
         }),
         consumer::Advisory::Acked {
             stream_seq,
@@ -235,22 +243,10 @@ pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advis
             ack_time_ns,
         } => Advisory::AckMetric(Delivery {
             ack_time_ns: Some(ack_time_ns),
-            ..delivery(stream_seq, Some(consumer_seq), deliveries)
+            ..delivery(stream, stream_seq, Some(consumer_seq), deliveries)
         }),
     };
     message(&replica.env, &event)
-}
-
-fn pin_of(replica: &Replica, consumer: &str, group: String) -> Pin {
-    let (account, stream) = replica.key();
-    Pin {
-        account,
-        stream,
-        consumer: consumer.to_owned(),
-        domain: replica.env.options.domain.clone(),
-        group,
-        ..Pin::default()
-    }
 }
 
 fn publish(env: &Env, account: &str, event: &Advisory) {

@@ -55,8 +55,7 @@ impl Reader {
             return Err(MachineError::new("replica is offline"));
         }
         let store = state.machine.store();
-        let batch = messages::without_waiting(|| store.read_batch(self.next_seq, BATCH));
-        let batch = match batch {
+        let batch = match messages::without_waiting(|| store.read_batch(self.next_seq, BATCH)) {
             Ok(batch) => batch,
             Err(messages::Error::Cold(read)) => {
                 drop(state);
