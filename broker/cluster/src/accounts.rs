@@ -110,10 +110,7 @@ impl Accounts {
 
     /// An account's usage and API request counts on this server.
     pub fn account_report(&self, registry: &Registry, account: &str) -> AccountReport {
-        let accounts = self.by_name.read();
-        let requests = accounts.get(account).map(|account| account.requests.get());
-        let (api_total, api_errors) = requests.unwrap_or_default();
-        drop(accounts);
+        let (api_total, api_errors) = self.account_api_counts(account);
         AccountReport {
             usage: registry.account_usage(account),
             api_total,

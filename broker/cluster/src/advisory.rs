@@ -130,10 +130,8 @@ fn with_leader(
     replicas.extend(leader.map(|node| PeerInfo {
         name: servers.server_name(node),
         current: true,
-        offline: false,
-        active_ns: 0,
-        lag: 0,
         peer: node.to_string(),
+        ..PeerInfo::default()
     }));
     replicas
 }

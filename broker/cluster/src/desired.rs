@@ -54,63 +54,31 @@ fn waiting(servers: &Servers, stream: &Assignment) -> Option<DesiredStatus> {
     Some(DesiredStatus {
         description: "waiting for servers eligible for placement".to_owned(),
         kind: "blocked",
-        err: refusal
-            .map(|refusal| refusal.to_string())
-            .unwrap_or_default(),
+        err: refusal.map(|it| it.to_string()).unwrap_or_default(),
     })
 }
 
 fn progress(servers: &Servers, stream: &Assignment, members: &Members) -> DesiredStatus {
     let desired: BTreeSet<NodeId> = stream.replicas.iter().copied().collect();
-    let names = |nodes: &mut dyn Iterator<Item = NodeId>| {
-        let names: Vec<String> = nodes.map(|node| servers.server_name(node)).collect();
-        names.join(", ")
-    };
-    let is_learning = desired.iter().any(|node| members.learners.contains(node));
-    let missing = || {
-        desired
-            .iter()
-            .copied()
-            .filter(|node| !members.voters.contains(node))
-    };
-    let away = || missing().filter(|node| !servers.is_online(*node));
-    let surplus = || {
-        members
-            .voters
-            .iter()
-            .copied()
-            .filter(|node| !desired.contains(node))
-    };
-    let (kind, description) = if away().next().is_some() {
-        let names = names(&mut away());
-        (
-            "catchup",
-            format!("waiting for peer {names}, which is offline"),
-        )
-    } else if is_learning {
-        (
-            "catchup",
-            "waiting for desired peers to catch up".to_owned(),
-        )
-    } else if missing().next().is_some() {
-        (
-            "membership",
-            format!("adding peer {}", names(&mut missing())),
-        )
-    } else if surplus().next().is_some() {
-        (
-            "membership",
-            format!("removing peer {}", names(&mut surplus())),
-        )
-    } else {
-        (
-            "meta",
-            "reporting the completed move to the meta leader".to_owned(),
-        )
-    };
-    DesiredStatus {
-        description,
+    let names = |nodes: BTreeSet<NodeId>| servers.names(nodes).join(", ");
+    let status = |kind, description: &str| DesiredStatus {
+        description: description.to_owned(),
         kind,
         err: String::new(),
+    };
+    let (missing, surplus) = (&desired - &members.voters, &members.voters - &desired);
+    let mut away = missing.clone();
+    away.retain(|node| !servers.is_online(*node));
+    if !away.is_empty() {
+        let text = format!("waiting for peer {}, which is offline", names(away));
+        status("catchup", &text)
+    } else if !desired.is_disjoint(&members.learners) {
+        status("catchup", "waiting for desired peers to catch up")
+    } else if !missing.is_empty() {
+        status("membership", &format!("adding peer {}", names(missing)))
+    } else if !surplus.is_empty() {
+        status("membership", &format!("removing peer {}", names(surplus)))
+    } else {
+        status("meta", "reporting the completed move to the meta leader")
     }
 }

@@ -67,21 +67,17 @@ pub fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
     if let Some((group, reason)) = offline {
         return Some(Drift::Offline { group, reason });
     }
-    let Some(local) = local else {
+    let Some(replica) = local.as_ref().map(|local| &local.replica) else {
         return assigned.map(|_| Drift::Missing);
     };
-    if let Some(reason) = local.replica.stop_reason() {
+    if let Some(reason) = replica.stop_reason() {
         Some(Drift::Failed(reason))
     } else if is_outdated {
         Some(Drift::Outdated)
-    } else if local
-        .replica
-        .try_read(|machine| is_assigned(&local.replica, machine))
-        != Some(true)
-    {
+    } else if replica.try_read(|machine| is_assigned(replica, machine)) != Some(true) {
         Some(Drift::Config)
     } else {
-        (!has_assigned_members(&local.replica)).then_some(Drift::Members)
+        (!has_assigned_members(replica)).then_some(Drift::Members)
     }
 }
 

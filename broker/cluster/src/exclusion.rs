@@ -11,12 +11,10 @@ use consensus::NodeId;
 use consensus::formation::Event;
 use futures::future::join_all;
 use replicas::level::Feature;
-use replicas::meta::MetaState;
 use replicas::peer::{Exclusion, rpc};
 use tokio::time::{Instant, sleep};
 
-use super::Standing;
-use super::{LocalMember, RPC_TIMEOUT, read_index};
+use super::{LocalMember, RPC_TIMEOUT, Standing, read_index};
 
 /// How often to check whether the set of connected peers has changed since the last query.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -46,7 +44,7 @@ pub async fn run(member: Arc<LocalMember>) {
 /// positive response is enough.
 pub async fn check(member: &LocalMember) {
     let env = &member.servers.env;
-    let has_joined = member.servers.meta.read(|meta| is_listed(meta, env.node()));
+    let has_joined = member.servers.meta.is_listed(env.node());
     if !env.level.has(Feature::RecordedRemovals) || !(has_joined || member.exclusion().is_some()) {
         return;
     }
@@ -75,17 +73,15 @@ pub async fn decide(
     if member.lineage.borrow().cluster != Some(request.cluster) {
         return None;
     }
+    let meta = &member.servers.meta;
     let decide = || {
-        let members = member.servers.meta.group()?.members();
+        let members = meta.group()?.members();
         let is_joining = members.voters.contains(&node) || members.learners.contains(&node);
-        member
-            .servers
-            .meta
-            .read(|meta| match meta.server_named(&request.name) {
-                _ if is_joining || is_listed(meta, node) => None,
-                Some(_) => Some(Exclusion::Replaced),
-                None => Some(Exclusion::Removed),
-            })
+        meta.read(|meta| match meta.server_named(&request.name) {
+            _ if is_joining || meta.servers().contains_key(&node) => None,
+            Some(_) => Some(Exclusion::Replaced),
+            None => Some(Exclusion::Removed),
+        })
     };
     decide()?;
     read_index::catch_up(&member.servers).await.then(decide)?
@@ -104,18 +100,10 @@ fn set(member: &LocalMember, exclusion: Option<Exclusion>) {
 
 /// Whether a current meta state shows this server as a member.
 async fn is_readmitted(member: &LocalMember) -> bool {
-    let here = member.servers.env.node();
+    let (here, meta) = (member.servers.env.node(), &member.servers.meta);
     let is_member = || {
         let standing = Standing::of(&member.servers);
-        standing.is_voter(here)
-            && member
-                .servers
-                .meta
-                .read(|meta| standing.is_member(meta, here))
+        standing.is_voter(here) && meta.read(|meta| standing.is_member(meta, here))
     };
     is_member() && read_index::catch_up(&member.servers).await && is_member()
-}
-
-fn is_listed(meta: &MetaState, node: NodeId) -> bool {
-    meta.servers().contains_key(&node)
 }

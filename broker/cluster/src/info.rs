@@ -1,6 +1,6 @@
 //! The servers behind a stream or the meta group, as the API and monitoring show them.
 
-use consensus::{Group, ReplicaStatus};
+use consensus::{Group, NodeId, ReplicaStatus};
 use jetstream::api::{ClusterInfo, PeerInfo};
 use jetstream::timestamp::Timestamp;
 use replicas::leader::LocalStream;
@@ -34,35 +34,19 @@ pub fn cluster_info(servers: &Servers, local: &LocalStream) -> Option<ClusterInf
     let voter_sets = group.map(Group::voter_sets).unwrap_or_default();
     // A removed server stays assigned until another can replace it, which `desired` reports.
     let is_steady = leader.is_some() && assignment.moving.is_none();
-    let is_removed = |node| {
-        is_steady
-            && !servers.is_online(node)
-            && !servers.meta.read(|meta| meta.servers().contains_key(&node))
-    };
+    let is_removed = |node| is_steady && !servers.is_online(node) && !servers.meta.is_listed(node);
     let others = assignment
         .holders()
         .filter(|node| Some(*node) != leader && !is_removed(*node));
     let replicas = others.map(|node| {
         let status = known.iter().find(|local| local.node == node);
         let votes = voter_sets.iter().all(|voters| voters.contains(&node));
-        PeerInfo {
-            name: servers.server_name(node),
-            current: votes && status.is_some_and(|status| status.current),
-            offline: !servers.env.peers.is_online(node),
-            active_ns: status
-                .and_then(|status| status.last_seen_ns)
-                .and_then(|ns| i64::try_from(ns).ok())
-                .unwrap_or(0),
-            lag: status.map_or(0, |status| status.lag),
-            peer: node.to_string(),
-        }
+        servers.peer_info(node, votes && status.is_some_and(|it| it.current), status)
     });
     Some(ClusterInfo {
         name,
         raft_group: raft_group_name(assignment.group),
-        leader: leader
-            .map(|node| servers.server_name(node))
-            .unwrap_or_default(),
+        leader: leader.map_or(String::new(), |node| servers.server_name(node)),
         leader_since: local
             .leadership()
             .filter(|_| has_quorum)
@@ -103,8 +87,9 @@ impl Servers {
         let name = self.cluster_name()?;
         let group = self.meta.group();
         let leader = self.meta_leader();
+        let reported = |it: &ReplicaStatus| self.peer_info(it.node, it.current, Some(it));
         let replicas = match (&group, self.meta.is_leader()) {
-            (Some(group), true) => group.replicas(),
+            (Some(group), true) => group.replicas().iter().map(reported).collect(),
             (Some(group), false) => self.members_seen(group, leader.is_some()),
             (None, _) => Vec::new(),
         };
@@ -114,54 +99,36 @@ impl Servers {
             name,
             leader: leader.map_or(String::new(), |node| self.server_name(node)),
             leader_peer: leader.map_or(String::new(), |node| node.to_string()),
-            replicas: replicas
-                .iter()
-                .map(|status| self.peer_info(status))
-                .collect(),
+            replicas,
             size: group
                 .as_ref()
                 .map_or(servers, |group| group.members().voters.len()),
             pending: group.as_ref().map_or(0, Group::commit_lag),
             pending_requests,
             logged: (progress.logged(), progress.log_bytes),
-            evacuating: self
-                .meta
-                .read(|meta| meta.evacuating().clone())
-                .into_iter()
-                .map(|node| self.server_name(node))
-                .collect(),
+            evacuating: self.names(self.meta.read(|meta| meta.evacuating().clone())),
         })
     }
 
     /// The status of a group's voters, as far as a follower knows it. This server is included only while there is no
     /// leader.
-    fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<ReplicaStatus> {
+    fn members_seen(&self, group: &Group, has_leader: bool) -> Vec<PeerInfo> {
         let here = self.env.node();
         let voters = group.members().voters.into_iter();
         let shown = voters.filter(|node| !has_leader || *node != here);
-        shown
-            .map(|node| ReplicaStatus {
-                node,
-                current: has_leader && self.is_online(node),
-                is_responsive: self.is_online(node),
-                matched: 0,
-                lag: 0,
-                last_seen_ns: None,
-            })
-            .collect()
+        let info = |node| self.peer_info(node, has_leader && self.is_online(node), None);
+        shown.map(info).collect()
     }
 
-    fn peer_info(&self, status: &ReplicaStatus) -> PeerInfo {
+    fn peer_info(&self, node: NodeId, current: bool, status: Option<&ReplicaStatus>) -> PeerInfo {
+        let active_ns = status.and_then(|it| i64::try_from(it.last_seen_ns?).ok());
         PeerInfo {
-            name: self.server_name(status.node),
-            current: status.current,
-            offline: !self.is_online(status.node),
-            active_ns: status
-                .last_seen_ns
-                .and_then(|ns| i64::try_from(ns).ok())
-                .unwrap_or(0),
-            lag: status.lag,
-            peer: status.node.to_string(),
+            name: self.server_name(node),
+            current,
+            offline: !self.is_online(node),
+            active_ns: active_ns.unwrap_or(0),
+            lag: status.map_or(0, |it| it.lag),
+            peer: node.to_string(),
         }
     }
 }

@@ -24,20 +24,12 @@ pub async fn hand_over_all(servers: &Servers, registry: &Registry, is_stopping: 
             {
                 // At shutdown, skip the orderly handover if the other replicas have no quorum: the successor could
                 // neither serve nor end the waiting pulls.
-                let transfer = match is_stopping && !others_have_quorum(servers, group) {
-                    true => {
-                        local.commit_progress().await;
-                        group.transfer_leader(Some(target)).await
-                    }
-                    false => {
-                        local
-                            .transfer_leader(
-                                target,
-                                None,
-                                "this server is stopping or being evacuated",
-                            )
-                            .await
-                    }
+                let transfer = if is_stopping && !others_have_quorum(servers, group) {
+                    local.commit_progress().await;
+                    group.transfer_leader(Some(target)).await
+                } else {
+                    let reason = "this server is stopping or being evacuated";
+                    local.transfer_leader(target, None, reason).await
                 };
                 log_failure(group, transfer);
             }
@@ -100,7 +92,5 @@ pub fn any_successor(
         able.retain(|replica| replica.current);
     }
     let turn = usize::try_from(group.id().0).unwrap_or(0);
-    let count = able.len();
-    able.get(turn.checked_rem(count)?)
-        .map(|replica| replica.node)
+    Some(able[turn.checked_rem(able.len())?].node)
 }

@@ -11,8 +11,8 @@ use consensus::formation::Event;
 use parking_lot::Mutex;
 use replicas::peer::{Exclusion, Lineage};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
-use self::leaderless::Leaderless;
 use super::Servers;
 
 pub struct LocalMember {
@@ -21,7 +21,8 @@ pub struct LocalMember {
     pub ready: watch::Sender<bool>,
     /// Set while the server is no longer a member.
     pub exclusion: watch::Sender<Option<Exclusion>>,
-    leaderless: Leaderless,
+    /// The time since which no meta leader has been known.
+    leaderless_since: Mutex<Option<Instant>>,
     /// The queue of the bootstrap and join task.
     pub formation: Mutex<Option<mpsc::Sender<Event>>>,
     /// The servers that bootstrapped the cluster. Empty until this server is a member.
@@ -36,7 +37,7 @@ impl LocalMember {
             servers,
             ready: watch::Sender::new(false),
             exclusion: watch::Sender::new(None),
-            leaderless: Leaderless::default(),
+            leaderless_since: Mutex::default(),
             formation: Mutex::default(),
             founders: Mutex::default(),
             lineage: watch::Sender::default(),

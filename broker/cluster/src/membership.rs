@@ -32,6 +32,7 @@ const DRAIN_POLL: Duration = Duration::from_millis(50);
 
 /// Changes the members of the meta group, one change at a time.
 pub struct MembershipChanges {
+    meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     member: Arc<LocalMember>,
     /// Held while the members change.
@@ -41,6 +42,7 @@ pub struct MembershipChanges {
 impl MembershipChanges {
     pub fn new(cluster: &Cluster) -> MembershipChanges {
         MembershipChanges {
+            meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             member: cluster.member.clone(),
             turn: tokio::sync::Mutex::default(),
@@ -49,10 +51,10 @@ impl MembershipChanges {
 
     /// Completes the membership changes that this or an earlier meta leader has begun.
     pub async fn run(self: Arc<Self>) {
-        let mut roles = self.servers.meta.role_changes();
+        let mut roles = self.meta.role_changes();
         loop {
             roles.mark_unchanged();
-            if !self.servers.meta.is_leader() {
+            if !self.meta.is_leader() {
                 roles.changed().await.ok();
                 continue;
             }
@@ -66,7 +68,7 @@ impl MembershipChanges {
     }
 
     async fn resume(&self) -> Result<(), ChangeError> {
-        let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
+        let group = self.meta.group().ok_or(ChangeError::Closed)?;
         let learners = group.members().learners;
         let is_abandoned =
             !learners.is_empty() && !learners.iter().any(|it| self.servers.is_online(*it));
@@ -74,7 +76,7 @@ impl MembershipChanges {
             group.change_members(final_voters(&group)).await?;
         }
         let standing = Standing::of(&self.servers);
-        for (node, successor) in self.servers.meta.read(|meta| standing.removals(meta)) {
+        for (node, successor) in self.meta.read(|meta| standing.removals(meta)) {
             // A removal that has to wait does not block the others.
             match self.continue_removal(node, successor).await {
                 Ok(Removal::Complete) => break,
@@ -106,7 +108,7 @@ impl MembershipChanges {
         name: &str,
         founder: Option<NodeId>,
     ) -> Result<(), ChangeError> {
-        let (meta, group) = (&self.servers.meta, self.servers.meta.group());
+        let (meta, group) = (&self.meta, self.meta.group());
         let group = group.ok_or(ChangeError::Closed)?;
         let mut voters = final_voters(&group);
         if voters.contains(&node) || meta.read(|meta| meta.retiring().contains(&node)) {
@@ -117,8 +119,7 @@ impl MembershipChanges {
         group.add_learner(node).await?;
         // Wait for the record before making the server a voter, except at level 1. A level 1 server turns JetStream off
         // if it sees another voter with its name, so the old voter must be replaced at once.
-        let is_recorded = meta.read(|meta| meta.servers().contains_key(&node));
-        if !is_recorded && self.servers.env.level.has(Feature::RecordedJoins) {
+        if !meta.is_listed(node) && self.servers.env.level.has(Feature::RecordedJoins) {
             return Ok(());
         }
         let namesakes: Vec<NodeId> = meta.read(|meta| {
@@ -149,26 +150,22 @@ impl MembershipChanges {
     pub async fn remove(&self, node: NodeId) -> Result<(), ChangeError> {
         let turn = tokio::time::timeout(DRAIN_POLL, self.turn.lock()).await;
         let _turn = turn.map_err(|_| ChangeError::InProgress)?;
-        let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
+        let group = self.meta.group().ok_or(ChangeError::Closed)?;
         group.check_voters(&voters_without(&group, node))?;
         let is_recorded = self.servers.env.level.has(Feature::RecordedRemovals);
         let set_retiring = async |retiring| match is_recorded {
-            true => {
-                let command = MetaCommand::SetRetiring { node, retiring };
-                let commit = self.servers.meta.plan().commit(&command);
-                committed(commit).await
-            }
+            true => self.set_retiring(node, retiring).await,
             false => Ok(()),
         };
         let is_online = self.servers.is_online(node);
-        let was_evacuating = self.servers.meta.read(|meta| meta.is_evacuating(node));
+        let was_evacuating = self.meta.read(|meta| meta.is_evacuating(node));
         if is_online {
             tracing::info!(
                 server = self.servers.server_name(node),
                 "removing server once its replicas have left it"
             );
         }
-        set_evacuating(&self.servers.meta, node, is_online).await?;
+        self.set_evacuating(node, is_online).await?;
         set_retiring(true).await?;
         let deadline = Instant::now() + DRAIN_WAIT;
         loop {
@@ -180,9 +177,8 @@ impl MembershipChanges {
                 Ok(_) => return Ok(()),
                 Err(error @ ChangeError::Away(_)) => {
                     set_retiring(false).await?;
-                    return set_evacuating(&self.servers.meta, node, was_evacuating)
-                        .await
-                        .and(Err(error));
+                    self.set_evacuating(node, was_evacuating).await?;
+                    return Err(error);
                 }
                 // The request is recorded, so it may still take effect.
                 Err(_) if is_recorded => return Err(ChangeError::NotLeader { leader: None }),
@@ -193,30 +189,36 @@ impl MembershipChanges {
 
     /// Ends a server's evacuation, and the removal that it may be part of. Too late once the server has lost its vote.
     pub async fn cancel_evacuation(&self, node: NodeId) -> Result<(), ChangeError> {
-        if !self
-            .servers
-            .meta
-            .read(|meta| meta.retiring().contains(&node))
-        {
-            let command = MetaCommand::SetEvacuating {
-                node,
-                evacuating: false,
-            };
-            let commit = self.servers.meta.plan().commit(&command);
-            return committed(commit).await;
+        if !self.meta.read(|meta| meta.retiring().contains(&node)) {
+            let evacuating = false;
+            let command = MetaCommand::SetEvacuating { node, evacuating };
+            return self.commit(command).await;
         }
         let turn = tokio::time::timeout(DRAIN_WAIT, self.turn.lock()).await;
         let _turn = turn.map_err(|_| ChangeError::InProgress)?;
         if !Standing::of(&self.servers).is_voter(node) {
             return Err(ChangeError::InProgress);
         }
-        let command = MetaCommand::SetRetiring {
-            node,
-            retiring: false,
-        };
-        let commit = self.servers.meta.plan().commit(&command);
-        committed(commit).await?;
-        set_evacuating(&self.servers.meta, node, false).await
+        self.set_retiring(node, false).await?;
+        self.set_evacuating(node, false).await
+    }
+
+    async fn set_retiring(&self, node: NodeId, retiring: bool) -> Result<(), ChangeError> {
+        self.commit(MetaCommand::SetRetiring { node, retiring })
+            .await
+    }
+
+    async fn set_evacuating(&self, node: NodeId, evacuating: bool) -> Result<(), ChangeError> {
+        if self.meta.read(|meta| meta.is_evacuating(node)) == evacuating {
+            return Ok(());
+        }
+        self.commit(MetaCommand::SetEvacuating { node, evacuating })
+            .await
+    }
+
+    async fn commit(&self, command: MetaCommand) -> Result<(), ChangeError> {
+        let commit = self.meta.plan().commit(&command);
+        committed(commit).await
     }
 
     async fn continue_removal(
@@ -230,19 +232,19 @@ impl MembershipChanges {
             return Err(ChangeError::NotLeader { leader: None });
         }
         self.member.keep_out(node);
-        let group = self.servers.meta.group().ok_or(ChangeError::Closed)?;
+        let group = self.meta.group().ok_or(ChangeError::Closed)?;
         // Drain the server before removing its vote. Outside the meta group it would learn of no later change, and keep
         // serving the streams that it leads.
         if successor.is_none() && final_voters(&group).contains(&node) {
             if self.servers.is_online(node) {
                 // Start the evacuation here too, because the server may have been offline when its removal was requested.
-                set_evacuating(&self.servers.meta, node, true).await?;
-                let reassigned = self.reassign_streams(&mut self.servers.meta.plan(), node, None);
+                self.set_evacuating(node, true).await?;
+                let reassigned = self.reassign_streams(&mut self.meta.plan(), node, None);
                 reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
             }
             // The evacuation flag records that the server was online, so a lost connection does not cut the drain short.
-            let is_draining = self.servers.meta.read(|meta| meta.is_evacuating(node));
-            if is_draining && self.servers.meta.plan().load(node).replicas.streams > 0 {
+            let is_draining = self.meta.read(|meta| meta.is_evacuating(node));
+            if is_draining && self.meta.plan().load(node).replicas.streams > 0 {
                 return Ok(Removal::Draining);
             }
         }
@@ -252,7 +254,7 @@ impl MembershipChanges {
         }
         let name = self.servers.server_name(node);
         let commit = {
-            let mut plan = self.servers.meta.plan();
+            let mut plan = self.meta.plan();
             let reassigned = self.reassign_streams(&mut plan, node, successor);
             reassigned.and_then(|()| plan.commit(&MetaCommand::RemoveServer { node }))
         };
@@ -310,27 +312,11 @@ impl MembershipChanges {
                     }
                 },
             };
-            plan.propose(&MetaCommand::update(
-                stream.moved_to(replicas, now_ns, None),
-                None,
-            ))?;
+            let moved = stream.moved_to(replicas, now_ns, None);
+            plan.propose(&MetaCommand::update(moved, None))?;
         }
         Ok(())
     }
-}
-
-async fn set_evacuating(
-    meta: &MetaGroup,
-    node: NodeId,
-    evacuating: bool,
-) -> Result<(), ChangeError> {
-    if meta.read(|meta| meta.is_evacuating(node)) == evacuating {
-        return Ok(());
-    }
-    let commit = meta
-        .plan()
-        .commit(&MetaCommand::SetEvacuating { node, evacuating });
-    committed(commit).await
 }
 
 enum Removal {
@@ -346,11 +332,8 @@ fn voters_without(group: &Group, node: NodeId) -> BTreeSet<NodeId> {
 }
 
 async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ChangeError> {
-    let is_applied = match commit {
-        Ok(commit) => commit.applied().await,
-        Err(_) => false,
-    };
-    match is_applied {
+    let commit = commit.map_err(|_| ChangeError::NotLeader { leader: None })?;
+    match commit.applied().await {
         true => Ok(()),
         false => Err(ChangeError::NotLeader { leader: None }),
     }

@@ -7,7 +7,7 @@ mod encoding;
 mod fresh_reads;
 pub mod plan;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -145,8 +145,34 @@ impl MetaGroup {
         read(&self.held.read().state)
     }
 
-    pub fn assignment(&self, (account, name): &StreamKey) -> Option<Assignment> {
+    /// The group's voters; none until it is open.
+    pub fn voters(&self) -> BTreeSet<NodeId> {
+        let members = self.group().map(|group| group.members());
+        members.unwrap_or_default().voters
+    }
+
+    /// The group's voters and learners.
+    pub fn members(&self) -> BTreeSet<NodeId> {
+        let members = self.group().map(|it| it.members()).unwrap_or_default();
+        &members.voters | &members.learners
+    }
+
+    /// Whether the meta state has a record of this server.
+    pub fn is_listed(&self, node: NodeId) -> bool {
+        self.read(|meta| meta.servers().contains_key(&node))
+    }
+
+    /// The applied streams that match.
+    pub fn streams(&self, matches: impl Fn(&Assignment) -> bool) -> Vec<Assignment> {
+        self.read(|meta| Vec::from_iter(meta.streams().iter().filter(|it| matches(it)).cloned()))
+    }
+
+    pub fn stream(&self, account: &str, name: &str) -> Option<Assignment> {
         self.read(|meta| meta.stream(account, name).cloned())
+    }
+
+    pub fn assignment(&self, (account, name): &StreamKey) -> Option<Assignment> {
+        self.stream(account, name)
     }
 
     pub fn has_stream(&self, account: &str, name: &str) -> bool {
@@ -200,11 +226,7 @@ impl MetaGroup {
     /// On the meta leader: records a member's facts if they have changed. Those of a removed server are ignored.
     pub fn put_facts(&self, node: NodeId, facts: ServerFacts) {
         let known = self.read(|meta| meta.servers().get(&node) == Some(&facts));
-        let members = self.group().map(|group| group.members());
-        let is_member = members.is_some_and(|members| {
-            members.voters.contains(&node) || members.learners.contains(&node)
-        });
-        if !known && is_member && self.is_leader() {
+        if !known && self.members().contains(&node) && self.is_leader() {
             self.propose(&MetaCommand::PutServer { node, facts }).ok();
         }
     }
@@ -223,21 +245,13 @@ impl MetaGroup {
 
     /// On the meta leader: removes a stream whose restore was aborted.
     pub fn remove_abandoned(&self, account: String, name: String, group: u64) {
-        let is_same = self.read(|meta| {
-            let stream = meta.stream(&account, &name);
-            stream.is_some_and(|stream| stream.group == group && stream.is_restored)
-        });
+        let stream = self.stream(&account, &name);
+        let is_same = stream.is_some_and(|stream| stream.group == group && stream.is_restored);
         if is_same && self.is_leader() {
             let command = MetaCommand::remove((account, name), None);
             // The stream's leader repeats its report until the stream is gone.
             self.propose(&command).ok();
         }
-    }
-
-    pub fn send(&self, command: &MetaCommand) -> Result<(), ProposeError> {
-        self.group()
-            .ok_or(ProposeError::Closed)?
-            .propose(command.encode())
     }
 
     /// The receiver gets a value when the command is applied, and none if it is refused.
@@ -263,9 +277,7 @@ impl MetaGroup {
         bytes.put_u32_le(crc32fast::hash(&body));
         bytes.put_slice(&body);
         let replaced = self.replace(&bytes);
-        let lacks_space = replaced
-            .as_ref()
-            .is_err_and(|it| Cause::of(it) == Cause::NoSpace);
+        let lacks_space = matches!(&replaced, Err(it) if Cause::of(it) == Cause::NoSpace);
         self.lacks_space.store(lacks_space, Ordering::Relaxed);
         replaced.map_err(|error| match is_shortage(&error) {
             true => MachineError::passing(error),

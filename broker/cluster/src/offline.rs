@@ -35,10 +35,9 @@ pub struct Reason {
 
 impl From<String> for Reason {
     fn from(text: String) -> Self {
-        let is_unsupported = false;
         Reason {
             text,
-            is_unsupported,
+            is_unsupported: false,
         }
     }
 }
@@ -145,29 +144,19 @@ impl OfflineReplicas {
     /// Ordered by account and stream.
     pub fn list(&self) -> Vec<OfflineReplica> {
         let entries = self.0.lock();
-        let offline = entries.iter().map(|((account, stream), entry)| {
-            let Reason {
-                text: reason,
-                is_unsupported,
-            } = entry.reason.clone();
-            OfflineReplica {
-                account: account.clone(),
-                stream: stream.clone(),
-                group: entry.group,
-                reason,
-                is_unsupported,
-            }
-        });
-        offline.collect()
+        let describe = |((account, stream), entry): (&StreamKey, &Entry)| OfflineReplica {
+            account: account.clone(),
+            stream: stream.clone(),
+            group: entry.group,
+            reason: entry.reason.text.clone(),
+            is_unsupported: entry.reason.is_unsupported,
+        };
+        entries.iter().map(describe).collect()
     }
-}
 
-impl OfflineReplicas {
     /// Why this server cannot serve a stream that a newer one created or changed.
     pub fn unsupported(&self, meta: &MetaGroup, key: &StreamKey) -> Option<String> {
-        let here = self.reason(key);
-        let here = here.filter(|reason| reason.is_unsupported);
-        match here {
+        match self.reason(key).filter(|reason| reason.is_unsupported) {
             Some(reason) => Some(reason.text),
             None => meta.assignment(key)?.unsupported(),
         }

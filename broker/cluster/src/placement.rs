@@ -206,17 +206,11 @@ fn objection(candidate: &Candidate, required: &Requirements<'_>) -> Option<Reaso
     }
 }
 
-type Rank<'a> = (
-    bool,
-    bool,
-    Overlap,
-    Option<usize>,
-    usize,
-    std::cmp::Reverse<u64>,
-    &'a str,
-);
-
-fn rank<'a>(candidate: &'a Candidate, keep: &[NodeId], chosen: &[&'a Candidate]) -> Rank<'a> {
+fn rank<'a>(
+    candidate: &'a Candidate,
+    keep: &[NodeId],
+    chosen: &[&'a Candidate],
+) -> impl Ord + use<'a> {
     let preference = keep.iter().position(|node| *node == candidate.node);
     (
         preference.is_none(),

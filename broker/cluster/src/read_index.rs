@@ -30,10 +30,7 @@ pub async fn catch_up(servers: &Servers) -> bool {
         }
         (!meta.has_failed()).then_some(())
     };
-    matches!(
-        tokio::time::timeout(CATCH_UP_MAX, caught_up).await,
-        Ok(Some(()))
-    )
+    tokio::time::timeout(CATCH_UP_MAX, caught_up).await == Ok(Some(()))
 }
 
 /// The read index, if a quorum confirms that this server leads the meta group.

@@ -71,21 +71,14 @@ impl Registry {
     /// The streams with a replica here, open or offline.
     pub fn keys(&self) -> BTreeSet<StreamKey> {
         let offline = self.offline.keys();
-        self.open
-            .read()
-            .by_key
-            .keys()
-            .cloned()
-            .chain(offline)
-            .collect()
+        let open = self.open.read();
+        open.by_key.keys().cloned().chain(offline).collect()
     }
 
     /// The open replicas that have been active since the last call for this duty.
     pub fn due(&self, duty: Duty) -> Vec<Arc<LocalStream>> {
-        self.changes(duty)
-            .into_iter()
-            .filter_map(|(_, local)| local)
-            .collect()
+        let changes = self.changes(duty).into_iter();
+        changes.filter_map(|(_, local)| local).collect()
     }
 
     /// The due replicas for which `has_work` is true. They stay due until it is false.
@@ -115,10 +108,7 @@ impl Registry {
             local.replica.begin_visit(duty);
             Some(local.clone())
         };
-        groups
-            .into_iter()
-            .map(|group| (group, dequeue(group)))
-            .collect()
+        groups.into_iter().map(|it| (it, dequeue(it))).collect()
     }
 
     /// The open replica with the next higher group ID, wrapping around to the lowest.

@@ -108,6 +108,10 @@ impl Servers {
         known.unwrap_or_else(|| node.to_string())
     }
 
+    pub fn names(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<String> {
+        nodes.into_iter().map(|it| self.server_name(it)).collect()
+    }
+
     /// Whether a follower's last known leader is reachable. An isolated replica keeps a stale leader ID, even its own.
     pub fn is_leader_reachable(&self, leader: NodeId) -> bool {
         leader != self.env.node() && self.env.peers.is_online(leader)

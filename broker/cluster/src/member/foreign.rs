@@ -6,10 +6,8 @@ use super::LocalMember;
 
 impl LocalMember {
     pub fn store_state(&self) -> StoreState {
-        let has_streams = self
-            .servers
-            .meta
-            .read(|meta| meta.streams().iter().next().is_some());
+        let meta = &self.servers.meta;
+        let has_streams = meta.read(|meta| meta.streams().iter().next().is_some());
         let has_fenced = !self.lineage.borrow().fenced.is_empty();
         StoreState {
             is_empty: self.is_ready() && !has_streams,

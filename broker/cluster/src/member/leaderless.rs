@@ -6,34 +6,12 @@
 use std::time::Duration;
 
 use consensus::Group;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::LocalMember;
 
 /// How long there must be no leader before clients get an error. nats-server waits as long.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
-
-/// The time since which no leader has been known.
-#[derive(Default)]
-pub struct Leaderless(Mutex<Option<Instant>>);
-
-impl Leaderless {
-    fn note(&self, is_led: bool) {
-        let mut since = self.0.lock();
-        match is_led {
-            true => *since = None,
-            false => {
-                since.get_or_insert_with(Instant::now);
-            }
-        }
-    }
-
-    fn lasts(&self) -> bool {
-        let since = *self.0.lock();
-        since.is_some_and(|since| since.elapsed() >= LEADERLESS_AFTER)
-    }
-}
 
 impl LocalMember {
     /// Checks for a meta leader. A clustered server calls it periodically.
@@ -43,7 +21,8 @@ impl LocalMember {
             // This server's meta replica is not open yet. Assume that there is a leader if it is connected to other members.
             false => is_member && !self.servers.connected().is_empty(),
         };
-        self.leaderless.note(is_led);
+        let mut since = self.leaderless_since.lock();
+        *since = (!is_led).then(|| since.unwrap_or_else(Instant::now));
     }
 
     fn has_meta_leader(&self) -> bool {
@@ -54,14 +33,13 @@ impl LocalMember {
 
     /// Whether to tell clients that JetStream is not available.
     pub fn is_unavailable(&self) -> bool {
-        match self.servers.env.is_clustered() {
-            // A leader may have been elected since the last periodic check, and health reports would already show it.
-            // So check again.
-            true => {
-                self.leaderless.lasts() && !(self.is_ready() && self.has_meta_leader())
-                    || self.suspension().is_some()
-            }
-            false => !self.is_ready(),
+        if !self.servers.env.is_clustered() {
+            return !self.is_ready();
         }
+        let since = *self.leaderless_since.lock();
+        let has_lasted = since.is_some_and(|since| since.elapsed() >= LEADERLESS_AFTER);
+        // A leader may have been elected since the last periodic check, and health reports would already show it.
+        // So check again.
+        has_lasted && !(self.is_ready() && self.has_meta_leader()) || self.suspension().is_some()
     }
 }

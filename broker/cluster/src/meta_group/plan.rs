@@ -69,10 +69,15 @@ pub struct Commit(oneshot::Receiver<()>);
 impl Commit {
     /// False if the command was refused, or its outcome is unknown.
     pub async fn applied(self) -> bool {
-        matches!(
-            tokio::time::timeout(COMMIT_TIMEOUT, self.0).await,
-            Ok(Ok(()))
-        )
+        tokio::time::timeout(COMMIT_TIMEOUT, self.0).await == Ok(Ok(()))
+    }
+}
+
+/// A stream without subjects gets its name as its only subject.
+fn subjects_of(config: &StreamConfig) -> &[String] {
+    match config.subjects.as_slice() {
+        [] => std::slice::from_ref(&config.name),
+        subjects => subjects,
     }
 }
 
@@ -90,7 +95,7 @@ impl<'a> Plan<'a> {
     pub fn stream(&self, account: &str, name: &str) -> Option<Assignment> {
         match self.underway.latest(account, name) {
             Some(planned) => planned.clone(),
-            None => self.meta.read(|meta| meta.stream(account, name).cloned()),
+            None => self.meta.stream(account, name),
         }
     }
 
@@ -120,22 +125,17 @@ impl<'a> Plan<'a> {
 
     /// Looks up a stream in this cluster, or else in another.
     fn neighbour(&self, account: &str, name: &str) -> Option<StreamSubjects> {
-        let local = self.stream(account, name);
-        local
-            .map(|stream| StreamSubjects::of(&stream.config))
-            .or_else(|| {
-                self.meta.read(|meta| {
-                    let (_, entry) = meta.directory().holders(account, name).next()?;
-                    Some(entry.neighbour(name))
-                })
-            })
+        if let Some(stream) = self.stream(account, name) {
+            return Some(StreamSubjects::of(&stream.config));
+        }
+        self.meta.read(|meta| {
+            let (_, entry) = meta.directory().holders(account, name).next()?;
+            Some(entry.neighbour(name))
+        })
     }
 
     fn remote_takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
-        let subjects = match config.subjects.as_slice() {
-            [] => std::slice::from_ref(&config.name),
-            subjects => subjects,
-        };
+        let subjects = subjects_of(config);
         self.meta.read(|meta| {
             let entries = meta.directory().of(account);
             let takers = entries.filter(|(_, _, entry)| overlap(subjects, &entry.subjects));
@@ -150,17 +150,9 @@ impl<'a> Plan<'a> {
 
     /// The names of this cluster's existing and planned streams whose subjects overlap those of a configuration.
     pub fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
-        let subjects = match config.subjects.as_slice() {
-            // A stream without subjects gets its name as its only subject.
-            [] => std::slice::from_ref(&config.name),
-            subjects => subjects,
-        };
-        let is_ours = |theirs: &String| {
-            let mut ours = subjects.iter();
-            ours.any(|subject| subject::overlaps(subject.as_bytes(), theirs.as_bytes()))
-        };
+        let subjects = subjects_of(config);
         let planned = self.planned_of(account).filter(|(_, stream)| {
-            stream.is_some_and(|it| !it.is_staged() && it.config.subjects.iter().any(is_ours))
+            stream.is_some_and(|it| !it.is_staged() && overlap(subjects, &it.config.subjects))
         });
         let mut names: Vec<String> = planned.map(|(name, _)| name.clone()).collect();
         self.meta.read(|meta| {
@@ -203,7 +195,8 @@ impl<'a> Plan<'a> {
     /// If this server is not the meta leader, or its log is full or busy.
     pub fn propose(&mut self, command: &MetaCommand) -> Result<(), ProposeError> {
         let planned = self.planned(command);
-        self.meta.send(command)?;
+        let group = self.meta.group().ok_or(ProposeError::Closed)?;
+        group.propose(command.encode())?;
         if let Some((key, planned)) = planned {
             self.underway.add(key, planned);
         }
@@ -222,11 +215,8 @@ impl<'a> Plan<'a> {
         let planned = planned.filter_map(|changes| changes.back()?.as_ref());
         let mut streams: Vec<Assignment> = planned.filter(|it| matches(it)).cloned().collect();
         let is_settled =
-            |it: &&Assignment| self.underway.latest(&it.account, &it.config.name).is_none();
-        self.meta.read(|meta| {
-            let matching = meta.streams().iter().filter(|it| matches(it));
-            streams.extend(matching.filter(is_settled).cloned());
-        });
+            |it: &Assignment| self.underway.latest(&it.account, &it.config.name).is_none();
+        streams.extend(self.meta.streams(|it| matches(it) && is_settled(it)));
         streams
     }
 
