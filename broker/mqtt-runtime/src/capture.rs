@@ -154,23 +154,17 @@ impl Writer {
     async fn commit(&mut self, mut batch: VecDeque<Write>) -> Result<(), &'static str> {
         let deadline = Instant::now() + OUTAGE_MAX;
         loop {
-            let request = StoreCaptured {
-                group: self.stream.group,
-                messages: batch
-                    .iter()
-                    .map(|Write { message, .. }| {
-                        let publish = Publish {
-                            subject: message.subject.clone(),
-                            headers: message.headers.clone(),
-                            payload: message.payload.clone(),
-                        };
-                        (
-                            publish,
-                            Some(message.reply.clone()).filter(|it| !it.is_empty()),
-                        )
-                    })
-                    .collect(),
-            };
+            let messages = batch.iter().map(|Write { message, .. }| {
+                let publish = Publish {
+                    subject: message.subject.clone(),
+                    headers: message.headers.clone(),
+                    payload: message.payload.clone(),
+                };
+                let reply = Some(message.reply.clone()).filter(|it| !it.is_empty());
+                (publish, reply)
+            });
+            let (group, messages) = (self.stream.group, messages.collect());
+            let request = StoreCaptured { group, messages };
             for outcome in self.send(&request).await? {
                 if let Err(reason) = &outcome {
                     self.warn(reason);
@@ -196,13 +190,8 @@ impl Writer {
         &mut self,
         request: &StoreCaptured,
     ) -> Result<Vec<Result<(), String>>, &'static str> {
-        let Capture {
-            env,
-            meta,
-            registry,
-            ..
-        } = &*self.capture;
-        let nodes = meta.read(|meta| {
+        let Capture { env, registry, .. } = &*self.capture;
+        let nodes = self.capture.meta.read(|meta| {
             let stream = meta.stream(&self.account, &self.stream.name)?;
             (stream.group == request.group).then(|| Vec::from_iter(stream.holders()))
         });

@@ -27,7 +27,7 @@ use wire::mqtt::{RETAINED, RETAINED_QUEUE, STATE, StoreQueue};
 
 use self::inbox::{Frames, Inbox, Messages, Retained};
 use self::journal::{Failure, Journal};
-use self::rounds::{Computed, Rounds};
+use self::rounds::Rounds;
 
 /// Pause before a store whose journal failed starts over.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -150,16 +150,10 @@ impl Stores {
         let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);
         let mut rounds = Rounds::new(env, replica, id, state, inbox.clone(), listings).spawn(tasks);
         let registration = self.register(replica, requests);
-        let (mut port, mut warner) = (
-            Port::open(env, replica.account(), id, inbox),
-            Warner::default(),
-        );
+        let mut port = Port::open(env, replica.account(), id, inbox);
+        let mut warner = Warner::default();
         while let Some(computed) = rounds.recv().await {
-            let Computed {
-                mut round,
-                stats,
-                sent,
-            } = computed;
+            let (mut round, stats, sent) = (computed.round, computed.stats, computed.sent);
             if let Some(rule) = round.violation {
                 return Err(Failure::Invariant(rule));
             }

@@ -79,9 +79,7 @@ impl Channel {
 
 /// All connections to peers. Cheap to clone.
 #[derive(Clone)]
-pub struct Peers {
-    shared: Arc<Shared>,
-}
+pub struct Peers(Arc<Shared>);
 
 struct Shared {
     dialer: Arc<dyn Dialer>,
@@ -107,18 +105,16 @@ impl Peers {
     /// connection. The connections for log entries divide that limit among them.
     pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize, max_rtt: Duration) -> Self {
         let workers = tokio::runtime::Handle::current().metrics().num_workers();
-        Peers {
-            shared: Arc::new(Shared {
-                dialer,
-                queue_bytes_max,
-                keepalive_timeout: keepalive::timeout(max_rtt),
-                entry_links: (workers / WORKERS_PER_ENTRY_LINK)
-                    .min(queue_bytes_max / ENTRY_QUEUE_BYTES_MIN)
-                    .clamp(1, ENTRY_LINKS_MAX),
-                links: RwLock::default(),
-                next_id: AtomicU64::new(keepalive::FRAME_ID + 1),
-            }),
-        }
+        Peers(Arc::new(Shared {
+            dialer,
+            queue_bytes_max,
+            keepalive_timeout: keepalive::timeout(max_rtt),
+            entry_links: (workers / WORKERS_PER_ENTRY_LINK)
+                .min(queue_bytes_max / ENTRY_QUEUE_BYTES_MIN)
+                .clamp(1, ENTRY_LINKS_MAX),
+            links: RwLock::default(),
+            next_id: AtomicU64::new(keepalive::FRAME_ID + 1),
+        }))
     }
 
     /// Sends a JetStream peer RPC.
@@ -131,17 +127,12 @@ impl Peers {
         for traffic in self.entry_links().chain([Traffic::Rpc]) {
             self.link(to, traffic);
         }
-        self.send(
-            to,
-            (Traffic::Control, 0),
-            Channel::Ping,
-            Bytes::new(),
-            timeout,
-        )
+        let flow = (Traffic::Control, 0);
+        self.send(to, flow, Channel::Ping, Bytes::new(), timeout)
     }
 
     fn entry_links(&self) -> impl Iterator<Item = Traffic> {
-        (0..self.shared.entry_links as u64).map(Traffic::Entries)
+        (0..self.0.entry_links as u64).map(Traffic::Entries)
     }
 
     fn send(
@@ -152,7 +143,7 @@ impl Peers {
         request: Bytes,
         timeout: Duration,
     ) -> Response {
-        let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
+        let id = self.0.next_id.fetch_add(1, Ordering::Relaxed);
         let call = self
             .link(to, traffic)
             .request(flow, id, channel as u8, request, timeout);
@@ -188,38 +179,35 @@ impl Peers {
     }
 
     fn close(&self, peer: NodeId, kinds: impl IntoIterator<Item = Traffic>) {
-        let mut links = self.shared.links.write();
-        for link in kinds
-            .into_iter()
-            .filter_map(|traffic| links.remove(&(peer, traffic)))
-        {
+        let mut links = self.0.links.write();
+        for link in kinds.into_iter().filter_map(|it| links.remove(&(peer, it))) {
             link.close("peer disconnected");
         }
     }
 
     /// Drops all connections.
     pub fn forget_all(&self) {
-        for (_, link) in self.shared.links.write().drain() {
+        for (_, link) in self.0.links.write().drain() {
             link.close("JetStream is disabled");
         }
     }
 
     fn link(&self, to: NodeId, traffic: Traffic) -> Arc<Link> {
         let open = |link: Option<&Arc<Link>>| link.filter(|link| !link.is_closed()).cloned();
-        if let Some(link) = open(self.shared.links.read().get(&(to, traffic))) {
+        if let Some(link) = open(self.0.links.read().get(&(to, traffic))) {
             return link;
         }
-        let mut links = self.shared.links.write();
+        let mut links = self.0.links.write();
         if let Some(link) = open(links.get(&(to, traffic))) {
             return link;
         }
         let queue_bytes_max = match traffic {
-            Traffic::Entries(_) => self.shared.queue_bytes_max / self.shared.entry_links,
-            _ => self.shared.queue_bytes_max,
+            Traffic::Entries(_) => self.0.queue_bytes_max / self.0.entry_links,
+            _ => self.0.queue_bytes_max,
         };
-        let link = Arc::new(Link::new(queue_bytes_max, self.shared.keepalive_timeout));
+        let link = Arc::new(Link::new(queue_bytes_max, self.0.keepalive_timeout));
         links.insert((to, traffic), link.clone());
-        let connection = link.clone().dial(self.shared.dialer.dial(to));
+        let connection = link.clone().dial(self.0.dialer.dial(to));
         task_cpu::spawn_chained("peer", async move {
             if let reason @ CloseReason::IdleTimeout(_) = connection.await {
                 tracing::warn!(peer = %to, ?traffic, "outbound peer connection closed: {reason}");
@@ -259,17 +247,11 @@ pub async fn serve(
 }
 
 impl Transport for Peers {
-    fn call(
-        &self,
-        to: NodeId,
-        lane: Lane,
-        request: Bytes,
-        timeout: Duration,
-    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+    fn call(&self, to: NodeId, lane: Lane, request: Bytes, timeout: Duration) -> Response {
         let (flow, timeout) = match lane {
             Lane::Heartbeat | Lane::Vote => ((Traffic::Control, 0), timeout),
             Lane::Append(group) => {
-                let traffic = Traffic::Entries(group.0 % self.shared.entry_links as u64);
+                let traffic = Traffic::Entries(group.0 % self.0.entry_links as u64);
                 ((traffic, group.0), timeout.max(BULK_TIMEOUT_MIN))
             }
             Lane::Snapshot => ((Traffic::Snapshots, 0), timeout.max(BULK_TIMEOUT_MIN)),
@@ -357,9 +339,9 @@ mod tests {
             let lane = Lane::Append(consensus::GroupId(group));
             peers.call(NodeId(2), lane, "x".into(), RTT).await.unwrap();
         }
-        assert_eq!(peers.shared.links.read().len(), 4);
+        assert_eq!(peers.0.links.read().len(), 4);
         peers.reconnect(NodeId(2));
-        assert!(peers.shared.links.read().is_empty());
+        assert!(peers.0.links.read().is_empty());
     }
 
     /// Records the order of the requests that it handles.

@@ -40,6 +40,7 @@ const DIAL_TIMEOUTS: u32 = 2;
 /// A timeout of at least this length needs no timer of its own, because it may be a keepalive interval late.
 const COARSE_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
+#[derive(Default)]
 pub(super) struct Link {
     outbox: Mutex<Outbox>,
     bytes_max: usize,
@@ -99,24 +100,15 @@ struct Frame {
 
 impl Frame {
     fn put_head(&self, out: &mut BytesMut) {
-        frame::put_head(
-            out,
-            self.kind,
-            self.id,
-            self.channel.as_slice(),
-            self.body.len(),
-        );
+        let channel = self.channel.as_slice();
+        frame::put_head(out, self.kind, self.id, channel, self.body.len());
     }
 }
 
 impl Outbox {
     fn next_large(&mut self) -> Option<Frame> {
-        let flow = *self
-            .flows
-            .range(self.next_flow..)
-            .chain(&self.flows)
-            .next()?
-            .0;
+        let later = self.flows.range(self.next_flow..);
+        let (&flow, _) = later.chain(&self.flows).next()?;
         let frames = self.flows.get_mut(&flow)?;
         let frame = frames.pop_front()?;
         if frames.is_empty() {
@@ -140,15 +132,9 @@ impl Drop for CancelGuard {
 impl Link {
     pub(super) fn new(bytes_max: usize, timeout: Duration) -> Self {
         Link {
-            outbox: Mutex::default(),
             bytes_max,
-            wake: Notify::new(),
-            closed: Notify::new(),
-            pending: Mutex::default(),
             timeout,
-            has_received: AtomicBool::new(false),
-            is_throttled: AtomicBool::new(false),
-            peer_sends_keepalives: AtomicBool::new(false),
+            ..Link::default()
         }
     }
 
@@ -172,15 +158,13 @@ impl Link {
             response: sender,
         };
         self.pending.lock().insert(id, pending);
-        let queued = self.push(
-            flow,
-            Frame {
-                kind: Kind::Request,
-                id,
-                channel: Some(channel),
-                body,
-            },
-        );
+        let frame = Frame {
+            kind: Kind::Request,
+            id,
+            channel: Some(channel),
+            body,
+        };
+        let queued = self.push(flow, frame);
         let guard = CancelGuard(self, id);
         async move {
             let _guard = guard;
@@ -207,16 +191,13 @@ impl Link {
 
     /// Queues a response. If that fails, the peer's request times out.
     fn respond(&self, kind: Kind, id: u64, body: Bytes) {
-        self.push(
+        let frame = Frame {
+            kind,
             id,
-            Frame {
-                kind,
-                id,
-                channel: None,
-                body,
-            },
-        )
-        .ok();
+            channel: None,
+            body,
+        };
+        self.push(id, frame).ok();
     }
 
     fn push(&self, flow: u64, frame: Frame) -> Result<(), RequestError> {
@@ -449,10 +430,8 @@ impl Link {
             self.is_throttled.store(false, Ordering::Relaxed);
             // Dispatched here to preserve request order; only the response is awaited in another
             // task.
-            let (is_raft, bytes) = (
-                body.first() == Some(&(Channel::Consensus as u8)),
-                body.len(),
-            );
+            let is_raft = body.first() == Some(&(Channel::Consensus as u8));
+            let bytes = body.len();
             let Some(response) = handle(body) else { break };
             let link = self.clone();
             let respond = async move {
