@@ -70,17 +70,11 @@ impl Federation {
     pub async fn claim(self: &Arc<Self>, claim: &Claim) -> Result<Reservation, Refusal> {
         let elected = self.meta.leader_since();
         let reservation = self.reserve(claim).await?;
-        let members: Vec<(String, bool)> = self.directory(|directory| {
-            let members = directory.members().iter();
-            members
-                .map(|(name, member)| (name.clone(), member.votes))
-                .collect()
-        });
         let ask = async |(member, votes): (String, bool)| match self.is_reachable(&member) {
             true => (votes, self.call(&member, claim.clone()).await),
             false => (votes, None),
         };
-        let verdicts = join_all(members.into_iter().map(ask)).await;
+        let verdicts = join_all(self.votes_by_member().into_iter().map(ask)).await;
         rules::tally(self.votes(), &verdicts)?;
         // The leadership must have lasted throughout. Another leader's listing lacks this claim, so other clusters may
         // have freed it.

@@ -38,10 +38,7 @@ async fn settle(federation: &Federation) -> bool {
         stream.is_some_and(|stream| stream.suspension().is_none())
     });
     let mut confirmed = BTreeSet::new();
-    for cluster in rivals
-        .map(|(_, rival)| rival.cluster)
-        .collect::<BTreeSet<_>>()
-    {
+    for cluster in BTreeSet::from_iter(rivals.map(|(_, rival)| rival.cluster)) {
         if federation.sync(&cluster).await {
             confirmed.insert(cluster);
         }

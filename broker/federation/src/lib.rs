@@ -31,8 +31,8 @@ use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
 use replicas::level::{Feature, Level};
 use replicas::meta::allowance::{self, TierUsage};
-use replicas::meta::directory::{Directory, DirectoryChange};
-use replicas::meta::{MetaCommand, MetaState};
+use replicas::meta::directory::{Directory, DirectoryChange, EntryState};
+use replicas::meta::{Assignment, MetaCommand, MetaState};
 use replicas::tasks::Tasks;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
@@ -178,6 +178,23 @@ impl Federation {
         self.directory(|directory| directory.members().keys().cloned().collect())
     }
 
+    /// The other clusters, each with whether it votes.
+    fn votes_by_member(&self) -> Vec<(String, bool)> {
+        self.directory(|directory| {
+            let members = directory.members().iter();
+            members.map(|(name, it)| (name.clone(), it.votes)).collect()
+        })
+    }
+
+    /// The first other cluster that has this very stream, in a state that `accepts` takes.
+    fn holder(&self, stream: &Assignment, accepts: fn(EntryState) -> bool) -> Option<String> {
+        self.directory(|directory| {
+            let mut all = directory.holders(&stream.account, &stream.config.name);
+            let found = all.find(|(_, it)| it.created_ns == stream.created_ns && accepts(it.state));
+            found.map(|(cluster, _)| cluster.clone())
+        })
+    }
+
     pub fn reachable_members(&self) -> Vec<String> {
         let mut members = self.members();
         members.retain(|member| self.is_reachable(member));
@@ -270,15 +287,6 @@ impl Federation {
         };
         self.request(wire::calls_subject(cluster), wire::json(&envelope), timeout)
             .await
-    }
-
-    /// Whether this server leads the meta group, confirmed by a quorum just now.
-    pub async fn confirm_leader(&self) -> bool {
-        let meta = &self.meta;
-        match meta.group() {
-            Some(group) => meta.is_leader() && group.confirm_leader().await,
-            None => false,
-        }
     }
 
     /// On the meta leader: waits until `shows` finds a proposed change in the meta state.

@@ -10,13 +10,13 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;
 use replicas::meta::directory::EntryState;
-use replicas::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase, StreamKey};
+use replicas::meta::{Assignment, MetaCommand, MetaState, Ownership, Phase};
 
 use super::{errors, ownership};
 use crate::Federation;
 use crate::host::Host;
 use crate::rules::{Claim, Refusal};
-use crate::wire::{Abort, Activate, Arrival, Prepared};
+use crate::wire::{Abort, Activate, Arrival, Conclude, Prepared};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between two attempts of the same step.
@@ -36,11 +36,7 @@ pub(super) async fn run(federation: Arc<Federation>) {
         }
         let applied = Some(federation.meta.applied_index());
         if std::mem::replace(&mut seen_at, applied) != applied {
-            moving = federation.meta.read(|meta| {
-                let streams = meta.streams().iter();
-                let streams = streams.filter(|stream| stream.is_changing_cluster());
-                streams.cloned().collect()
-            });
+            moving = federation.meta.streams(Assignment::is_changing_cluster);
         }
         for stream in &moving {
             let departure = stream.departure().map(|it| (it.id, it.phase as u8));
@@ -104,15 +100,7 @@ async fn advance(federation: &Federation, stream: &Assignment) {
 /// On the target: deletes a copy if another cluster serves the stream and is not moving it. A delayed call can create
 /// such a copy after its move has ended, and no source would ever abort it.
 async fn drop_if_abandoned(federation: &Federation, copy: &Assignment) {
-    let serving = || {
-        federation.directory(|directory| {
-            let mut holders = directory.holders(&copy.account, &copy.config.name);
-            let serving = holders.find(|(_, entry)| {
-                (entry.created_ns, entry.state) == (copy.created_ns, EntryState::Serving)
-            });
-            serving.map(|(cluster, _)| cluster.clone())
-        })
-    };
+    let serving = || federation.holder(copy, |state| state == EntryState::Serving);
     if let Some(source) = serving()
         && federation.sync(&source).await
         && serving() == Some(source)
@@ -129,11 +117,7 @@ async fn remove(federation: &Federation, stream: &Assignment) -> bool {
     let is_same = |now: &Assignment| now.group == stream.group && now.ownership == stream.ownership;
     let is_proposed = {
         let mut plan = federation.meta.plan();
-        let command = MetaCommand::RemoveStream {
-            account: account.clone(),
-            name: name.clone(),
-            reply: None,
-        };
+        let command = MetaCommand::remove(stream.key(), None);
         plan.stream(&account, &name)
             .is_some_and(|now| is_same(&now))
             && plan.propose(&command).is_ok()
@@ -144,22 +128,15 @@ async fn remove(federation: &Federation, stream: &Assignment) -> bool {
 
 /// On the source: commits or cancels a move, as the stream's leader reports. Only a move that is still copying can be
 /// decided.
-pub(super) async fn conclude(
-    federation: &Federation,
-    key: &StreamKey,
-    id: u64,
-    failure: Option<String>,
-) -> bool {
-    let Some(stream) = federation.meta.assignment(key) else {
+pub(super) async fn conclude(federation: &Federation, call: &Conclude) -> bool {
+    let Some(stream) = federation.meta.assignment(&call.key) else {
         return false;
     };
     let departure = stream.departure();
-    match (
-        departure.filter(|it| it.id == id && it.phase == Phase::Copying),
-        failure,
-    ) {
+    let copying = departure.filter(|it| it.id == call.id && it.phase == Phase::Copying);
+    match (copying, &call.failure) {
         (None, _) => false,
-        (Some(_), Some(reason)) => ownership::abandon(federation, &stream, &reason).await,
+        (Some(_), Some(reason)) => ownership::abandon(federation, &stream, reason).await,
         (Some(departure), None) => {
             let committed = departure.in_phase(Phase::Committed);
             ownership::set_ownership(federation, &stream, Some(committed)).await
@@ -240,13 +217,9 @@ pub(super) async fn prepare(
 }
 
 /// On the target: lets the copy serve. False if there is none.
-pub(super) async fn activate(
-    federation: &Federation,
-    key: &StreamKey,
-    id: u64,
-    created_ns: i64,
-) -> Option<bool> {
-    match federation.meta.assignment(key) {
+pub(super) async fn activate(federation: &Federation, call: &Activate) -> Option<bool> {
+    let Activate { id, created_ns, .. } = *call;
+    match federation.meta.assignment(&call.key) {
         Some(stream) if is_copy(&stream, id) => {
             (ownership::set_ownership(federation, &stream, None).await).then_some(true)
         }
@@ -255,9 +228,9 @@ pub(super) async fn activate(
 }
 
 /// On the target: deletes the copy. True once there is none.
-pub(super) async fn abort(federation: &Federation, key: &StreamKey, id: u64) -> bool {
+pub(super) async fn abort(federation: &Federation, Abort { key, id }: &Abort) -> bool {
     let planned = federation.meta.plan().stream(&key.0, &key.1);
-    match planned.filter(|stream| is_copy(stream, id)) {
+    match planned.filter(|stream| is_copy(stream, *id)) {
         Some(stream) => remove(federation, &stream).await,
         None => true,
     }

@@ -32,10 +32,7 @@ pub async fn begin(
     if let Some(reason) = old.suspension().or_else(|| old.unsupported()) {
         return Err(ApiError::stream_offline_reason(reason));
     }
-    if old
-        .holders()
-        .all(|node| !federation.servers.is_online(node))
-    {
+    if old.holders().all(|it| !federation.servers.is_online(it)) {
         return Err(ApiError::STREAM_OFFLINE);
     }
     if !federation.is_member(target) || !federation.is_reachable(target) {
@@ -88,12 +85,8 @@ pub async fn abandon(federation: &Federation, stream: &Assignment, reason: &str)
     let Some(departure) = stream.departure() else {
         return false;
     };
-    let is_cancelled = set_ownership(
-        federation,
-        stream,
-        Some(departure.in_phase(Phase::Cancelled)),
-    )
-    .await;
+    let cancelled = departure.in_phase(Phase::Cancelled);
+    let is_cancelled = set_ownership(federation, stream, Some(cancelled)).await;
     if is_cancelled {
         let (account, stream) = stream.key();
         let to = &departure.to;
@@ -105,15 +98,7 @@ pub async fn abandon(federation: &Federation, stream: &Assignment, reason: &str)
 /// Refuses to delete or move a stream until its last move has ended in both clusters. A source that found the copy
 /// missing would serve its own stale stream again.
 pub async fn check_settled(federation: &Federation, stream: &Assignment) -> Result<(), ApiError> {
-    let source = || {
-        federation.directory(|directory| {
-            let mut holders = directory.holders(&stream.account, &stream.config.name);
-            let source = holders.find(|(_, entry)| {
-                entry.created_ns == stream.created_ns && entry.state <= EntryState::Leaving
-            });
-            source.map(|(cluster, _)| cluster.clone())
-        })
-    };
+    let source = || federation.holder(stream, |state| state <= EntryState::Leaving);
     if let Some(cluster) = source() {
         federation.sync(&cluster).await;
     }

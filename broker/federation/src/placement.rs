@@ -21,10 +21,7 @@ pub async fn choose(
     keep: &[NodeId],
 ) -> Result<Option<String>, ApiError> {
     let is_standalone = !federation.env.is_clustered();
-    let is_pinned = config
-        .placement
-        .as_ref()
-        .is_some_and(|it| !it.cluster.is_empty());
+    let is_pinned = config.placement.iter().any(|it| !it.cluster.is_empty());
     // The MQTT session stream stays near its clients, and uses fewer replicas if necessary.
     if is_pinned || config.name == mqtt::limits::STREAM {
         return Ok(None);
@@ -59,10 +56,7 @@ async fn probe_others(
     account: &str,
     config: &StreamConfig,
 ) -> Result<String, Refusal> {
-    let mut members: Vec<(String, bool)> = federation.directory(|directory| {
-        let members = directory.members().iter();
-        members.map(|(name, it)| (name.clone(), it.votes)).collect()
-    });
+    let mut members = federation.votes_by_member();
     // A leafnode gets only the streams that ask for one of its tags.
     let selects = required_tags(config)
         .iter()

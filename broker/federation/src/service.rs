@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::assignment;
 use cluster::placement::Refusal;
+use cluster::{assignment, read_index};
 use replicas::bus::{Handler, Incoming, Outgoing, SubscriptionId};
 use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;
@@ -206,9 +206,7 @@ impl Service {
         if cluster == self.name {
             let is_ours = heartbeat.node == federation.env.node()
                 || federation.servers.is_online(heartbeat.node)
-                || federation
-                    .meta
-                    .read(|meta| meta.servers().contains_key(&heartbeat.node));
+                || federation.meta.is_listed(heartbeat.node);
             if !is_ours {
                 self.warn_once(format!(
                     "JetStream is not shared with another cluster that is also named {cluster:?}"
@@ -250,7 +248,9 @@ async fn respond(
     host: &dyn Host,
     Envelope { from, votes, call }: Envelope,
 ) -> Option<Bytes> {
-    if !federation.env.level.has(Feature::SuperClusters) || !federation.confirm_leader().await {
+    if !federation.env.level.has(Feature::SuperClusters)
+        || read_index::confirm(&federation.meta).await.is_none()
+    {
         return None;
     }
     Some(match &call {
@@ -270,16 +270,8 @@ async fn respond(
         Call::Prepare(arrival) => {
             arrival.reply(moves::prepare(federation, host, from, (**arrival).clone()).await?)
         }
-        Call::Activate(call) => {
-            call.reply(moves::activate(federation, &call.key, call.id, call.created_ns).await?)
-        }
-        Call::Abort(call) => call.reply(
-            moves::abort(federation, &call.key, call.id)
-                .await
-                .then_some(true)?,
-        ),
-        Call::Conclude(call) => {
-            call.reply(moves::conclude(federation, &call.key, call.id, call.failure.clone()).await)
-        }
+        Call::Activate(call) => call.reply(moves::activate(federation, call).await?),
+        Call::Abort(call) => call.reply(moves::abort(federation, call).await.then_some(true)?),
+        Call::Conclude(call) => call.reply(moves::conclude(federation, call).await),
     })
 }

@@ -49,14 +49,12 @@ impl Federation {
         let domain = &self.env.options.domain;
         let listing = meta.read(|meta| rules::listing(meta, domain, pending.claims.values()));
         let listing = Arc::new(listing);
-        cached
-            .insert(Cached {
-                version,
-                listing,
-                digest: None,
-            })
-            .listing
-            .clone()
+        *cached = Some(Cached {
+            version,
+            listing: listing.clone(),
+            digest: None,
+        });
+        listing
     }
 
     /// The digest of this cluster's own listing.
