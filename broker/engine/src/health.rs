@@ -7,52 +7,47 @@ pub(crate) mod quorum;
 pub(crate) mod stop_safety;
 pub(crate) mod zones;
 
-use std::fmt;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster::Standing;
 use cluster::candidates::desired_replicas;
 use cluster::drift::{self, Drift};
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers};
+use cluster::{Cluster, Registry, Servers, Standing};
+use consensus::NodeId;
 use replicas::env::Env;
 use replicas::meta::{Assignment, MetaState, StreamKey};
 
+/// The meta group's name among the streams.
+pub(crate) const META_NAME: &str = "_meta_";
 /// Entries that a healthy replica may still have to apply.
 pub const APPLY_LAG_MAX: u64 = 10_000;
 /// How long a new stream may take to elect a leader, and an update to reach a replica, before that is a problem.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// Why a replica that is assigned to this server is not healthy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplicaProblem {
+    #[error("is not open")]
     Missing,
+    #[error("is offline: {0}")]
     Offline(String),
     /// Only a newer release can open the stream.
+    #[error("needs a newer release")]
     Unsupported,
+    #[error("failed: {0}")]
     Failed(String),
+    #[error("has no leader")]
     NoLeader,
     /// The replica does not vote yet.
+    #[error("is not current: its replica is catching up")]
     CatchingUp,
     /// The replica lags by this many entries.
+    #[error("is not current: {0} entries behind")]
     Lagging(u64),
     /// The replica's log does not have the assigned configuration.
+    #[error("is not current: an update has not been applied")]
     StaleConfig,
-}
-
-impl fmt::Display for ReplicaProblem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing => write!(f, "is not open"),
-            Self::Offline(reason) => write!(f, "is offline: {reason}"),
-            Self::Unsupported => write!(f, "needs a newer release"),
-            Self::Failed(reason) => write!(f, "failed: {reason}"),
-            Self::NoLeader => write!(f, "has no leader"),
-            Self::CatchingUp => write!(f, "is not current: its replica is catching up"),
-            Self::Lagging(lag) => write!(f, "is not current: {lag} entries behind"),
-            Self::StaleConfig => write!(f, "is not current: an update has not been applied"),
-        }
-    }
 }
 
 /// `None` if the replica is healthy. A stream that is not assigned to this server is [`ReplicaProblem::Missing`].
@@ -141,16 +136,18 @@ fn is_under_replicated(
     let replicas = stream.replicas.iter();
     let on_members = replicas.filter(|node| standing.is_member(meta, **node));
     let lacks_voter = || {
-        let Some(local) = registry.of_group(stream.group) else {
-            return false;
-        };
-        let voters = local.replica.group().map(|group| group.members().voters);
+        let voters = voters(registry, stream.group);
         voters.is_some_and(|voters| !stream.replicas.iter().all(|node| voters.contains(node)))
     };
     on_members.count() < desired_replicas(&stream.config)
         || stream.moving.is_some()
         || registry.offline.is_known(&stream.key())
         || lacks_voter()
+}
+
+/// The voters of a stream, if it has a replica with a log here.
+fn voters(registry: &Registry, group: u64) -> Option<BTreeSet<NodeId>> {
+    Some(registry.of_group(group)?.replica.group()?.members().voters)
 }
 
 /// The streams that have no replica on a server that is online, with those servers. No replica can report them.
@@ -165,16 +162,8 @@ pub(crate) fn unreachable_streams(
         });
         streams.map(|it| (it.key(), it.replicas.clone())).collect()
     });
-    let named = unreachable.into_iter().map(|(key, peers)| {
-        (
-            key,
-            peers
-                .iter()
-                .map(|peer| servers.server_name(*peer))
-                .collect(),
-        )
-    });
-    named.collect()
+    let named = |(key, peers)| (key, servers.names(peers));
+    unreachable.into_iter().map(named).collect()
 }
 
 pub(crate) fn under_replicated(cluster: &Cluster) -> usize {

@@ -110,10 +110,7 @@ impl Engine {
 
     /// The other members of the cluster, and the connected servers that are about to join.
     pub fn other_servers(&self) -> BTreeSet<NodeId> {
-        let mut nodes = self.cluster.servers.connected();
-        if let Some(members) = self.meta().group().map(|group| group.members()) {
-            nodes.extend(members.voters.into_iter().chain(members.learners));
-        }
+        let mut nodes = &self.cluster.servers.connected() | &self.meta().members();
         nodes.remove(&self.env().node());
         nodes
     }

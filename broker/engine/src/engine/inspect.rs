@@ -62,11 +62,8 @@ fn stalled(replica: &Replica, name: &str, delivery: &Delivery, now_ns: i64) -> D
         };
         messages::collect_cold(oldest).ok()?
     });
-    let since_ns = delivery.waiting_since_ns();
-    elapsed(
-        since_ns.max(stored_ns.unwrap_or(0)),
-        delivery.wall_ns(now_ns),
-    )
+    let since_ns = delivery.waiting_since_ns().max(stored_ns.unwrap_or(0));
+    elapsed(since_ns, delivery.wall_ns(now_ns))
 }
 
 fn elapsed(since_ns: i64, now_ns: i64) -> Duration {
@@ -140,12 +137,7 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            cluster::dead_letters::check_route(
-                &self.cluster.env,
-                &self.cluster.meta,
-                &local.replica.key(),
-                info,
-            );
+            cluster::dead_letters::check_route(&self.env, self.meta(), &local.replica.key(), info);
         }
         numbers
     }

@@ -83,11 +83,9 @@ impl Engine {
         let mut tasks = self.cluster.tasks.close();
         tasks.abort_all();
         // A pending archive operation must not touch the files of the next start.
-        self.cluster
-            .registry
-            .all()
-            .iter()
-            .for_each(|local| local.replica.end());
+        for local in self.cluster.registry.all() {
+            local.replica.end();
+        }
         self.cluster.env.consensus.halt().await;
     }
 }

@@ -17,7 +17,7 @@ const LISTED_MAX: usize = 10_000;
 pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport {
     let lineage = cluster.member.lineage.borrow().clone();
     let group = cluster.meta.group();
-    let voters = group.iter().flat_map(|group| group.members().voters);
+    let voters = cluster.meta.voters().into_iter();
     let members = voters.map(|node| Member {
         name: cluster.servers.server_name(node),
         peer: node.to_string(),
@@ -28,11 +28,7 @@ pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport
         peer: cluster.env.node().to_string(),
         cluster_id: lineage.cluster.map(|id| id.to_string()).unwrap_or_default(),
         fenced: lineage.fenced.iter().map(ClusterId::to_string).collect(),
-        fenced_stores: lineage
-            .fenced_stores
-            .iter()
-            .map(NodeId::to_string)
-            .collect(),
+        fenced_stores: Vec::from_iter(lineage.fenced_stores.iter().map(NodeId::to_string)),
         conflicts: cluster.member.cluster_conflicts(),
         leads: group.as_ref().and_then(|group| group.hears_majority()) == Some(true),
         meta_index: group.as_ref().map_or(0, |group| {

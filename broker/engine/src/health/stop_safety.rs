@@ -14,7 +14,7 @@ use replicas::meta::{META_GROUP, MetaState};
 use replicas::peer::{GroupReports, rpc};
 use tokio::time::Instant;
 
-use super::ReplicaProblem;
+use super::{META_NAME, ReplicaProblem};
 
 /// How long a peer may take to report.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -22,8 +22,6 @@ const GATHER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// period is needed because under load a replica almost always lacks the newest entries.
 const CATCH_UP_MAX: Duration = Duration::from_millis(750);
 const CATCH_UP_POLL: Duration = Duration::from_millis(10);
-/// The meta group's name among the streams.
-const META_NAME: &str = "_meta_";
 
 /// Checks the server of this name, or this one; `None` if the cluster has no such server.
 pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
@@ -91,26 +89,16 @@ pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety
 /// The server's streams whose new replicas all vote, but whose move has not ended in the meta state. They still count as
 /// under-replicated, so the server must not count as current.
 fn unrecorded_moves(meta: &MetaGroup, registry: &Registry, node: NodeId) -> usize {
-    let moving: Vec<(u64, Vec<NodeId>)> = meta.read(|meta| {
-        let streams = meta.streams().iter();
-        let moving = streams.filter(|it| it.moving.is_some() && it.replicas.contains(&node));
-        moving.map(|it| (it.group, it.replicas.clone())).collect()
+    let mut moving = meta.streams(|it| it.moving.is_some() && it.replicas.contains(&node));
+    moving.retain(|stream| {
+        let voters = super::voters(registry, stream.group);
+        voters.is_some_and(|voters| stream.replicas.iter().all(|node| voters.contains(node)))
     });
-    let is_complete = |(group, replicas): &&(u64, Vec<NodeId>)| {
-        let local = registry.of_group(*group);
-        let voters = local.and_then(|it| Some(it.replica.group()?.members().voters));
-        voters.is_some_and(|voters| replicas.iter().all(|node| voters.contains(node)))
-    };
-    moving.iter().filter(is_complete).count()
+    moving.len()
 }
 
 async fn gather_reports(cluster: &Cluster, node: NodeId) -> BTreeMap<NodeId, GroupReports> {
-    let servers = cluster
-        .meta
-        .read(|meta| meta.servers().keys().copied().collect::<Vec<_>>());
-    let others = servers
-        .into_iter()
-        .filter(|it| *it != cluster.env.node() && cluster.servers.is_online(*it));
+    let others = cluster.servers.online_members().into_iter();
     let request = rpc::ReportGroups { node };
     let calls = others.map(|server| {
         let call = rpc::call(&*cluster.env.peers, server, &request, GATHER_TIMEOUT);
@@ -129,9 +117,7 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
     };
     let mut led: Vec<Group> = cluster.meta.group().into_iter().collect();
     let offline = cluster.registry.offline.list();
-    reports
-        .broken
-        .extend(offline.iter().map(|replica| replica.group));
+    reports.broken.extend(offline.iter().map(|it| it.group));
     for local in cluster.registry.all() {
         let id = local.replica.id();
         match super::problem(cluster, &local.replica.key()) {
@@ -151,18 +137,11 @@ pub(crate) async fn report_groups(cluster: &Cluster, node: NodeId) -> GroupRepor
             }
             _ => {}
         }
-        led.extend(
-            local
-                .replica
-                .group()
-                .filter(|_| local.replica.is_leader())
-                .cloned(),
-        );
+        if local.replica.is_leader() {
+            led.extend(local.replica.group().cloned());
+        }
     }
-    let led: Vec<(u64, Group)> = led
-        .into_iter()
-        .map(|it| (it.progress().committed, it))
-        .collect();
+    let led = Vec::from_iter(led.into_iter().map(|it| (it.progress().committed, it)));
     let deadline = Instant::now() + CATCH_UP_MAX;
     for (committed, group) in &led {
         let is_pair = group.members().voters.len() == 2;
@@ -239,10 +218,7 @@ fn expected(meta: &MetaState, node: NodeId) -> Vec<Expected> {
         is_replicated: meta.servers().len() > 1,
         is_leaving: false,
     }];
-    let held = meta
-        .streams()
-        .iter()
-        .filter(|stream| stream.is_held_by(node));
+    let held = meta.streams().iter().filter(|it| it.is_held_by(node));
     expected.extend(held.map(|stream| Expected {
         group: stream.group,
         account: stream.account.clone(),
@@ -258,17 +234,11 @@ fn combine(
     node: NodeId,
     reports: &BTreeMap<NodeId, GroupReports>,
 ) -> StopSafety {
-    let all = reports.values();
-    let holding: BTreeSet<u64> = all
-        .clone()
-        .flat_map(|r| r.holding.iter().copied())
-        .collect();
-    let relying: BTreeMap<u64, &str> = all
-        .clone()
-        .flat_map(|r| r.relying.iter().map(|(id, reason)| (*id, reason.as_str())))
-        .collect();
-    let paired: BTreeSet<u64> = all.clone().flat_map(|r| r.paired.iter().copied()).collect();
-    let mut behind: BTreeSet<u64> = all.flat_map(|r| r.behind.iter().copied()).collect();
+    let all = || reports.values();
+    let holding = BTreeSet::from_iter(all().flat_map(|r| &r.holding));
+    let relying = BTreeMap::from_iter(all().flat_map(|r| &r.relying).cloned());
+    let paired = BTreeSet::from_iter(all().flat_map(|r| &r.paired));
+    let mut behind = BTreeSet::from_iter(all().flat_map(|r| &r.behind));
     let others = reports.iter().filter(|(server, _)| **server != node);
     let broken: BTreeSet<u64> = others.flat_map(|(_, r)| r.broken.iter().copied()).collect();
     let own = reports.get(&node);
@@ -292,7 +262,7 @@ fn combine(
         if !group.is_replicated {
             safety.unreplicated += usize::from(group.group != META_GROUP.0);
         } else if let Some(reason) = relying.get(&group.group) {
-            safety.block(account, stream, (*reason).to_owned());
+            safety.block(account, stream, reason.clone());
         } else if broken.contains(&group.group) {
             let reason = "another replica stopped after an error".to_owned();
             safety.block(account, stream, reason);

@@ -8,15 +8,12 @@ use diagnostics::health::{ZoneDependency, ZoneReport};
 use jetstream::spread::{Location, critical_zone};
 use replicas::meta::{Assignment, MetaState, StreamKey};
 
-/// The meta group's name among the streams.
-const META: &str = "_meta_";
 /// A stream with fewer replicas than this stops with the loss of any one server, regardless of zones.
 const REPLICAS_MIN: usize = 3;
 
 /// Lists up to `listed` groups.
 pub(crate) fn report(meta: &MetaGroup, listed: usize) -> ZoneReport {
-    let group = meta.group();
-    let voters: Vec<NodeId> = group.iter().flat_map(|it| it.members().voters).collect();
+    let voters = Vec::from_iter(meta.voters());
     meta.read(|meta| {
         let names: BTreeSet<String> = zones(meta).into_iter().map(str::to_owned).collect();
         let servers = meta.servers().values();
@@ -24,7 +21,7 @@ pub(crate) fn report(meta: &MetaGroup, listed: usize) -> ZoneReport {
         let of_meta = critical(meta, &voters).filter(|_| names.len() > 1);
         let streams = dependent_streams(meta)
             .map(|(stream, zone)| (stream.account.as_str(), stream.config.name.as_str(), zone));
-        let of_meta = of_meta.map(|zone| ("", META, zone));
+        let of_meta = of_meta.map(|zone| ("", super::META_NAME, zone));
         let all: Vec<_> = of_meta.into_iter().chain(streams).collect();
         let dependency = |&(account, name, zone): &(&str, &str, &str)| ZoneDependency {
             account: account.to_owned(),

@@ -4,9 +4,6 @@ use consensus::Group;
 
 use crate::Engine;
 
-/// The meta group's name among the groups of the system account.
-const META: &str = "_meta_";
-
 /// One replicated group that this server takes part in.
 pub struct RaftGroup {
     /// The account of the group's stream; the system account for the meta group.
@@ -32,20 +29,16 @@ impl Engine {
         }
         let meta = self.meta().group().map(|group| RaftGroup {
             account: self.cluster.env.system_account().to_owned(),
-            name: META.to_owned(),
+            name: crate::health::META_NAME.to_owned(),
             group,
         });
         let replicas = self.cluster.registry.all().into_iter();
         let of_streams = replicas.filter_map(|local| {
-            let group = local
-                .replica
-                .group()
-                .filter(|group| group.is_replicated())?
-                .clone();
+            let group = local.replica.group().filter(|it| it.is_replicated())?;
             Some(RaftGroup {
                 account: local.replica.account(),
                 name: cluster::info::raft_group_name(local.replica.id()),
-                group,
+                group: group.clone(),
             })
         });
         meta.into_iter().chain(of_streams).collect()
@@ -70,13 +63,8 @@ impl Engine {
                 queues.push(Queue { name, pending });
             }
         }
-        for RaftGroup {
-            account,
-            name,
-            group,
-        } in self.raft_groups()
-        {
-            let progress = group.progress();
+        for raft in self.raft_groups() {
+            let (account, name, progress) = (raft.account, raft.name, raft.group.progress());
             let waiting = [
                 ("entry", progress.proposed),
                 ("appendEntry", progress.requests),
