@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use cluster::Cluster;
 use consensus::NodeId;
-pub use job::{Job, Routing};
+pub use job::Job;
 pub use queue::{Lane, RequestQueue};
 use replicas::env::Env;
 use replicas::listening::Listening;
@@ -55,7 +55,7 @@ impl Router {
         Arc::new(Router {
             queue: RequestQueue::new(Arc::downgrade(&cluster)),
             cluster,
-            parking: parking::Parking::new(),
+            parking: Arc::default(),
             awaiting_interest: Arc::new(Semaphore::new(AWAITING_INTEREST_MAX)),
             pulls_changed: Arc::default(),
             proposed: proposed::Proposed::default(),

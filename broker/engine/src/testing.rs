@@ -30,14 +30,7 @@ pub fn job(call: &str) -> Job {
         account: ACCOUNT.into(),
         subject: format!("$JS.API.{call}"),
         reply: "reply".into(),
-        headers: Bytes::new(),
-        payload: Bytes::new(),
-        connection: 0,
-        client: serde_json::Value::Null,
-        is_audited: false,
-        is_recorded: false,
-        is_tolerated: false,
-        routing: crate::router::Routing::arriving(),
+        ..Job::default()
     }
 }
 

@@ -13,10 +13,11 @@ use replicas::meta::{Audit, ReplyTo};
 use replicas::peer::{ForwardedRequest, RequestKey};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use smart_default::SmartDefault;
 use tokio::time::Instant;
 
 /// A request waiting for a worker.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Job {
     pub account: String,
     pub subject: String,
@@ -37,8 +38,9 @@ pub struct Job {
 }
 
 /// The routing state of one copy of a request.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, SmartDefault)]
 pub struct Routing {
+    #[default(Instant::now())]
     pub arrived: Instant,
     /// The deadline for finding a leader, once the request was parked or forwarded.
     pub(super) waits_until: Option<Instant>,
@@ -57,22 +59,27 @@ pub struct Routing {
     pub origin: Option<u64>,
 }
 
-impl Routing {
-    pub fn arriving() -> Routing {
-        Routing {
-            arrived: Instant::now(),
-            waits_until: None,
-            is_delayed: false,
-            is_repeat: false,
-            is_repeat_known: false,
-            is_claimed: false,
-            hops: 0,
-            origin: None,
-        }
-    }
-}
-
 impl Job {
+    /// `None` for a request that has no reply subject and so cannot be answered, or whose subjects are not text.
+    pub(super) fn of(request: &Incoming<'_>) -> Option<Job> {
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+        Some(Job {
+            reply: text(request.reply?)?,
+            subject: text(request.subject)?,
+            account: request.account.to_owned(),
+            headers: Bytes::copy_from_slice(request.headers),
+            payload: Bytes::copy_from_slice(request.payload),
+            connection: request.connection,
+            ..Job::default()
+        })
+    }
+
+    /// The deadline for finding a leader, which the first call sets.
+    pub(super) fn deadline(&mut self, limit: Duration) -> Instant {
+        let until = &mut self.routing.waits_until;
+        *until.get_or_insert(Instant::now() + limit)
+    }
+
     pub fn key(&self) -> RequestKey {
         RequestKey {
             account: self.account.clone(),
@@ -123,18 +130,14 @@ impl Job {
         let mut job = Job {
             routing: Routing {
                 hops: input.u8("hops").ok()?,
-                ..Routing::arriving()
+                ..Routing::default()
             },
             account: input.string(limit, "account").ok()?,
             subject: input.string(limit, "subject").ok()?,
             reply: input.string(limit, "reply").ok()?,
             headers: input.bytes(limit, "headers").ok()?,
             payload: input.bytes(limit, "payload").ok()?,
-            connection: 0,
-            client: Value::Null,
-            is_audited: false,
-            is_recorded: false,
-            is_tolerated: false,
+            ..Job::default()
         };
         // Release 0.1 neither sends nor reads this.
         if let Ok(is_repeat) = input.u8("repeat") {
@@ -201,9 +204,7 @@ impl Job {
             tolerantly(&self.payload)
         })
     }
-}
 
-impl Job {
     pub(crate) fn to_forwarded(&self, timeout: Duration) -> ForwardedRequest {
         let request = Incoming {
             account: &self.account,
@@ -224,23 +225,9 @@ impl Job {
 
     pub(crate) fn from_forwarded(forwarded: &ForwardedRequest) -> Option<Job> {
         let request = Incoming::from_forwarded(&forwarded.request, &forwarded.account);
-        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
-        Some(Job {
-            account: forwarded.account.clone(),
-            subject: text(request.subject)?,
-            reply: text(request.reply?)?,
-            headers: Bytes::copy_from_slice(request.headers),
-            payload: Bytes::copy_from_slice(request.payload),
-            connection: 0,
-            client: Value::Null,
-            is_audited: false,
-            is_recorded: false,
-            is_tolerated: false,
-            routing: Routing {
-                waits_until: Some(Instant::now() + forwarded.patience),
-                hops: forwarded.hops,
-                ..Routing::arriving()
-            },
-        })
+        let mut job = Job::of(&request)?;
+        job.routing.waits_until = Some(Instant::now() + forwarded.patience);
+        job.routing.hops = forwarded.hops;
+        Some(job)
     }
 }

@@ -1,10 +1,9 @@
 //! Finds the servers that should respond to a request, from this server's view.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::Cluster;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry};
 use consensus::{Group, NodeId};
 use jetstream::api::{ApiRequest, Verb};
 use replicas::meta::StreamKey;
@@ -94,13 +93,8 @@ pub fn is_for_stream(verb: Verb) -> bool {
     )
 }
 
-/// Whether this server answers the request now.
-pub fn is_answered_here(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> bool {
-    answering(cluster, account, request).contains(&cluster.env.node())
-}
-
 /// The servers that could respond to the request now, from this server's view; none while there is no leader.
-pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
+pub fn answering(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
     if !cluster.member.is_ready() {
         return Vec::new();
     }
@@ -112,16 +106,10 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
     match cluster.registry.get(account, request.stream) {
         Some(local) if local.replica.is_leader() => vec![here],
         Some(local) => {
-            let leader = local
-                .replica
-                .leader()
-                .filter(|node| cluster.servers.is_leader_reachable(*node));
-            leader.into_iter().collect()
+            let is_reachable = |node: &NodeId| cluster.servers.is_leader_reachable(*node);
+            Vec::from_iter(local.replica.leader().filter(is_reachable))
         }
-        None => match cluster
-            .meta
-            .read(|meta| meta.stream(account, request.stream).cloned())
-        {
+        None => match cluster.meta.stream(account, request.stream) {
             // The stream has just been deleted.
             None => Vec::new(),
             // The stream is about to be opened on this server.
@@ -139,28 +127,17 @@ pub fn answering(cluster: &Arc<Cluster>, account: &str, request: &ApiRequest<'_>
 
 /// The count of [`Group::taken`] for the local replica that handles this request: that of the stream, or else that of
 /// the meta group. It grows whenever a leader sends the replica data.
-pub fn taken(
-    meta: &MetaGroup,
-    registry: &Registry,
-    account: &str,
-    request: &ApiRequest<'_>,
-) -> u64 {
-    let local = registry
-        .get(account, request.stream)
-        .filter(|_| is_for_stream(request.verb));
-    match local {
+pub fn taken(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> u64 {
+    let local = cluster.registry.get(account, request.stream);
+    match local.filter(|_| is_for_stream(request.verb)) {
         Some(local) => local.replica.group().map_or(0, Group::taken),
-        None => meta.group().map_or(0, |group| group.taken()),
+        None => cluster.meta.group().map_or(0, |group| group.taken()),
     }
 }
 
 /// Whether this server was the responsible leader for this request until a moment ago.
-pub fn has_just_led(
-    meta: &MetaGroup,
-    registry: &Registry,
-    account: &str,
-    request: &ApiRequest<'_>,
-) -> bool {
+pub fn has_just_led(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> bool {
+    let Cluster { meta, registry, .. } = cluster;
     let ended = match is_for_stream(request.verb) && meta.has_stream(account, request.stream) {
         true => registry
             .get(account, request.stream)
@@ -173,18 +150,16 @@ pub fn has_just_led(
 /// Returns the election time and the possible earlier leaders, if this server was elected after a request arrived or
 /// shortly before.
 pub fn recent_predecessors(
-    cluster: &Arc<Cluster>,
+    cluster: &Cluster,
     account: &str,
     request: &ApiRequest<'_>,
     arrived: Instant,
 ) -> Option<(Instant, Vec<NodeId>)> {
     let of = |elected: Instant, group: &Group| {
         (arrived < elected + SKEW_MAX && group.taken() > 0).then(|| {
-            let members = group.members().voters.into_iter();
-            (
-                elected,
-                members.filter(|node| *node != cluster.env.node()).collect(),
-            )
+            let mut others = group.members().voters;
+            others.remove(&cluster.env.node());
+            (elected, Vec::from_iter(others))
         })
     };
     if !is_for_stream(request.verb) {

@@ -26,10 +26,6 @@ pub(super) struct Permit {
 }
 
 impl Parking {
-    pub(super) fn new() -> Arc<Parking> {
-        Arc::default()
-    }
-
     pub(super) fn reserve(self: &Arc<Self>, stream: StreamKey, bytes: usize) -> Option<Permit> {
         let slots = bytes.div_ceil(SLOT_BYTES).max(1) as u64;
         let mut by_stream = self.by_stream.lock();
@@ -69,7 +65,7 @@ mod tests {
 
     #[test]
     fn a_flooded_stream_leaves_space_for_others() {
-        let parking = Parking::new();
+        let parking = Arc::<Parking>::default();
         let flood = |stream: &str| -> Vec<Permit> {
             std::iter::from_fn(|| parking.reserve(("A".into(), stream.into()), 100)).collect()
         };

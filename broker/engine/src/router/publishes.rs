@@ -66,29 +66,17 @@ pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) 
     if id.is_some_and(|id| !local.replica.accept_forwarded(id)) {
         return true;
     }
-    let account = local.replica.account();
-    for (at, message) in messages
-        .iter()
-        .enumerate()
-        .filter(|(_, message)| !may_end_batch(message))
-    {
+    let (replica, account) = (&local.replica, local.replica.account());
+    let numbered = messages.iter().enumerate();
+    for (at, message) in numbered.filter(|(_, message)| !may_end_batch(message)) {
         let message = Incoming::from_forwarded(message, &account);
-        match leadership
-            .order
-            .hand_over(&message, || leadership.inbox.publish(&message))
-        {
+        let publish = || leadership.inbox.publish(&message);
+        match leadership.order.hand_over(&message, publish) {
             Some(Ok(())) => {}
-            None => refuse(
-                &local.replica,
-                &messages[at..=at],
-                ApiError::CLUSTER_NOT_AVAIL,
-            ),
+            None => refuse(replica, &messages[at..=at], ApiError::CLUSTER_NOT_AVAIL),
             Some(Err(reason)) => {
-                refuse(
-                    &local.replica,
-                    &messages[at..],
-                    local.replica.refusal(reason, messages.len() - at),
-                );
+                let rest = &messages[at..];
+                refuse(replica, rest, replica.refusal(reason, rest.len()));
                 break;
             }
         }

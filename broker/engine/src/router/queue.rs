@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use replicas::bus::{Handler, Incoming};
 use replicas::meta::StreamKey;
 use replicas::peer::RequestKey;
-use serde_json::Value;
 use tokio::sync::Notify;
 
 use super::{Job, lookup};
@@ -138,21 +137,14 @@ impl RequestQueue {
         let shard = &self.0.shards[hash as usize % SHARDS];
         let (mut lanes, mut worker) = (shard.lock(), None);
         let backlog = lanes.entry(key).or_insert_with_key(|key| {
+            let share = cluster.env.memory.pool.share(&key.0);
             let backlog = Backlog {
                 jobs: VecDeque::new(),
-                memory: cluster
-                    .env
-                    .memory
-                    .pool
-                    .share(&key.0)
-                    .holding(Purpose::Queues),
+                memory: share.holding(Purpose::Queues),
                 arrived: Arc::default(),
             };
-            worker = self
-                .0
-                .spawn_worker
-                .get()
-                .zip(Some(Lane::new(shard, key, &backlog)));
+            let spawn_worker = self.0.spawn_worker.get();
+            worker = spawn_worker.zip(Some(Lane::new(shard, key, &backlog)));
             backlog
         });
         let limit =
@@ -205,8 +197,7 @@ impl RequestQueue {
         let requesters = self.0.requesters.lock();
         let requester = requesters
             .iter()
-            .rev()
-            .find(|(to, key, _)| to == reply && key == request);
+            .rfind(|(to, key, _)| to == reply && key == request);
         requester.map(|(.., connection)| *connection)
     }
 
@@ -221,29 +212,7 @@ impl RequestQueue {
 
 impl Handler for RequestQueue {
     fn deliver(&self, message: &Incoming<'_>) {
-        // A request without a reply subject cannot be answered, and one that is not text is invalid.
-        let Some(reply) = message
-            .reply
-            .and_then(|reply| std::str::from_utf8(reply).ok())
-        else {
-            return;
-        };
-        let Ok(subject) = std::str::from_utf8(message.subject) else {
-            return;
-        };
-        let job = Job {
-            account: message.account.to_owned(),
-            subject: subject.to_owned(),
-            reply: reply.to_owned(),
-            headers: Bytes::copy_from_slice(message.headers),
-            payload: Bytes::copy_from_slice(message.payload),
-            connection: message.connection,
-            client: Value::Null,
-            is_audited: false,
-            is_recorded: false,
-            is_tolerated: false,
-            routing: super::Routing::arriving(),
-        };
+        let Some(job) = Job::of(message) else { return };
         if job.connection != 0 {
             self.note_requester(&job);
         }

@@ -17,8 +17,8 @@ use replicas::peer::{ForwardedRequest, rpc};
 use tokio::time::Instant;
 
 use super::lookup::{
-    answering, has_just_led, is_answered_here, is_for_stream, is_read, may_wait,
-    recent_predecessors, stream_of, taken,
+    answering, has_just_led, is_for_stream, is_read, may_wait, recent_predecessors, stream_of,
+    taken,
 };
 use super::parking::Permit;
 use super::{Job, Router, offer, reply, retry};
@@ -60,10 +60,7 @@ impl Router {
         {
             return Some(job);
         }
-        let deadline = *job
-            .routing
-            .waits_until
-            .get_or_insert(Instant::now() + WAIT_MAX);
+        let deadline = job.deadline(WAIT_MAX);
         let Some(permit) = self.reserve(&job).filter(|_| Instant::now() < deadline) else {
             // If there is no space to wait, the request is overdue at once.
             job.routing.waits_until = Some(deadline.min(Instant::now()));
@@ -108,8 +105,8 @@ impl Router {
         // A server that has just started may be the only one that got the request, because its clients' messages do not
         // reach the others yet.
         let is_starting = !cluster.member.is_ready() && job.connection != 0;
-        let has_led = has_just_led(&cluster.meta, &cluster.registry, &job.account, &request);
-        let taken_before = taken(&cluster.meta, &cluster.registry, &job.account, &request);
+        let has_led = has_just_led(cluster, &job.account, &request);
+        let taken_before = taken(cluster, &job.account, &request);
         let connected_before = cluster.servers.connected();
         let leaders = self.next_leaders(&job, deadline).await;
         let (here, is_read) = (cluster.env.node(), is_read(request.verb));
@@ -127,9 +124,7 @@ impl Router {
                 ..Outgoing::new(job.subject, job.payload)
             };
             cluster.env.bus.publish(&job.account, &[request]);
-        } else if is_read
-            || taken(&cluster.meta, &cluster.registry, &job.account, &request) == taken_before
-        {
+        } else if is_read || taken(cluster, &job.account, &request) == taken_before {
             self.queue.add(job);
         }
     }
@@ -142,10 +137,7 @@ impl Router {
         } else if !job.routing.is_repeat && self.cluster.env.executions.contains(job.id()) {
             return;
         }
-        let deadline = *job
-            .routing
-            .waits_until
-            .get_or_insert(Instant::now() + WAIT_MAX);
+        let deadline = job.deadline(WAIT_MAX);
         let Some(permit) = self.reserve(&job) else {
             return self.refuse(&job);
         };
@@ -255,16 +247,12 @@ impl Router {
             return admission;
         }
         let leaders = answering(cluster, &job.account, request);
-        if leaders.is_empty()
-            && job
-                .routing
-                .waits_until
-                .is_some_and(|deadline| deadline <= Instant::now())
-        {
+        let deadline = job.routing.waits_until;
+        if leaders.is_empty() && deadline.is_some_and(|deadline| deadline <= Instant::now()) {
             return Admission::Overdue;
         }
         if !leaders.contains(&cluster.env.node()) {
-            return match has_just_led(&cluster.meta, &cluster.registry, &job.account, request) {
+            return match has_just_led(cluster, &job.account, request) {
                 true => Admission::Late,
                 false => Admission::Serve,
             };
@@ -287,17 +275,16 @@ impl Router {
     }
 
     fn answers(&self, job: &Job) -> bool {
-        ApiRequest::parse(&job.subject)
-            .is_some_and(|request| is_answered_here(&self.cluster, &job.account, &request))
+        ApiRequest::parse(&job.subject).is_some_and(|request| {
+            answering(&self.cluster, &job.account, &request).contains(&self.cluster.env.node())
+        })
     }
 
     fn refuse(&self, job: &Job) {
         if let Some(request) = ApiRequest::parse(&job.subject) {
             let refusal = api::refuse(request.verb.response_name(), &ApiError::CLUSTER_NOT_AVAIL);
-            self.cluster
-                .env
-                .bus
-                .publish(&job.account, &[Outgoing::new(job.reply.clone(), refusal)]);
+            let message = Outgoing::new(job.reply.clone(), refusal);
+            self.cluster.env.bus.publish(&job.account, &[message]);
         }
     }
 }

@@ -39,22 +39,17 @@ impl StreamRoutes {
 
     /// Directs pull requests, relayed gets and deferred publishes to the leader on this server.
     pub async fn lead(&mut self, leadership: &Arc<Leadership>) {
-        let (bus, (account, stream)) = (
-            self.router.cluster.env.bus.clone(),
-            self.local.replica.key(),
-        );
+        let bus = self.router.cluster.env.bus.clone();
+        let (account, stream) = self.local.replica.key();
         let handler = |handler: Arc<dyn Handler>| {
             Arc::new(ToLeader {
                 router: self.router.clone(),
                 handler,
             })
         };
-        let mut ids = vec![bus.subscribe_in_group(
-            &account,
-            &pull_subject(&stream),
-            PULL_GROUP,
-            handler(Requests::new(&bus, leadership, RequestKind::Pull)),
-        )];
+        let pulls = handler(Requests::new(&bus, leadership, RequestKind::Pull));
+        let subject = pull_subject(&stream);
+        let mut ids = vec![bus.subscribe_in_group(&account, &subject, PULL_GROUP, pulls)];
         if self.router.cluster.env.is_clustered() {
             let subjects = ["", ".>"].map(|rest| format!("{TO_LEADER}DIRECT.GET.{stream}{rest}"));
             ids.extend(subjects.map(|subject| {
@@ -89,11 +84,7 @@ impl StreamRoutes {
                 .for_each(|request| buffer.hold(request));
         }
         if !is_handed_over {
-            waiting_pulls::dismissed(
-                &self.router.cluster.env,
-                &self.router.cluster.tasks,
-                &self.local,
-            );
+            waiting_pulls::dismissed(&self.router, &self.local);
         }
     }
 
@@ -111,14 +102,10 @@ impl StreamRoutes {
 
     fn buffer_pulls(&mut self) {
         // While a stream is arriving, its messages are handled by the source cluster.
-        if self.local.replica.assignment().is_arriving() {
-            return;
+        if !self.local.replica.assignment().is_arriving() {
+            let previous = self.pulls.take();
+            self.pulls = Some(PullBuffer::start(&self.router, &self.local, previous));
         }
-        self.pulls = Some(PullBuffer::start(
-            &self.router,
-            &self.local,
-            self.pulls.take(),
-        ));
     }
 }
 

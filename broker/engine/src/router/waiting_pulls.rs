@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use cluster::Registry;
 use consensus::NodeId;
+use futures::FutureExt;
 use jetstream::consumer::status;
 use replicas::activity::Duty;
 use replicas::bus::Outgoing;
-use replicas::env::Env;
 use replicas::leader::handover::report_requests;
 use replicas::leader::{Leadership, LocalStream};
 use replicas::peer::{Rpc, WaitingPulls, rpc};
-use replicas::tasks::Tasks;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{OFFER_TIMEOUT, Router};
@@ -42,10 +41,8 @@ pub async fn run(router: Arc<Router>) {
     // The time at which the whole burst is available again.
     let mut refilled = Instant::now();
     loop {
-        if timeout(REPORT_INTERVAL, router.pulls_changed.notified())
-            .await
-            .is_ok()
-        {
+        let changed = router.pulls_changed.notified();
+        if timeout(REPORT_INTERVAL, changed).await.is_ok() {
             let now = Instant::now();
             refilled = refilled.max(now) + REPORT_INTERVAL;
             if let Some(delay) = (refilled - now).checked_sub(REPORT_INTERVAL * REPORT_BURST) {
@@ -54,7 +51,7 @@ pub async fn run(router: Arc<Router>) {
         }
         for (node, reports) in changes(&router.cluster.registry) {
             for request in report_requests(reports) {
-                send(&router.cluster.env, &router.cluster.tasks, node, request);
+                send(&router, node, request);
             }
         }
     }
@@ -76,20 +73,18 @@ fn changes(registry: &Registry) -> BTreeMap<NodeId, Vec<WaitingPulls>> {
     changes
 }
 
-fn send(env: &Env, tasks: &Tasks, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
-    let call = rpc::call(&*env.peers, node, &request, OFFER_TIMEOUT);
-    tasks.spawn(async move {
-        call.await;
-    });
+fn send(router: &Router, node: NodeId, request: impl Rpc<Reply = ()> + 'static) {
+    let call = rpc::call(&*router.cluster.env.peers, node, &request, OFFER_TIMEOUT);
+    router.cluster.tasks.spawn(call.map(drop));
 }
 
 /// On a former leader that has ended its waiting pull requests: notifies the other replicas, so that the next leader
 /// does not continue them.
-pub fn dismissed(env: &Env, tasks: &Tasks, local: &LocalStream) {
-    local.remote_pulls.clear(env.node());
+pub fn dismissed(router: &Router, local: &LocalStream) {
+    local.remote_pulls.clear(router.cluster.env.node());
     let group = local.replica.id();
     for node in local.other_replicas() {
-        send(env, tasks, node, rpc::PullsDismissed { group });
+        send(router, node, rpc::PullsDismissed { group });
     }
 }
 
@@ -100,10 +95,8 @@ pub fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leader
         consumers.resume_pulls(local, router.pulls_changed.clone())
     });
     replica.send(&statuses);
-    router
-        .cluster
-        .tasks
-        .spawn(end_without_snapshot(local.clone(), leadership.clone()));
+    let ending = end_without_snapshot(local.clone(), leadership.clone());
+    router.cluster.tasks.spawn(ending);
 }
 
 /// Ends the pull requests that were reported below feature level 3. Those reports hold only reply subjects, which is
