@@ -16,13 +16,8 @@ pub(crate) async fn delete_all(env: &Arc<StorageEnv>, meta: &MetaGroup, registry
     // Skip the tombstones of existing streams, which are kept as long as the stream exists.
     let is_log =
         |group: &GroupId| !remaining.contains(&group.0) || !env.consensus.is_retired(*group);
-    let logs = env
-        .wal
-        .groups()
-        .into_iter()
-        .filter(is_log)
-        .map(|group| group.0);
-    let mut stored: BTreeSet<u64> = logs.chain(groups_with_files(env)).collect();
+    let logs = env.wal.groups().into_iter().filter(is_log);
+    let mut stored: BTreeSet<u64> = logs.map(|it| it.0).chain(groups_with_files(env)).collect();
     for offline in registry.offline.list() {
         stored.remove(&offline.group);
     }

@@ -10,12 +10,12 @@ use cluster::{Cluster, Registry, Servers};
 use consensus::{GroupId, NodeId, OpenError, Release, Start};
 use replicas::activity::Duty;
 use replicas::env::{Env, StorageEnv};
-use replicas::meta::{Assignment, META_GROUP, StreamKey};
+use replicas::meta::{Assignment, META_GROUP};
 use replicas::peer::rpc;
 use replicas::replica::{self, Replica, repair};
 use replicas::tasks::Tasks;
 
-use super::{migration, standalone};
+use super::standalone;
 
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -86,15 +86,12 @@ impl ReplicaRecovery {
     }
 
     /// Opens the meta group's replica, retrying until it succeeds.
-    pub(crate) async fn open_meta(&self, start: Start) {
+    pub(crate) async fn open_meta(&self, mut start: Start) {
         let (consensus, meta) = (&self.env.consensus, &self.meta);
         let mut wait = FIRST_WAIT;
-        let mut start = start;
         loop {
-            match consensus
-                .replicated(META_GROUP, start.clone(), meta.clone())
-                .await
-            {
+            let opened = consensus.replicated(META_GROUP, start.clone(), meta.clone());
+            match opened.await {
                 Ok(group) => return meta.attach(group, &self.env.executions),
                 Err(OpenError::Damaged(_)) => {
                     tracing::error!(
@@ -179,12 +176,8 @@ impl ReplicaRecovery {
         let discarded = Replica::discard(&self.env, &assignment).await;
         discarded.map_err(|error| error.to_string())?;
         let replica = Replica::open(self.env.clone(), assignment)?;
-        let start = Start::Rejoin(release);
-        let group = self
-            .env
-            .consensus
-            .replicated(group, start, replica.clone())
-            .await;
+        let (consensus, start) = (&self.env.consensus, Start::Rejoin(release));
+        let group = consensus.replicated(group, start, replica.clone()).await;
         replica.attach(group.map_err(|error| error.to_string())?);
         Ok(replica)
     }
@@ -193,12 +186,8 @@ impl ReplicaRecovery {
     async fn request_release(&self, group: GroupId) -> Option<Release> {
         let peers = self.servers.connected();
         let request = rpc::ReleaseReplica { group: group.0 };
-        let peer_calls = &*self.env.peers;
-        let calls: Vec<_> = peers
-            .into_iter()
-            .map(|peer| rpc::call(peer_calls, peer, &request, RELEASE_TIMEOUT))
-            .collect();
-        for call in calls {
+        let call = |peer| rpc::call(&*self.env.peers, peer, &request, RELEASE_TIMEOUT);
+        for call in Vec::from_iter(peers.into_iter().map(call)) {
             if let Some(Some(release)) = call.await {
                 return Some(release);
             }
@@ -243,26 +232,14 @@ impl ReplicaRecovery {
 
     /// Whether every assigned replica is either open, or offline with its loss recorded in the WAL.
     fn is_corruption_handled(&self) -> bool {
-        let here = self.env.node();
-        let expected: Vec<(StreamKey, u64)> = self.meta.read(|meta| {
-            let held = meta
-                .streams()
-                .iter()
-                .filter(|stream| stream.is_held_by(here));
-            held.map(|stream| (stream.key(), stream.group)).collect()
-        });
-
-        let is_open = |group| {
-            self.registry
-                .of_group(group)
-                .is_some_and(|local| local.replica.is_attached())
-        };
+        let expected = self.meta.streams(|it| it.is_held_by(self.env.node()));
         expected.iter().all(|stream| {
-            if self.registry.offline.is_known(&stream.0) {
-                let written = self.env.wal.remember_loss(GroupId(stream.1));
+            if self.registry.offline.is_known(&stream.key()) {
+                let written = self.env.wal.remember_loss(stream.group_id());
                 return written.unwrap_or(false);
             }
-            is_open(stream.1)
+            let local = self.registry.of_group(stream.group);
+            local.is_some_and(|local| local.replica.is_attached())
         })
     }
 }
@@ -272,8 +249,17 @@ pub(crate) async fn convert_group(
     env: &Arc<StorageEnv>,
     assignment: &Assignment,
 ) -> Result<(), Reason> {
-    standalone::convert_stream(env, assignment).await?;
-    migration::convert_stream(env, assignment).await
+    let group = assignment.group_id();
+    let open = || Replica::open(env.clone(), assignment.clone());
+    let converted = match env.is_clustered() {
+        _ if replica::is_volatile(env, assignment) => Ok(()),
+        true if env.consensus.is_local(group) => env.consensus.admit_others(group, open()?).await,
+        false if env.consensus.is_replica(group) => {
+            standalone::convert_group(env, group, open()?).await
+        }
+        _ => Ok(()),
+    };
+    Ok(converted.map_err(|error| error.to_string())?)
 }
 
 /// How a replica with an empty log starts. Bootstrapping again after a restart is harmless, because the founders are

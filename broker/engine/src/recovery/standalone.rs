@@ -9,11 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::meta_group::MetaGroup;
-use cluster::offline::Reason;
 use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
 use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, MetaCommand};
-use replicas::replica::{Replica, is_volatile};
 use storage::fs::write_file_atomic;
 
 /// Streams that are reassigned at a time, and the pause between two batches.
@@ -70,20 +68,6 @@ pub(crate) async fn convert_group(
     env.consensus.leave_others(group, machine).await
 }
 
-/// Converts the group of a closed stream replica, if this server is standalone now.
-pub(crate) async fn convert_stream(
-    env: &Arc<StorageEnv>,
-    assignment: &Assignment,
-) -> Result<(), Reason> {
-    let group = assignment.group_id();
-    if env.is_clustered() || is_volatile(env, assignment) || !env.consensus.is_replica(group) {
-        return Ok(());
-    }
-    let replica = Replica::open(env.clone(), assignment.clone())?;
-    let left = convert_group(env, group, replica).await;
-    left.map_err(|error| Reason::from(error.to_string()))
-}
-
 /// Removes the other servers from the meta state, and assigns each stream that is here to this server alone. Streams
 /// that only others had stay listed until an administrator deletes them.
 pub(crate) async fn remove_other_servers(meta: Arc<MetaGroup>, here: NodeId) {
@@ -95,10 +79,7 @@ pub(crate) async fn remove_other_servers(meta: Arc<MetaGroup>, here: NodeId) {
     }
     loop {
         let shared: Vec<Assignment> = meta.read(|meta| {
-            let held = meta
-                .streams()
-                .iter()
-                .filter(|stream| stream.is_held_by(here));
+            let held = meta.streams().iter().filter(|it| it.is_held_by(here));
             let shared = held.filter(|stream| stream.holders().any(|node| node != here));
             shared.take(BATCH).cloned().collect()
         });
