@@ -6,6 +6,7 @@
 
 mod opening;
 mod operations;
+mod step;
 #[cfg(test)]
 mod tests;
 
@@ -13,10 +14,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::drift::{self, Drift};
 use cluster::meta_group::Change;
 use cluster::offline::Reason;
-use cluster::{Cluster, read_index};
+use cluster::{Cluster, drift, read_index};
 use consensus::GroupId;
 use operations::{Bound, Operations};
 use replicas::activity::Duty;
@@ -25,6 +25,8 @@ use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, MetaEvent, ReplyTo, StreamKey, replaced_key, staged_key};
 use replicas::replica::{Replica, advisory};
+use step::{Meta, Step};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::yield_now;
 use tokio::time::MissedTickBehavior;
@@ -45,7 +47,7 @@ pub(crate) struct Reconciler {
     api: Arc<Api>,
     quotas: Arc<Quotas>,
     streams_changed: Arc<Notify>,
-    changes: mpsc::UnboundedReceiver<Change>,
+    changes: UnboundedReceiver<Change>,
     /// Changes that were received and are not handled yet.
     backlog: VecDeque<Change>,
     /// The requests in the backlog that create a stream, by group.
@@ -63,10 +65,7 @@ pub(crate) struct Reconciler {
     has_deleted_orphans: bool,
     had_disk_fault: bool,
     /// The results of background work. Holds at most one entry for each recovery, and one for the read index.
-    finished: (
-        mpsc::UnboundedSender<Finished>,
-        mpsc::UnboundedReceiver<Finished>,
-    ),
+    finished: (UnboundedSender<Finished>, UnboundedReceiver<Finished>),
 }
 
 /// The result of work that ran beside the reconciler.
@@ -76,13 +75,6 @@ enum Finished {
     ReadIndex(Option<BTreeSet<StreamKey>>),
 }
 
-/// Whether a read index has just confirmed the meta state.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Meta {
-    Current,
-    MayLag,
-}
-
 impl Reconciler {
     /// Opens the replicas that the meta state assigns to this server.
     pub(crate) async fn start(
@@ -90,10 +82,11 @@ impl Reconciler {
         api: Arc<Api>,
         quotas: Arc<Quotas>,
         streams_changed: Arc<Notify>,
-        mut changes: mpsc::UnboundedReceiver<Change>,
+        mut changes: UnboundedReceiver<Change>,
     ) -> Reconciler {
         // Discard the changes that were replayed from the log, because no client waits for their responses.
         while changes.try_recv().is_ok() {}
+        let tasks = api.cluster.tasks.clone();
         let mut reconciler = Reconciler {
             env,
             cluster: api.cluster.clone(),
@@ -104,7 +97,7 @@ impl Reconciler {
             backlog: VecDeque::new(),
             creations: BTreeMap::new(),
             removals: BTreeMap::new(),
-            operations: Operations::new(),
+            operations: Operations::new(tasks),
             recovering: BTreeSet::new(),
             departed: BTreeSet::new(),
             audited: 0,
@@ -169,20 +162,17 @@ impl Reconciler {
             let stream = cluster.meta.assignment(key);
             // The events that led to this meta state are in the channel by now, so receive them before acting on it.
             self.receive_all();
-            let is_assigned = |it: &Assignment| it.is_held_by(cluster.env.node());
-            match (drift, stream, local) {
-                (Drift::Excluded, _, Some(local)) => self.close(key, local),
-                // A lagging meta state may miss that the stream has moved back, and that this replica votes again.
-                (Drift::Unassigned { group }, ..)
-                    if self
-                        .assignment_of(key, group)
-                        .is_some_and(|it| meta == Meta::MayLag || is_assigned(&it)) =>
-                {
+            let here = cluster.env.node();
+            let may_delete = |group| step::may_delete(self.assignment_of(key, group), here, meta);
+            let open = local.map(|local| (local.replica.id(), local));
+            match step::decide(drift, stream, open, here, may_delete) {
+                Step::Close(local) => self.close(key, local),
+                Step::ConfirmDeparture => {
                     self.departed.insert(key.clone());
                     return;
                 }
-                (Drift::Unassigned { group }, ..) => self.remove(key, group),
-                (Drift::Missing, Some(stream), _) if is_assigned(&stream) => {
+                Step::Remove(group) => self.remove(key, group),
+                Step::Open(stream) => {
                     let is_staging =
                         stream.is_restored && self.operations.is_busy(&staged_key(key));
                     if is_staging || self.recovering.contains(&stream.group) {
@@ -190,32 +180,16 @@ impl Reconciler {
                     }
                     self.open_or_adopt(stream);
                 }
-                (Drift::Failed(reason), _, Some(local)) => {
-                    let group = local.replica.id();
-                    registry.offline.note(key, group, reason);
-                }
-                (Drift::Offline { group, .. }, Some(stream), _) if stream.group == group => {
+                Step::MarkOffline(group, reason) => registry.offline.note(key, group, reason),
+                Step::Recover(stream) => {
                     if registry.offline.begin_attempt(key) {
                         self.recover(stream);
                     }
                     return;
                 }
-                (Drift::Outdated, Some(stream), Some(local))
-                    if stream.group == local.replica.id() =>
-                {
-                    if stream.unsupported().is_none() {
-                        local.replica.reassign(stream);
-                        continue;
-                    }
-                    // A newer release updated the stream. Its files stay unchanged, and the next attempt to open it
-                    // reports it as offline.
-                    self.close(key, local);
-                }
-                (Drift::Config | Drift::Members, _, Some(local)) => {
-                    return local.replica.request_convergence();
-                }
-                // The meta state has changed since the comparison.
-                _ => yield_now().await,
+                Step::Reassign(local, stream) => local.replica.reassign(stream),
+                Step::Converge(local) => return local.replica.request_convergence(),
+                Step::CompareAgain => yield_now().await,
             }
         }
     }
@@ -230,12 +204,8 @@ impl Reconciler {
     async fn tick(&mut self) {
         let registry = &self.cluster.registry;
         let mut keys = BTreeSet::from_iter(registry.offline.keys());
-        keys.extend(
-            registry
-                .due(Duty::Reconcile)
-                .iter()
-                .map(|it| it.replica.key()),
-        );
+        let due = registry.due(Duty::Reconcile);
+        keys.extend(due.into_iter().map(|it| it.replica.key()));
         if let Some((group, key)) = registry.after(self.audited) {
             self.audited = group;
             keys.insert(key);
@@ -347,25 +317,19 @@ impl Reconciler {
     }
 
     fn open(&mut self, stream: Assignment) {
-        let (key, group, cluster) = (stream.key(), stream.group, self.cluster.clone());
+        let (key, group, registry) = (stream.key(), stream.group, self.cluster.registry.clone());
         let creation = self.creations.remove(&group);
         let bound = creation.as_ref().map_or(Bound::Disk, |_| Bound::Cpu);
-        let open = opening::open(
-            self.env.clone(),
-            self.api.clone(),
-            self.quotas.clone(),
-            stream,
-            creation,
-        );
+        let (env, api, quotas) = (self.env.clone(), self.api.clone(), self.quotas.clone());
+        let open = opening::open(env, api, quotas, stream, creation);
         // Mark the replica as offline after a failure, or it would be opened again at once.
         let on_failure = move |key: &StreamKey| {
-            cluster
-                .registry
+            registry
                 .offline
                 .note(key, group, "opening it was interrupted")
         };
         self.operations
-            .start(&self.cluster.tasks, key, bound, Box::pin(open), on_failure);
+            .start(key, bound, Box::pin(open), on_failure);
     }
 
     /// Stops a replica and keeps its files.
@@ -377,13 +341,8 @@ impl Reconciler {
 
     /// Starts an operation on a replica that is no longer registered.
     fn clean_up(&mut self, key: &StreamKey, operation: impl Future<Output = ()> + Send + 'static) {
-        self.operations.start(
-            &self.cluster.tasks,
-            key.clone(),
-            Bound::Disk,
-            Box::pin(operation),
-            |_| (),
-        );
+        self.operations
+            .start(key.clone(), Bound::Disk, Box::pin(operation), |_| ());
     }
 
     /// Stops and deletes a replica, whether it is open or out of service.
@@ -437,12 +396,8 @@ impl Reconciler {
 
     /// The assignment of the group that has or had this key.
     fn assignment_of(&self, key: &StreamKey, group: u64) -> Option<Assignment> {
-        let of_group = |key: &StreamKey| {
-            self.cluster
-                .meta
-                .assignment(key)
-                .filter(|it| it.group == group)
-        };
+        let meta = &self.cluster.meta;
+        let of_group = |key: &StreamKey| meta.assignment(key).filter(|it| it.group == group);
         of_group(key).or_else(|| of_group(&replaced_key(key)?))
     }
 

@@ -28,12 +28,12 @@ pub(super) async fn open(
     stream: Assignment,
     creation: Option<ReplyTo>,
 ) {
-    let cluster = &api.cluster;
+    let registry = &api.cluster.registry;
     // The server may have been excluded while this operation was queued.
-    if cluster.member.exclusion().is_some() {
+    if api.cluster.member.exclusion().is_some() {
         return;
     }
-    match register(&env, &cluster.registry, &stream).await {
+    match register(&env, registry, &stream).await {
         Ok(local) => {
             let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
@@ -47,10 +47,7 @@ pub(super) async fn open(
         }
         Err(reason) => {
             responses::failed_to_open(&env, &stream, creation, &reason.text);
-            cluster
-                .registry
-                .offline
-                .note(&stream.key(), stream.group, reason);
+            registry.offline.note(&stream.key(), stream.group, reason);
         }
     }
 }
@@ -69,10 +66,8 @@ async fn register(
     recovery::replica::convert_group(env, stream).await?;
     let replica = {
         let share = env.memory.pool.share(&stream.account);
-        let _admitted = env
-            .memory
-            .admit_checkpoint(&share, opening_bytes(env, group))
-            .await;
+        let bytes = opening_bytes(env, group);
+        let _admitted = env.memory.admit_checkpoint(&share, bytes).await;
         Replica::open(env.clone(), stream.clone())?
     };
     let local = LocalStream::new(replica.clone());
@@ -82,13 +77,10 @@ async fn register(
         return Ok(local);
     }
     let start = recovery::replica::start_of(env, stream);
+    let consensus = &env.consensus;
     let opened = match env.is_clustered() {
-        true => {
-            env.consensus
-                .replicated(group, start, replica.clone())
-                .await
-        }
-        false => env.consensus.local(group, replica.clone()).await,
+        true => consensus.replicated(group, start, replica.clone()).await,
+        false => consensus.local(group, replica.clone()).await,
     };
     replica.attach(opened.map_err(|error| error.to_string())?);
     Ok(local)

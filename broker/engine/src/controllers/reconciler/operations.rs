@@ -26,6 +26,7 @@ pub(super) enum Bound {
 }
 
 pub(super) struct Operations {
+    tasks: Arc<Tasks>,
     /// The streams with an operation, and the events whose responses wait for it, oldest first.
     busy: BTreeMap<StreamKey, Vec<MetaEvent>>,
     endings: FuturesUnordered<BoxFuture<'static, StreamKey>>,
@@ -34,9 +35,10 @@ pub(super) struct Operations {
 }
 
 impl Operations {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(tasks: Arc<Tasks>) -> Self {
         let workers = tokio::runtime::Handle::current().metrics().num_workers();
         Operations {
+            tasks,
             busy: BTreeMap::new(),
             endings: FuturesUnordered::new(),
             slots: [RUNNING_MAX, CREATIONS_MIN.max(workers / 2)]
@@ -47,7 +49,6 @@ impl Operations {
     /// The stream must not be busy. `on_failure` is called if the operation panics, or JetStream stops first.
     pub(super) fn start(
         &mut self,
-        tasks: &Tasks,
         key: StreamKey,
         bound: Bound,
         operation: BoxFuture<'static, ()>,
@@ -55,7 +56,7 @@ impl Operations {
     ) {
         let (slots, (done, ended)) = (self.slots[bound as usize].clone(), oneshot::channel());
         self.busy.insert(key.clone(), Vec::new());
-        tasks.spawn(async move {
+        self.tasks.spawn(async move {
             let _slot = slots.acquire().await;
             blocking::off_worker(operation).await;
             done.send(()).ok();
