@@ -60,7 +60,6 @@ pub(crate) struct Archiver {
     servers: Arc<Servers>,
     member: Arc<LocalMember>,
     registry: Arc<Registry>,
-    cleanup: cleanup::Cleanup,
     /// When the volume was last short of space.
     last_shortage: Mutex<Option<Instant>>,
 }
@@ -73,7 +72,6 @@ impl Archiver {
             servers: cluster.servers.clone(),
             member: cluster.member.clone(),
             registry: cluster.registry.clone(),
-            cleanup: cleanup::Cleanup::new(env, cluster),
             last_shortage: Mutex::default(),
         }
     }
@@ -89,7 +87,7 @@ impl Archiver {
             self.watch_space(&archive),
             self.trim_cache(&archive),
             self.run_passes(&archive, owners),
-            self.cleanup.run(&archive, owners)
+            self.run_cleanup(&archive, owners)
         );
     }
 
@@ -126,9 +124,7 @@ impl Archiver {
     async fn watch_space(&self, archive: &Archive) {
         let mut next_log = Instant::now();
         loop {
-            timeout(SPACE_INTERVAL, archive.has_grown.notified())
-                .await
-                .ok();
+            let _ = timeout(SPACE_INTERVAL, archive.has_grown.notified()).await;
             let env = self.env.clone();
             if replicas::blocking::spawn(move || archive::spare_bytes(&env)).await > 0 {
                 continue;
@@ -225,6 +221,24 @@ fn report_missing_archive(registry: &Registry) {
                 segments,
                 "stream has archived messages, but jetstream.archive is not configured"
             );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_work_pauses_longer_each_time_up_to_a_limit() {
+        let mut previous = None;
+        for seconds in [1, 2, 4, 8, 16, 30, 30] {
+            let retry = Retry::after(previous);
+            tokio::time::advance(Duration::from_secs(seconds - 1)).await;
+            assert!(retry.is_running());
+            tokio::time::advance(Duration::from_secs(1)).await;
+            assert!(!retry.is_running());
+            previous = Some(retry);
         }
     }
 }

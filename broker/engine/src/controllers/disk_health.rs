@@ -50,11 +50,7 @@ async fn compare(env: &Env, is_slow: &AtomicBool) {
                 slow_until = Instant::now() + SLOW_HOLD;
             }
         }
-        if env
-            .disk
-            .problem()
-            .is_some_and(|it| it.fault == DiskFault::Hung)
-        {
+        if env.disk.problem().map(|it| it.fault) == Some(DiskFault::Hung) {
             // A hang is a fault of its own, which must not outlast the disk's recovery.
             slow_until = Instant::now();
         }
@@ -94,19 +90,24 @@ async fn check(env: &Env, is_slow: &AtomicBool) {
         for peer in expired {
             env.consensus.set_disk_fault(peer, None);
         }
-        // A full disk does not count as stuck, so this server may still take over from a peer with a hung disk.
-        if fault.is_some_and(DiskFault::is_stuck) {
-            stuck_at = Some(now);
-        }
-        // Wait after this disk recovers before replacing other leaders, because disks that stalled together recover a
-        // moment apart.
-        if stuck_at.is_none_or(|at| now - at >= HUNG_AFTER) && is_working(&symptoms) {
+        if may_take_over(&mut stuck_at, fault, now) && is_working(&symptoms) {
             for peer in faulty {
                 env.consensus.replace_faulty_leader(peer);
             }
         }
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Whether this server may replace other leaders. `stuck_at` is when its own disk was last stuck.
+fn may_take_over(stuck_at: &mut Option<Instant>, fault: Option<DiskFault>, now: Instant) -> bool {
+    // A full disk does not count as stuck, so this server may still take over from a peer with a hung disk.
+    if fault.is_some_and(DiskFault::is_stuck) {
+        *stuck_at = Some(now);
+    }
+    // Wait after this disk recovers before replacing other leaders, because disks that stalled together recover a
+    // moment apart.
+    stuck_at.is_none_or(|at| now - at >= HUNG_AFTER)
 }
 
 /// Returns whether the fault has changed.
@@ -142,5 +143,19 @@ async fn probe(env: &StorageEnv) {
             blocking::spawn(write).await.ok();
         }
         sleep(left.unwrap_or(PROBE_INTERVAL)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_takes_over_only_some_time_after_its_own_disk_has_recovered() {
+        let (mut stuck_at, now) = (None, Instant::now());
+        assert!(may_take_over(&mut stuck_at, None, now));
+        assert!(!may_take_over(&mut stuck_at, Some(DiskFault::Hung), now));
+        assert!(!may_take_over(&mut stuck_at, None, now + HUNG_AFTER / 2));
+        assert!(may_take_over(&mut stuck_at, None, now + HUNG_AFTER));
     }
 }

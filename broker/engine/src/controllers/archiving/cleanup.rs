@@ -6,20 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, LocalMember, Registry, Servers, read_index};
+use cluster::read_index;
 use consensus::NodeId;
 use replicas::archive::{Archive, ArchiveError, Folder, Owners};
-use replicas::env::StorageEnv;
 use replicas::meta::MetaState;
 use replicas::replica::archive::find_strays;
 use replicas::replica::has_files;
 use tokio::time::{Instant, sleep};
 
-use super::{Retry, interval};
+use super::{Archiver, Retry, interval};
 
 /// The time between two cleanups when no stream or server is removed.
 const FULL_INTERVAL: Duration = Duration::from_secs(24 * 3600);
@@ -33,13 +30,10 @@ struct Assignments {
 
 impl Assignments {
     fn of(meta: &MetaState) -> Assignments {
+        let streams = meta.streams().iter();
         Assignments {
             groups: meta.stream_groups(),
-            holders: meta
-                .streams()
-                .iter()
-                .map(|it| (it.group, it.holders().collect()))
-                .collect(),
+            holders: BTreeMap::from_iter(streams.map(|it| (it.group, it.holders().collect()))),
             servers: meta.servers().keys().copied().collect(),
         }
     }
@@ -69,34 +63,13 @@ fn fingerprint(meta: &MetaState) -> (u64, BTreeSet<NodeId>, Vec<usize>) {
     let left = removed
         .map(|node| streams.iter().filter(|it| it.is_held_by(node)).count())
         .collect();
-    (
-        groups.end - groups.start - streams.iter().count() as u64,
-        servers,
-        left,
-    )
+    let deleted = groups.end - groups.start - streams.iter().count() as u64;
+    (deleted, servers, left)
 }
 
-/// Deletes the objects that no replica needs.
-pub(super) struct Cleanup {
-    env: Arc<StorageEnv>,
-    meta: Arc<MetaGroup>,
-    servers: Arc<Servers>,
-    member: Arc<LocalMember>,
-    registry: Arc<Registry>,
-}
-
-impl Cleanup {
-    pub(super) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> Cleanup {
-        Cleanup {
-            env: env.clone(),
-            meta: cluster.meta.clone(),
-            servers: cluster.servers.clone(),
-            member: cluster.member.clone(),
-            registry: cluster.registry.clone(),
-        }
-    }
-
-    pub(super) async fn run(&self, archive: &Archive, owners: Owners) {
+impl Archiver {
+    /// Deletes the objects that no replica needs.
+    pub(super) async fn run_cleanup(&self, archive: &Archive, owners: Owners) {
         // The present and former members, as far as this server knows of them.
         let mut nodes = self.member.founders.lock().clone();
         nodes.insert(self.env.node());
@@ -113,11 +86,9 @@ impl Cleanup {
                     match self.clean(archive, (owners, &nodes), &noted, is_full).await {
                         Ok(()) => {
                             (cleaned, backoff) = (Some(seen), None);
-                            next_full = if is_full {
-                                Instant::now() + FULL_INTERVAL
-                            } else {
-                                next_full
-                            };
+                            if is_full {
+                                next_full = Instant::now() + FULL_INTERVAL;
+                            }
                         }
                         Err(error) => {
                             tracing::warn!(%error, "cannot scan the archive for orphaned objects; will retry");
@@ -167,10 +138,9 @@ impl Cleanup {
             } else if assignments.has_left(folder, here) {
                 // List the objects before confirming the meta state, because the replica may move back and upload new ones.
                 let objects = archive.list(folder).await?;
-                read_index::catch_up(&self.servers)
-                    .await
-                    .then_some(())
-                    .ok_or(ArchiveError::NotCurrent)?;
+                if !read_index::catch_up(&self.servers).await {
+                    return Err(ArchiveError::NotCurrent);
+                }
                 if self.meta.read(Assignments::of).has_left(folder, here)
                     && !(is_own && has_files(&self.env, folder.group))
                 {
