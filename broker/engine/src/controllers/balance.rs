@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::{Cluster, Registry, Servers, leader_transfer};
+use cluster::{Registry, Servers, leader_transfer};
 use consensus::{Group, NodeId};
 use replicas::activity::Duty;
 use replicas::env::Env;
@@ -45,59 +45,36 @@ impl Leaders {
             self.led = compare(env.node(), self.by_group.values().cloned());
         }
     }
-}
-
-/// Transfers leaderships to the servers that have fewer.
-pub(super) struct Balancer {
-    env: Arc<Env>,
-    servers: Arc<Servers>,
-    registry: Arc<Registry>,
-    uplinks: Arc<Uplinks>,
-}
-
-impl Balancer {
-    pub(crate) fn new(cluster: &Cluster, uplinks: Arc<Uplinks>) -> Balancer {
-        Balancer {
-            env: cluster.env.clone(),
-            servers: cluster.servers.clone(),
-            registry: cluster.registry.clone(),
-            uplinks,
-        }
-    }
 
     /// Hands over some leaderships if this server has more than others.
-    pub(super) async fn spread_leaderships(&self, leaders: &mut Leaders) {
-        leaders.update(&self.env, &self.registry);
-        let mut led = leaders.led.clone();
-        if self.servers.is_evacuating()
-            || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs))
+    pub(super) async fn spread(
+        &mut self,
+        env: &Env,
+        servers: &Servers,
+        registry: &Registry,
+        uplinks: &Uplinks,
+    ) {
+        self.update(env, registry);
+        let mut led = self.led.clone();
+        if servers.is_evacuating() || !led.values().any(|(own, theirs)| has_surplus(*own, *theirs))
         {
             return;
         }
-        let replicas = self.registry.all();
         let mut handed_over = 0;
-        for local in replicas
-            .iter()
-            .filter(|local| is_at_rest(local, self.env.now_ns()))
-        {
-            let Some(group) = local.replica.group() else {
-                continue;
-            };
-            let Some(next) = self.relieved_by(group, &led) else {
-                continue;
-            };
-            if !self
-                .uplinks
-                .may_lead(&*self.env.peers, next, &local.replica.key().0)
-                .await
-            {
+        for local in registry.all() {
+            if !is_at_rest(&local, env.now_ns()) {
                 continue;
             }
-            if local
-                .transfer_leader(next, None, "this server leads more than its share")
-                .await
-                .is_ok()
-            {
+            let group = local.replica.group();
+            let Some(next) = group.and_then(|group| relieved_by(servers, group, &led)) else {
+                continue;
+            };
+            let account = local.replica.account();
+            if !uplinks.may_lead(&*env.peers, next, &account).await {
+                continue;
+            }
+            let reason = "this server leads more than its share";
+            if local.transfer_leader(next, None, reason).await.is_ok() {
                 let replicas = local.replica.assignment().replicas.clone();
                 for (node, (own, theirs)) in &mut led {
                     *own = own.saturating_sub(usize::from(replicas.contains(node)));
@@ -110,22 +87,22 @@ impl Balancer {
             }
         }
     }
+}
 
-    /// The replica whose server has the fewest leaderships, if this server's surplus over it is too large.
-    fn relieved_by(&self, group: &Group, led: &Led) -> Option<NodeId> {
-        let replicas = group.replicas().into_iter();
-        let others = replicas
-            .filter(|replica| replica.current)
-            .filter_map(|replica| {
-                let (own, theirs) = led.get(&replica.node)?;
-                Some((*theirs, *own, replica.node))
-            });
-        let (theirs, own, fewest) = others.min()?;
-        if !has_surplus(own, theirs) {
-            return None;
-        }
-        leader_transfer::successor(&self.servers, group, |node| node == fewest)
+/// The replica whose server has the fewest leaderships, if this server's surplus over it is too large.
+fn relieved_by(servers: &Servers, group: &Group, led: &Led) -> Option<NodeId> {
+    let replicas = group.replicas().into_iter();
+    let others = replicas
+        .filter(|replica| replica.current)
+        .filter_map(|replica| {
+            let (own, theirs) = led.get(&replica.node)?;
+            Some((*theirs, *own, replica.node))
+        });
+    let (theirs, own, fewest) = others.min()?;
+    if !has_surplus(own, theirs) {
+        return None;
     }
+    leader_transfer::successor(servers, group, |node| node == fewest)
 }
 
 /// Whether the leadership may move. A new stream is probably in use, so its leadership stays.

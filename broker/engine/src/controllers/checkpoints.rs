@@ -84,12 +84,7 @@ impl Checkpointer {
             let log = self.env.wal.log(local.replica.group()?.id());
             Some((log.size_bytes(), local))
         };
-        let mut logs: Vec<_> = self
-            .registry
-            .all()
-            .into_iter()
-            .filter_map(with_log)
-            .collect();
+        let mut logs = Vec::from_iter(self.registry.all().into_iter().filter_map(with_log));
         logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
         // Skip short logs only at the newest feature level. Below it, an older release may start next and replay a log
@@ -127,16 +122,11 @@ impl Checkpointer {
                 next_retry = Instant::now() + RETRY_INTERVAL;
                 // Streams with a full store refuse publishes, so only this retry makes them write again.
                 let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
-                let full = self
-                    .registry
-                    .due_while(Duty::RetryFull, is_full)
-                    .into_iter();
-                due.extend(full.map(|local| local.replica.assignment().group_id()));
+                let full = self.registry.due_while(Duty::RetryFull, is_full);
+                due.extend(full.iter().map(|it| it.replica.assignment().group_id()));
             }
-            let firsts: BTreeMap<GroupId, u64> = due
-                .into_iter()
-                .map(|group| (group, wal.log(group).first_index()))
-                .collect();
+            let first_of = |group| wal.log(group).first_index();
+            let firsts = BTreeMap::from_iter(due.into_iter().map(|it| (it, first_of(it))));
             self.checkpoint_all(firsts.keys().copied().collect()).await;
             if self.meta.lacks_space.swap(false, Ordering::Relaxed) {
                 self.env.release_log_spare().await;
@@ -148,19 +138,12 @@ impl Checkpointer {
             if is_pressed {
                 tokio::time::sleep(PRESSED_TICK).await;
             }
-            if !is_pressed
-                || firsts
-                    .iter()
-                    .all(|(group, first)| wal.log(*group).first_index() == *first)
-            {
+            if !is_pressed || firsts.iter().all(|(it, first)| first_of(*it) == *first) {
                 // A fast writer can fill a small log within a tick.
-                let steps = if std::mem::replace(&mut written, wal.stats().bytes_written)
-                    + IDLE_BYTES_MAX
-                    > written
-                {
-                    1
-                } else {
-                    TICK.div_duration_f32(PRESSED_TICK) as u32
+                let before = std::mem::replace(&mut written, wal.stats().bytes_written);
+                let steps = match before + IDLE_BYTES_MAX > written {
+                    true => 1,
+                    false => TICK.div_duration_f32(PRESSED_TICK) as u32,
                 };
                 for _ in 0..steps {
                     tokio::time::sleep(TICK / steps).await;
@@ -299,13 +282,11 @@ async fn trim(env: &StorageEnv) {
 
 async fn sync_purges(env: &Arc<StorageEnv>) {
     let wal = env.wal.clone();
-    env.consensus
-        .blocking(move || {
-            wal.sync_purges();
-            Ok(())
-        })
-        .await
-        .ok();
+    let sync = move || {
+        wal.sync_purges();
+        Ok(())
+    };
+    env.consensus.blocking(sync).await.ok();
 }
 
 fn serving(registry: &Registry, group: GroupId) -> Option<Arc<LocalStream>> {

@@ -84,8 +84,7 @@ impl ClockMonitor {
     /// toward the age of messages: the clock may be ahead, or may have been slow before.
     pub(crate) async fn compare(&self) -> Votes {
         let (env, mut votes) = (&self.env, Votes::default());
-        let voters = self.meta.group().map(|group| group.members().voters);
-        if !env.is_clustered() || voters == Some(BTreeSet::from([env.node()])) {
+        if !env.is_clustered() || self.meta.voters() == BTreeSet::from([env.node()]) {
             return votes;
         }
         let asked = self.query_peers(&mut votes);
@@ -145,10 +144,8 @@ impl ClockMonitor {
     /// clock's skew and the level of the previous call.
     fn follow_clock(&self, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
         let now = self.env.clock.read();
-        let current = (
-            now.wall_ns.saturating_sub(now.steady_ns),
-            self.env.level.get(),
-        );
+        let skew_ns = now.wall_ns.saturating_sub(now.steady_ns);
+        let current = (skew_ns, self.env.level.get());
         let is_steady = followed.replace(current) == Some(current);
         let replicas = match is_steady {
             true => self.registry.due(Duty::FollowClock),

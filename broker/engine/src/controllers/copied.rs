@@ -51,7 +51,7 @@ impl CopyConsumers {
         cluster: &Cluster,
         accounts: Arc<Accounts>,
         federation: Arc<Federation>,
-    ) -> CopyConsumers {
+    ) -> Self {
         CopyConsumers {
             env: cluster.env.clone(),
             meta: cluster.meta.clone(),
@@ -103,15 +103,11 @@ impl CopyConsumers {
         {
             return;
         }
-        for Abandoned {
-            local,
-            name,
-            deliver_subject,
-        } in abandoned(&self.env, &self.meta, origins)
-        {
+        for found in abandoned(&self.env, &self.meta, origins) {
+            let (local, name) = (found.local, found.name);
             let is_same = |seen: &Abandoned| {
                 Arc::ptr_eq(&seen.local, &local)
-                    && (&seen.name, &seen.deliver_subject) == (&name, &deliver_subject)
+                    && (&seen.name, &seen.deliver_subject) == (&name, &found.deliver_subject)
             };
             if seen.iter().any(is_same) {
                 let (account, stream) = local.replica.key();
@@ -168,10 +164,7 @@ async fn is_directory_current(federation: &Arc<Federation>) -> bool {
 /// The consumers that no mirror or source needs, according to this server's possibly stale meta state.
 fn abandoned(env: &Env, meta: &MetaGroup, origins: &[Arc<LocalStream>]) -> Vec<Abandoned> {
     let mut found = Vec::new();
-    for local in origins {
-        if !local.replica.is_leader() {
-            continue;
-        }
+    for local in origins.iter().filter(|local| local.replica.is_leader()) {
         let kept: Vec<ConsumerConfig> = local.replica.read(|machine| {
             let configs = machine.consumers().copying().map(|(_, it)| &it.config);
             let kept = configs.filter(|config| config.is_kept_for_copying());

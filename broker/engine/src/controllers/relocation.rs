@@ -30,8 +30,6 @@ pub(crate) struct Relocator {
     servers: Arc<Servers>,
     registry: Arc<Registry>,
     uplinks: Arc<Uplinks>,
-    spreader: spread::ZoneSpreader,
-    balancer: balance::Balancer,
 }
 
 impl Relocator {
@@ -41,9 +39,7 @@ impl Relocator {
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
-            balancer: balance::Balancer::new(cluster, uplinks.clone()),
             uplinks,
-            spreader: spread::ZoneSpreader::new(cluster),
         }
     }
 
@@ -51,6 +47,7 @@ impl Relocator {
         if !self.env.is_clustered() {
             return;
         }
+        let (env, servers, registry) = (&self.env, &self.servers, &self.registry);
         let mut rounds = 0u32;
         let (mut all_placed_at, mut leaders) = (None, balance::Leaders::default());
         let mut ticks = tokio::time::interval(INTERVAL);
@@ -62,16 +59,16 @@ impl Relocator {
                 && (all_placed_at != applied || rounds.is_multiple_of(ROUNDS_PER_RECHECK))
             {
                 let is_placed = self.keep_placed();
-                let is_spread = self.spreader.improve().await;
+                let is_spread = spread::improve(env, &self.meta, servers, registry).await;
                 all_placed_at = applied.filter(|_| is_placed && is_spread);
             }
             if self.servers.is_evacuating() {
-                leader_transfer::hand_over_all(&self.servers, &self.registry, false).await;
+                leader_transfer::hand_over_all(servers, registry, false).await;
             }
-            uplinks::migrate(&self.env, &self.servers, &self.registry, &self.uplinks).await;
+            uplinks::migrate(env, servers, registry, &self.uplinks).await;
             rounds = rounds.wrapping_add(1);
             if rounds.is_multiple_of(ROUNDS_PER_BALANCING) {
-                self.balancer.spread_leaderships(&mut leaders).await;
+                leaders.spread(env, servers, registry, &self.uplinks).await;
             }
         }
     }

@@ -1,12 +1,11 @@
 //! Moves replicas out of a zone that their stream's quorum depends on.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::candidates::Candidates;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers};
+use cluster::{Registry, Servers};
 use consensus::NodeId;
 use futures::future::join_all;
 use jetstream::config::Storage;
@@ -22,110 +21,93 @@ use crate::health::zones;
 const MOVES_AT_ONCE: usize = 4;
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts the moves that spread streams over more zones.
-pub(super) struct ZoneSpreader {
-    env: Arc<Env>,
-    meta: Arc<MetaGroup>,
-    servers: Arc<Servers>,
-    registry: Arc<Registry>,
+/// On the meta leader: starts moves that improve the spread. It waits until every server is upgraded, online and in
+/// a known zone, so that no stream moves twice. Returns true if nothing can be improved until the meta state
+/// changes or space is freed.
+pub(super) async fn improve(
+    env: &Env,
+    meta: &MetaGroup,
+    servers: &Servers,
+    registry: &Registry,
+) -> bool {
+    let exposed = meta.read(zones::crowded_streams);
+    if exposed.is_empty() {
+        return true;
+    }
+    let are_located = || Candidates::new(servers, &meta.plan()).are_all_located();
+    if !env.level.has(Feature::ZoneSpreading) || !are_located() {
+        return false;
+    }
+    let streams = exposed.iter().filter_map(|key| meta.assignment(key));
+    let groups = streams.map(|stream| stream.group).collect();
+    let spaces = measure(env, servers, registry, rpc::ReportSpace { groups }).await;
+    spaces.is_some_and(|spaces| start_moves(env, meta, servers, exposed, &spaces))
 }
 
-impl ZoneSpreader {
-    pub(crate) fn new(cluster: &Cluster) -> ZoneSpreader {
-        ZoneSpreader {
-            env: cluster.env.clone(),
-            meta: cluster.meta.clone(),
-            servers: cluster.servers.clone(),
-            registry: cluster.registry.clone(),
-        }
-    }
+/// Asks every server for its space. `None` if one does not answer.
+async fn measure(
+    env: &Env,
+    servers: &Servers,
+    registry: &Registry,
+    request: rpc::ReportSpace,
+) -> Option<BTreeMap<NodeId, Space>> {
+    let nodes = servers.online_members();
+    let call = |node: &NodeId| rpc::call(&*env.peers, *node, &request, RPC_TIMEOUT);
+    let replies = join_all(nodes.iter().map(call)).await;
+    let here = (env.node(), usage::space(env, registry, &request.groups));
+    let replies: Vec<Space> = replies.into_iter().collect::<Option<_>>()?;
+    Some(nodes.into_iter().zip(replies).chain([here]).collect())
+}
 
-    /// On the meta leader: starts moves that improve the spread. It waits until every server is upgraded, online and in
-    /// a known zone, so that no stream moves twice. Returns true if nothing can be improved until the meta state
-    /// changes or space is freed.
-    pub(super) async fn improve(&self) -> bool {
-        let exposed = self.meta.read(zones::crowded_streams);
-        if exposed.is_empty() {
-            return true;
+fn start_moves(
+    env: &Env,
+    meta: &MetaGroup,
+    servers: &Servers,
+    exposed: Vec<StreamKey>,
+    spaces: &BTreeMap<NodeId, Space>,
+) -> bool {
+    let mut plan = meta.plan();
+    let mut moving = meta.streams(|stream| stream.moving.is_some()).len();
+    let mut candidates = Candidates::new(servers, &plan);
+    let mut is_done = moving == 0;
+    for key in exposed {
+        if moving >= MOVES_AT_ONCE {
+            break;
         }
-        let are_located = || Candidates::new(&self.servers, &self.meta.plan()).are_all_located();
-        if !self.env.level.has(Feature::ZoneSpreading) || !are_located() {
-            return false;
-        }
-        match self.measure(&exposed).await {
-            Some(spaces) => self.start_moves(exposed, &spaces),
-            None => false,
-        }
-    }
-
-    /// Asks every server for its space. `None` if one does not answer.
-    async fn measure(&self, streams: &[StreamKey]) -> Option<BTreeMap<NodeId, Space>> {
-        let streams = streams.iter().filter_map(|key| self.meta.assignment(key));
-        let request = rpc::ReportSpace {
-            groups: streams.map(|stream| stream.group).collect(),
+        let stream = meta.assignment(&key);
+        let is_idle =
+            |stream: &Assignment| stream.moving.is_none() && !stream.is_changing_cluster();
+        let Some(stream) = stream.filter(|stream| is_idle(stream) && !plan.is_underway(&key))
+        else {
+            is_done = false;
+            continue;
         };
-        let nodes = self.servers.online_members();
-        let call = |node: &NodeId| rpc::call(&*self.env.peers, *node, &request, RPC_TIMEOUT);
-        let replies = join_all(nodes.iter().map(call)).await;
-        let others = nodes.into_iter().zip(replies);
-        let here = (
-            self.env.node(),
-            Some(usage::space(&self.env, &self.registry, &request.groups)),
-        );
-        others
-            .chain([here])
-            .map(|(node, space)| Some((node, space?)))
-            .collect()
-    }
-
-    fn start_moves(&self, exposed: Vec<StreamKey>, spaces: &BTreeMap<NodeId, Space>) -> bool {
-        let mut plan = self.meta.plan();
-        let mut moving = self.meta.read(|meta| {
-            let streams = meta.streams().iter();
-            streams.filter(|stream| stream.moving.is_some()).count()
-        });
-        let mut candidates = Candidates::new(&self.servers, &plan);
-        let mut is_done = moving == 0;
-        for key in exposed {
-            if moving >= MOVES_AT_ONCE {
-                break;
-            }
-            let stream = self.meta.assignment(&key);
-            let is_idle =
-                |stream: &Assignment| stream.moving.is_none() && !stream.is_changing_cluster();
-            let Some(stream) = stream.filter(|stream| is_idle(stream) && !plan.is_underway(&key))
-            else {
-                is_done = false;
-                continue;
-            };
-            let sizes = spaces
-                .values()
-                .filter_map(|it| it.replica_bytes.get(&stream.group));
-            let Some(&bytes) = sizes.max() else {
-                is_done = false;
-                continue;
-            };
-            // Placement checks only a stream's reservation. A stream without `max_bytes` could fill its new server, so
-            // check its actual size.
-            let has_space = |node: NodeId| {
-                let fits_on = |space| fits(space, stream.config.storage, bytes, moving);
-                stream.config.max_bytes > 0 || spaces.get(&node).is_some_and(fits_on)
-            };
-            let Some(replicas) = candidates.spread_out(&stream, has_space) else {
-                continue;
-            };
-            (moving, is_done) = (moving + 1, false);
-            let (account, name) = key;
-            tracing::info!(account, stream = name, "moving a replica to another zone");
-            let origin = Some(Origin::of(&stream));
-            let command =
-                MetaCommand::update(stream.moved_to(replicas, self.env.now_ns(), origin), None);
-            if plan.propose(&command).is_err() {
-                break;
-            }
+        let sizes = spaces
+            .values()
+            .filter_map(|it| it.replica_bytes.get(&stream.group));
+        let Some(&bytes) = sizes.max() else {
+            is_done = false;
+            continue;
+        };
+        // Placement checks only a stream's reservation. A stream without `max_bytes` could fill its new server, so
+        // check its actual size.
+        let has_space = |node: NodeId| {
+            let fits_on = |space| fits(space, stream.config.storage, bytes, moving);
+            stream.config.max_bytes > 0 || spaces.get(&node).is_some_and(fits_on)
+        };
+        let Some(replicas) = candidates.spread_out(&stream, has_space) else {
+            continue;
+        };
+        (moving, is_done) = (moving + 1, false);
+        let (account, name) = key;
+        tracing::info!(account, stream = name, "moving a replica to another zone");
+        let origin = Some(Origin::of(&stream));
+        let command = MetaCommand::update(stream.moved_to(replicas, env.now_ns(), origin), None);
+        if plan.propose(&command).is_err() {
+            break;
         }
-        is_done
     }
+    is_done
 }
 
 /// Whether a replica fits in half of a server's free space. While other moves run, their data may not have arrived yet,

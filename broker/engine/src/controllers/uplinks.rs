@@ -63,11 +63,8 @@ pub(super) async fn migrate(env: &Env, servers: &Servers, registry: &Registry, u
             let group = local.replica.group()?;
             let next = leader_transfer::successor(servers, group, |node| linked.contains(&node))?;
             Some(async move {
-                if local
-                    .transfer_leader(next, None, "a leafnode remote is down")
-                    .await
-                    .is_ok()
-                {
+                let reason = "a leafnode remote is down";
+                if local.transfer_leader(next, None, reason).await.is_ok() {
                     let (stream, to) = (local.replica.key().1, servers.server_name(next));
                     tracing::info!(
                         account,

@@ -92,10 +92,8 @@ impl Quotas {
         let mut all = self.of_accounts.lock();
         let allowance = self.accounts.allowance(&account);
         let tier = allowance.as_ref().and_then(|it| it.tier(replicas));
-        let (quotas, key) = (
-            all.entry(account.clone()).or_default(),
-            (tier, storage == Storage::File),
-        );
+        let quotas = all.entry(account.clone()).or_default();
+        let key = (tier, storage == Storage::File);
         let is_new = !quotas.contains_key(&key);
         let room = quotas.entry(key).or_default().clone();
         replica.set_quotas(Share {
@@ -103,14 +101,11 @@ impl Quotas {
             server: self.of_server(storage).clone(),
             replicas,
             prohibition: match allowance {
-                Some(allowance) => allowance
-                    .of(replicas)
-                    .is_none()
-                    .then_some(ApiError::NO_LIMITS),
-                None => self
-                    .accounts
-                    .is_disabled(&account)
-                    .then_some(ApiError::NOT_ENABLED_FOR_ACCOUNT),
+                Some(allowance) if allowance.of(replicas).is_none() => Some(ApiError::NO_LIMITS),
+                None if self.accounts.is_disabled(&account) => {
+                    Some(ApiError::NOT_ENABLED_FOR_ACCOUNT)
+                }
+                _ => None,
             },
         });
         drop(all);
@@ -157,13 +152,10 @@ impl Quotas {
     /// The usage of all accounts in this cluster.
     pub(crate) fn cluster_usage(&self) -> UsageByAccount {
         let mut here = self.ledger.lock().led().clone();
-        for account in self
-            .elsewhere
-            .lock()
-            .values()
-            .flat_map(|it| it.usage.keys())
-        {
-            here.entry(account.clone()).or_default();
+        for report in self.elsewhere.lock().values() {
+            for account in report.usage.keys() {
+                here.entry(account.clone()).or_default();
+            }
         }
         for (account, usage) in &mut here {
             *usage = self.in_cluster(account, std::mem::take(usage));
@@ -223,13 +215,10 @@ impl Quotas {
     /// refused.
     fn in_cluster(&self, account: &str, here: TierUsage) -> TierUsage {
         let mut used = here.clone();
-        for reported in self
-            .elsewhere
-            .lock()
-            .values()
-            .filter_map(|it| it.usage.get(account))
-        {
-            allowance::add(&mut used, reported);
+        for report in self.elsewhere.lock().values() {
+            if let Some(reported) = report.usage.get(account) {
+                allowance::add(&mut used, reported);
+            }
         }
         let tiers = self.meta.read(|meta| meta.streams().promises(account));
         let existing: usize = tiers.values().map(|tier| tier.streams).sum();
@@ -278,12 +267,7 @@ impl UsageTracker {
         }
         self.update_capacity(quotas);
         self.overcommit.check(quotas);
-        self.reporter.report(
-            &quotas.env,
-            &quotas.servers,
-            &quotas.tasks,
-            &mut quotas.ledger.lock(),
-        );
+        self.reporter.report(quotas);
     }
 
     /// Updates this server's remaining capacity, and logs when it is exhausted.
@@ -359,16 +343,15 @@ fn occupies(env: &Env, storage: Storage, medium: Storage) -> bool {
 
 /// Bytes of messages that the replicas on this server have on a medium.
 fn bytes_here(env: &Env, registry: &Registry, medium: Storage) -> u64 {
-    let replicas = registry.all();
-    let sizes = replicas.iter().map(|local| {
-        local.replica.read(
-            |machine| match occupies(env, machine.config().storage, medium) {
-                true => machine.store().bytes(),
-                false => 0,
-            },
-        )
-    });
-    sizes.sum()
+    let mut sum = 0;
+    for local in registry.all() {
+        local.replica.read(|machine| {
+            if occupies(env, machine.config().storage, medium) {
+                sum += machine.store().bytes();
+            }
+        });
+    }
+    sum
 }
 
 #[cfg(test)]

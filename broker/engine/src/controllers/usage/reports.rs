@@ -7,17 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use cluster::Servers;
 use consensus::NodeId;
 use futures::FutureExt;
-use replicas::env::Env;
 use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;
 use replicas::peer::{Rpc, rpc};
-use replicas::tasks::Tasks;
 use tokio::time::Instant;
 
-use super::ledger::Ledger;
+use super::Quotas;
 
 /// Intervals of the report, after a change and without one.
 const INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -66,18 +63,13 @@ struct Session {
 }
 
 impl Reporter {
-    pub(super) fn report(
-        &mut self,
-        env: &Env,
-        servers: &Servers,
-        tasks: &Tasks,
-        ledger: &mut Ledger,
-    ) {
+    pub(super) fn report(&mut self, quotas: &Quotas) {
+        let (env, mut ledger) = (&quotas.env, quotas.ledger.lock());
         let since = self.sent_at.map_or(INTERVAL_MAX, |at| at.elapsed());
         if since < INTERVAL_MIN {
             return;
         }
-        let peers = servers.connected();
+        let peers = quotas.servers.connected();
         self.sessions
             .retain(|peer, it| peers.contains(peer) && !it.has_failed.load(Ordering::Relaxed));
         let changed = ledger.take_changed();
@@ -94,11 +86,8 @@ impl Reporter {
         }
         let transport = &*env.peers;
         for peer in peers {
-            let session = self
-                .sessions
-                .entry(peer)
-                .and_modify(|it| it.serial += 1)
-                .or_default();
+            let session = self.sessions.entry(peer);
+            let session = session.and_modify(|it| it.serial += 1).or_default();
             let is_accepted = match session.serial {
                 0 => {
                     let accounts = ledger.led().clone();
@@ -118,7 +107,7 @@ impl Reporter {
                 }
             };
             let has_failed = session.has_failed.clone();
-            tasks.spawn(async move {
+            quotas.tasks.spawn(async move {
                 has_failed.fetch_or(!is_accepted.await, Ordering::Relaxed);
             });
         }
