@@ -8,12 +8,10 @@ mod source;
 mod target;
 mod wire;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::read_index;
 use jetstream::command::{Action, Restore};
-use replicas::leader::LocalStream;
 use replicas::meta::{Departure, Ownership, Phase};
 use replicas::replica::Replica;
 
@@ -43,65 +41,60 @@ async fn changed(replica: &Replica, known: &Option<Ownership>) {
 }
 
 /// Runs beside a serving leader, and returns when that leader must stop serving. Returns true if the stream must be frozen.
-pub async fn until_suspended(federation: &Federation, local: &Arc<LocalStream>) -> bool {
+pub async fn until_suspended(federation: &Federation, replica: &Replica) -> bool {
     loop {
-        let now = ownership(&local.replica);
+        let now = ownership(replica);
         if now.as_ref().and_then(Ownership::suspension).is_some() {
             return false;
         }
         let catch_up = async {
             match copying(&now) {
-                Some(departure) => Box::pin(source::catch_up(federation, local, departure)).await,
+                Some(departure) => Box::pin(source::catch_up(federation, replica, departure)).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            () = changed(&local.replica, &now) => {}
+            () = changed(replica, &now) => {}
             () = catch_up => return true,
         }
     }
 }
 
 /// On a leader that is not serving: waits until it may serve.
-pub async fn until_servable(federation: &Federation, local: &Arc<LocalStream>, freezes: bool) {
-    while freezes
-        && local
-            .replica
-            .request(Action::Restore(Restore::Freeze))
-            .await
-            .is_none()
-    {
+pub async fn until_servable(federation: &Federation, replica: &Replica, freezes: bool) {
+    let freeze = || replica.request(Action::Restore(Restore::Freeze));
+    while freezes && freeze().await.is_none() {
         tokio::time::sleep(RETRY).await;
     }
     loop {
-        let now = ownership(&local.replica);
+        let now = ownership(replica);
         let is_suspended = now.as_ref().and_then(Ownership::suspension).is_some();
-        if !is_suspended && !local.replica.read(|machine| machine.is_frozen()) {
+        if !is_suspended && !replica.read(|machine| machine.is_frozen()) {
             return;
         }
         let work = Box::pin(async {
             match (&now, copying(&now)) {
                 (Some(Ownership::Arriving { id, .. }), _) => {
-                    target::run(federation, &local.replica, *id).await
+                    target::run(federation, replica, *id).await
                 }
                 _ if is_suspended => std::future::pending().await,
                 (_, Some(departure)) => {
-                    let ((account, stream), to) = (local.replica.key(), &departure.to);
+                    let ((account, stream), to) = (replica.key(), &departure.to);
                     tracing::info!(
                         account,
                         stream,
                         to,
                         "stream frozen for the cut-over of its move"
                     );
-                    source::cut_over(federation, local, departure).await;
+                    source::cut_over(federation, replica, departure).await;
                 }
-                (_, None) => thaw(federation, &local.replica).await,
+                (_, None) => thaw(federation, replica).await,
             }
         });
         tokio::select! {
             biased;
-            () = changed(&local.replica, &now) => {}
+            () = changed(replica, &now) => {}
             () = work => {}
         }
     }
@@ -113,14 +106,11 @@ async fn thaw(federation: &Federation, replica: &Replica) {
     while !read_index::catch_up(&federation.servers).await {
         tokio::time::sleep(RETRY).await;
     }
-    let group = replica.id();
-    let stays = federation
-        .meta
-        .assignment(&replica.key())
-        .is_some_and(|stream| {
-            let departure = stream.departure();
-            stream.group == group && departure.is_none_or(|it| it.phase == Phase::Cancelled)
-        });
+    let (group, stream) = (replica.id(), federation.meta.assignment(&replica.key()));
+    let stays = stream.is_some_and(|stream| {
+        let departure = stream.departure();
+        stream.group == group && departure.is_none_or(|it| it.phase == Phase::Cancelled)
+    });
     if !stays
         || replica.request(Action::Restore(Restore::Thaw)).await
             != Some(Ok(jetstream::Answer::Restored))

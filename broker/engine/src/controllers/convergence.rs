@@ -4,12 +4,11 @@
 //! [`Convergence::claim`], which keeps a leader with a lagging meta state from undoing a later assignment.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::accounts::Accounts;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, drift, leader_transfer, read_index};
+use cluster::{Registry, Servers, drift, leader_transfer, read_index};
 use consensus::{ChangeError, Group, NodeId};
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::respond;
@@ -32,31 +31,16 @@ const MEMBERS_RETRY: Duration = Duration::from_millis(500);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes a led stream's assignment to its log.
-pub(super) struct Convergence {
-    env: Arc<Env>,
-    meta: Arc<MetaGroup>,
-    servers: Arc<Servers>,
-    registry: Arc<Registry>,
-    accounts: Arc<Accounts>,
-    infos: Arc<Infos>,
+pub(super) struct Convergence<'a> {
+    pub env: &'a Env,
+    pub meta: &'a MetaGroup,
+    pub servers: &'a Servers,
+    pub registry: &'a Registry,
+    pub accounts: &'a Accounts,
+    pub infos: &'a Infos,
 }
 
-impl Convergence {
-    pub(crate) fn new(
-        cluster: &Cluster,
-        accounts: Arc<Accounts>,
-        infos: Arc<Infos>,
-    ) -> Convergence {
-        Convergence {
-            env: cluster.env.clone(),
-            meta: cluster.meta.clone(),
-            servers: cluster.servers.clone(),
-            registry: cluster.registry.clone(),
-            accounts,
-            infos,
-        }
-    }
-
+impl Convergence<'_> {
     /// Runs for one leadership and never returns. An update does not wait for a new replica to catch up.
     pub(crate) async fn run(&self, local: &LocalStream) {
         let members = self.converge_members(&local.replica);
@@ -67,7 +51,7 @@ impl Convergence {
     async fn claim(&self, replica: &Replica, assignment: &Assignment) -> bool {
         let logged = replica.read(|machine| machine.assignment_version());
         if needs_confirmation(assignment.version, logged, self.env.level.get()) {
-            let is_current = read_index::catch_up(&self.servers).await
+            let is_current = read_index::catch_up(self.servers).await
                 && self.meta.assignment(&assignment.key()).as_ref() == Some(assignment);
             if !is_current {
                 return false;
@@ -121,7 +105,7 @@ impl Convergence {
             return false;
         }
         if config.retention != Retention::Limits {
-            copied::keep_for_copies(&self.env, &self.accounts, replica).await;
+            copied::keep_for_copies(self.env, self.accounts, replica).await;
         }
         let is_written = commit(replica, Action::UpdateConfig(Box::new(config))).await;
         if is_written && let Some(seq) = scanned_seq {
@@ -141,8 +125,8 @@ impl Convergence {
         let response = respond("stream_update_response", &self.infos.stream_info(local));
         let (account, stream) = local.replica.key();
         for update in updates {
-            api::answer(&self.env, update.reply, response.clone());
-            advisory::stream_action(&self.env, &account, &stream, ActionKind::Modify);
+            api::answer(self.env, update.reply, response.clone());
+            advisory::stream_action(self.env, &account, &stream, ActionKind::Modify);
         }
     }
 
@@ -189,10 +173,8 @@ impl Convergence {
         let change = async {
             let with_leader: BTreeSet<NodeId> = desired.iter().copied().chain([here]).collect();
             if !drift::has_members(group, &with_leader) {
-                let away = desired
-                    .iter()
-                    .filter(|node| !self.servers.is_online(**node));
-                let away = away.copied().collect();
+                let mut away = desired.clone();
+                away.retain(|node| !self.servers.is_online(*node));
                 group.change_members_without(with_leader, &away).await?;
             }
             if desired.contains(&here) {
@@ -202,17 +184,14 @@ impl Convergence {
             let stays = |node| desired.contains(&node);
             // Fall back to an evacuated server: if the move's target is being evacuated, this move must still end
             // before the next one can start.
-            let next = leader_transfer::successor(&self.servers, group, stays)
-                .or_else(|| leader_transfer::any_successor(&self.servers, group, stays));
+            let next = leader_transfer::successor(self.servers, group, stays)
+                .or_else(|| leader_transfer::any_successor(self.servers, group, stays));
             let next = next.ok_or(ChangeError::NoTarget)?;
-            let local = self
-                .registry
-                .of_group(assignment.group)
-                .ok_or(ChangeError::Closed)?;
-            local
-                .transfer_leader(next, None, "the replica moves to another server")
-                .await
-                .map(|_| false)
+            let local = self.registry.of_group(assignment.group);
+            let local = local.ok_or(ChangeError::Closed)?;
+            let reason = "the replica moves to another server";
+            local.transfer_leader(next, None, reason).await?;
+            Ok(false)
         };
         change.await.unwrap_or_else(|error| {
         let (account, stream) = assignment.key();

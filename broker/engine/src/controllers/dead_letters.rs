@@ -8,6 +8,7 @@ pub(crate) mod target;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use budget::Backoff;
 use cluster::Registry;
 use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
@@ -19,23 +20,22 @@ use jetstream::consumer::State;
 use jetstream::dead_letter::Failure;
 use replicas::env::Env;
 use replicas::holders;
-use replicas::leader::{Leadership, LocalStream};
+use replicas::leader::Leadership;
 use replicas::peer::{DeadLetterReceipt, rpc};
+use replicas::replica::Replica;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 /// Batches of one stream that are in flight at a time.
 const BATCHES_IN_FLIGHT_MAX: usize = 8;
-/// The pause after a failure doubles from `RETRY_MIN` up to its maximum.
-const RETRY_MIN: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// Runs as long as the leadership, and does nothing until a consumer has a dead letter.
 pub(crate) async fn run(
     env: &Env,
     meta: &MetaGroup,
     registry: &Registry,
-    local: &LocalStream,
+    replica: &Replica,
     leadership: &Leadership,
 ) {
     let mut names = leadership.dead_letters().await;
@@ -54,7 +54,7 @@ pub(crate) async fn run(
                 env,
                 meta,
                 registry,
-                local,
+                replica,
                 leadership,
                 name,
                 target_leader: None,
@@ -78,7 +78,7 @@ struct Copier<'a> {
     env: &'a Env,
     meta: &'a MetaGroup,
     registry: &'a Registry,
-    local: &'a LocalStream,
+    replica: &'a Replica,
     leadership: &'a Leadership,
     name: String,
     /// The server that answered last.
@@ -102,16 +102,10 @@ struct Next {
 impl Copier<'_> {
     /// Returns the consumer's name once nothing is left to copy.
     async fn run(mut self, slots: &Semaphore) -> String {
-        let mut pause = Duration::ZERO;
+        let mut failures = 0;
         loop {
             let slot = slots.acquire().await;
-            // After a failure, probe the target with a single dead letter.
-            let most = if pause.is_zero() {
-                MAX_BATCH_MESSAGES
-            } else {
-                1
-            };
-            let Some(next) = messages::without_waiting(|| self.read(most)) else {
+            let Some(next) = messages::without_waiting(|| self.read(batch_size(failures))) else {
                 self.report(None);
                 return self.name;
             };
@@ -120,54 +114,46 @@ impl Copier<'_> {
             let has_failed = error.is_some();
             self.report(error);
             if has_failed {
-                pause = (2 * pause).clamp(RETRY_MIN, RETRY_MAX);
-                sleep(pause).await;
+                sleep(BACKOFF.delay(failures)).await;
+                failures += 1;
             } else {
-                pause = Duration::ZERO;
+                failures = 0;
                 tokio::task::yield_now().await;
             }
         }
     }
 
     fn read(&self, most: usize) -> Option<Next> {
-        self.leadership
-            .with_consumers(&self.local.replica, |consumers| {
-                let working = consumers.delivery(&self.name)?.state();
-                self.local
-                    .replica
-                    .read(|machine| next(machine, &self.name, working, most))
-            })
+        self.leadership.with_consumers(self.replica, |consumers| {
+            let working = consumers.delivery(&self.name)?.state();
+            self.replica
+                .read(|machine| next(machine, &self.name, working, most))
+        })
     }
 
     async fn copy(&mut self, next: Next) -> Result<(), String> {
-        let Next {
-            target,
-            batch,
-            seqs,
-            gone,
-            unreadable,
-        } = next;
+        let (batch, seqs) = (next.batch, next.seqs);
         let epoch = batch.epoch;
-        self.finish(epoch, &[], &gone);
+        self.finish(epoch, &[], &next.gone);
         if !seqs.is_empty() {
             let numbers = Vec::from_iter(batch.letters.iter().map(|(number, _)| *number));
-            let DeadLetterReceipt { through, error } = self.send(target, batch).await?;
+            let DeadLetterReceipt { through, error } = self.send(next.target, batch).await?;
             let stored = numbers.partition_point(|number| *number <= through);
             self.finish(epoch, &seqs[..stored], &[]);
             return error.map_or(Ok(()), Err);
         }
-        match unreadable {
+        match next.unreadable {
             None => Ok(()),
             Some(messages::Error::Cold(read)) => {
-                let loaded = self.local.replica.load(*read).await;
+                let loaded = self.replica.load(*read).await;
                 self.loaded = Some(loaded.map_err(|timeout| timeout.to_string())?);
                 Ok(())
             }
-            Some(messages::Error::Archived { seq }) => (self.local.replica.bring_back(seq).await)
+            Some(messages::Error::Archived { seq }) => (self.replica.bring_back(seq).await)
                 .map_err(|error| format!("cannot fetch message {seq} from the archive: {error}")),
             Some(error) => {
                 if let Some(seq) = error.seq_to_repair() {
-                    replicas::replica::repair::request(&self.local.replica, seq);
+                    replicas::replica::repair::request(self.replica, seq);
                 }
                 Err(format!("cannot read the original: {error}"))
             }
@@ -180,7 +166,7 @@ impl Copier<'_> {
         target: String,
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
-        let (env, origin) = (self.env, self.local.replica.key());
+        let (env, origin) = (self.env, self.replica.key());
         let mut holders = cluster::dead_letters::route(env, self.meta, &origin, &target)?;
         let local = self.registry.get(&origin.0, &target);
         let likely = local
@@ -207,33 +193,30 @@ impl Copier<'_> {
         if stored.is_empty() && gone.is_empty() {
             return;
         }
-        self.leadership
-            .with_consumers(&self.local.replica, |consumers| {
-                let current = self.local.replica.read(|machine| {
-                    let consumer = machine.consumers().get(&self.name)?;
-                    Some(consumer.state.dead_letters()?.epoch())
-                });
-                if current == Some(epoch) {
-                    consumers.with_delivery(&self.local.replica, &self.name, |delivery| {
-                        stored
-                            .iter()
-                            .for_each(|seq| delivery.dead_letter_stored(*seq));
-                        gone.iter().for_each(|seq| delivery.dead_letter_gone(*seq));
-                    });
-                }
+        self.leadership.with_consumers(self.replica, |consumers| {
+            let current = self.replica.read(|machine| {
+                let consumer = machine.consumers().get(&self.name)?;
+                Some(consumer.state.dead_letters()?.epoch())
             });
+            if current == Some(epoch) {
+                consumers.with_delivery(self.replica, &self.name, |delivery| {
+                    stored
+                        .iter()
+                        .for_each(|seq| delivery.dead_letter_stored(*seq));
+                    gone.iter().for_each(|seq| delivery.dead_letter_gone(*seq));
+                });
+            }
+        });
     }
 
     fn report(&self, error: Option<String>) {
-        let is_news = self
-            .leadership
-            .with_consumers(&self.local.replica, |consumers| {
-                consumers.with_delivery(&self.local.replica, &self.name, |delivery| {
-                    delivery.set_dead_letter_error(error.clone())
-                })
-            });
+        let is_news = self.leadership.with_consumers(self.replica, |consumers| {
+            consumers.with_delivery(self.replica, &self.name, |delivery| {
+                delivery.set_dead_letter_error(error.clone())
+            })
+        });
         if let (Some(true), Some(error)) = (is_news, error) {
-            let ((account, stream), consumer) = (self.local.replica.key(), &self.name);
+            let ((account, stream), consumer) = (self.replica.key(), &self.name);
             tracing::warn!(
                 account,
                 stream,
@@ -243,6 +226,11 @@ impl Copier<'_> {
             );
         }
     }
+}
+
+/// After a failure, the target is probed with a single dead letter.
+fn batch_size(failures: u64) -> usize {
+    if failures == 0 { MAX_BATCH_MESSAGES } else { 1 }
 }
 
 /// The next batch: at most `most` dead letters that are committed and are still pending in the leader's `working` state.
@@ -294,4 +282,16 @@ fn next(machine: &StreamMachine, name: &str, working: &State, most: usize) -> Op
         next.seqs.push(seq);
     }
     Some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_target_is_probed_with_single_letters_at_growing_intervals() {
+        assert_eq!([0, 1, 9].map(batch_size), [MAX_BATCH_MESSAGES, 1, 1]);
+        let pauses = [0, 1, 9].map(|failures| BACKOFF.delay(failures).as_millis());
+        assert_eq!(pauses, [50, 100, 2000]);
+    }
 }

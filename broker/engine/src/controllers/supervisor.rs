@@ -11,7 +11,6 @@ use futures::future::OptionFuture;
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
 use replicas::leader::{Leader, Leadership, LocalStream};
-use replicas::meta::MetaState;
 use replicas::replica::Replica;
 use task_cpu::when_woken;
 
@@ -74,7 +73,7 @@ async fn lead(
     freezes: bool,
 ) -> bool {
     if !local.replica.is_staged() {
-        transfer::until_servable(&api.federation, local, freezes).await;
+        transfer::until_servable(&api.federation, &local.replica, freezes).await;
     }
     // A stream that awaits its backup serves nothing until the restore is complete.
     let restored = restore::run(api, local).await;
@@ -89,9 +88,9 @@ async fn lead(
     let rare_work = async {
         tokio::select! {
             biased;
-            () = dead_letters::run(&api.cluster.env, &api.cluster.meta, &api.cluster.registry, local, &leadership) => false,
+            () = dead_letters::run(&api.cluster.env, &api.cluster.meta, &api.cluster.registry, &local.replica, &leadership) => false,
             () = follow_origin(&api.cluster.meta, &local.replica, &leadership) => false,
-            is_due = transfer::until_suspended(&api.federation, local) => is_due,
+            is_due = transfer::until_suspended(&api.federation, &local.replica) => is_due,
         }
     };
     tokio::select! {
@@ -149,27 +148,41 @@ async fn lead_or_follow(api: Arc<Api>, local: Arc<LocalStream>) {
             () = when_woken(async { Box::pin(converge(&api, &local)).await }), if leads => {}
         }
         if let Some(leader) = leader {
-            routes.step_down(leader, reason(&api.cluster.meta, &local.replica));
+            let current = api.cluster.meta.assignment(&local.replica.key());
+            let why = reason(local.replica.id(), current.map(|it| it.group));
+            routes.step_down(leader, why);
         }
     }
 }
 
 async fn converge(api: &Api, local: &LocalStream) {
-    convergence::Convergence::new(&api.cluster, api.accounts.clone(), api.infos.clone())
-        .run(local)
-        .await;
+    let convergence = convergence::Convergence {
+        env: &api.cluster.env,
+        meta: &api.cluster.meta,
+        servers: &api.cluster.servers,
+        registry: &api.cluster.registry,
+        accounts: &api.accounts,
+        infos: &api.infos,
+    };
+    convergence.run(local).await;
 }
 
 /// The status for waiting pulls. Clients retry after a leader change, and stop after a deletion.
-fn reason(meta: &MetaGroup, replica: &Replica) -> End {
-    let stream = replica.assignment().clone();
-    let (account, name) = stream.key();
-    let exists = |meta: &MetaState| {
-        let now = meta.stream(&account, &name);
-        now.is_some_and(|now| now.group == stream.group)
-    };
-    match meta.read(exists) {
+fn reason(group: u64, assigned_group: Option<u64>) -> End {
+    match assigned_group == Some(group) {
         true => End::LeadershipChange,
         false => End::ConsumerDeleted,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_pulls_are_retried_only_while_the_same_stream_exists() {
+        assert!(reason(7, Some(7)) == End::LeadershipChange);
+        assert!(reason(7, Some(8)) == End::ConsumerDeleted);
+        assert!(reason(7, None) == End::ConsumerDeleted);
     }
 }

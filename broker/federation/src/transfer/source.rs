@@ -7,8 +7,7 @@ use bytes::Bytes;
 use consensus::BoxFuture;
 use jetstream::command::{Action, MAX_BATCH_BYTES, Restore};
 use jetstream::consumer::scheduling::BACKLOGS_LEVEL_TOO_LOW;
-use replicas::leader::LocalStream;
-use replicas::level::{Feature, Level};
+use replicas::level::Feature;
 use replicas::meta::Departure;
 use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
@@ -32,12 +31,12 @@ enum Failure {
 }
 
 /// Returns once the copy is close behind the stream.
-pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, departure: &Departure) {
+pub(super) async fn catch_up(federation: &Federation, replica: &Replica, departure: &Departure) {
     // A stream without a log cannot resume a copy after a restart, because it has lost the messages that it sent before.
-    let mut resumes = local.replica.group().is_some();
+    let mut resumes = replica.group().is_some();
     loop {
         let attempt = async {
-            let mut session = Session::open(federation, local, departure, PART_TIMEOUT).await?;
+            let mut session = Session::open(federation, replica, departure, PART_TIMEOUT).await?;
             if session.progress.is_complete || session.progress.has_begun && !resumes {
                 return Err(Failure::Fatal("the memory stream was reset".into()));
             }
@@ -56,44 +55,44 @@ pub(super) async fn catch_up(federation: &Federation, local: &LocalStream, depar
             Ok(()) => return,
             Err(Failure::Interrupted) => sleep(RETRY).await,
             Err(Failure::Fatal(reason)) => {
-                conclude(federation, &local.replica, departure, Some(reason)).await
+                conclude(federation, replica, departure, Some(reason)).await
             }
         }
     }
 }
 
 /// Completes the copy of a frozen stream, and asks the meta leader to commit or cancel the move. Never returns.
-pub(super) async fn cut_over(federation: &Federation, local: &LocalStream, departure: &Departure) {
+pub(super) async fn cut_over(federation: &Federation, replica: &Replica, departure: &Departure) {
     let deadline = Instant::now() + FROZEN_TIMEOUT;
     let failure = loop {
-        match complete(federation, local, departure).await {
+        match complete(federation, replica, departure).await {
             Ok(()) => break None,
             Err(Failure::Fatal(reason)) => break Some(reason),
             Err(Failure::Interrupted) if Instant::now() < deadline => sleep(RETRY).await,
             Err(Failure::Interrupted) => break Some("the target did not complete the copy".into()),
         }
     };
-    conclude(federation, &local.replica, departure, failure).await;
+    conclude(federation, replica, departure, failure).await;
 }
 
 async fn complete(
     federation: &Federation,
-    local: &LocalStream,
+    replica: &Replica,
     departure: &Departure,
 ) -> Result<(), Failure> {
-    let mut session = Session::open(federation, local, departure, FROZEN_TIMEOUT).await?;
+    let mut session = Session::open(federation, replica, departure, FROZEN_TIMEOUT).await?;
     if session.progress.is_complete {
         return Ok(());
     }
     session.send_messages().await?;
     if !session.progress.level.has(Feature::Backlogs)
-        && local.replica.read(|it| it.consumers().has_backlogs())
+        && replica.read(|it| it.consumers().has_backlogs())
     {
         return Err(Failure::Fatal(BACKLOGS_LEVEL_TOO_LOW.into()));
     }
     let moves_schedules = session.progress.level.has(Feature::RestoredSchedules);
     let closing = || {
-        local.replica.read(|machine| {
+        replica.read(|machine| {
             let schedules = moves_schedules.then(|| machine.schedule_actions());
             schedules
                 .into_iter()
@@ -102,7 +101,7 @@ async fn complete(
         })
     };
     let (mut commands, mut bytes) = (Vec::new(), 0);
-    for action in replicas::blocking::run(local.replica.is_large(), closing) {
+    for action in replicas::blocking::run(replica.is_large(), closing) {
         let command = encode_action(action);
         if bytes + command.len() > MAX_BATCH_BYTES && !commands.is_empty() {
             session.send(std::mem::take(&mut commands)).await?;
@@ -139,7 +138,7 @@ async fn conclude(
 
 struct Session<'a> {
     federation: &'a Federation,
-    replica: &'a LocalStream,
+    replica: &'a Replica,
     subject: String,
     id: u64,
     /// The number of the next part.
@@ -153,7 +152,7 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     async fn open(
         federation: &'a Federation,
-        replica: &'a LocalStream,
+        replica: &'a Replica,
         departure: &Departure,
         timeout: Duration,
     ) -> Result<Session<'a>, Failure> {
@@ -165,12 +164,7 @@ impl<'a> Session<'a> {
             number: 0,
             timeout: OPEN_TIMEOUT,
             unconfirmed: VecDeque::new(),
-            progress: Progress {
-                has_begun: false,
-                is_complete: false,
-                last_seq: 0,
-                level: Level::BASE,
-            },
+            progress: Progress::default(),
         };
         session.send(Vec::new()).await?;
         session.drain(0).await?;
@@ -208,8 +202,8 @@ impl<'a> Session<'a> {
 
     /// Sends the messages that the copy lacks, at least up to the current last one. All earlier parts must be confirmed.
     async fn send_messages(&mut self) -> Result<(), Failure> {
-        let local = self.replica;
-        let state = local.replica.read(|machine| machine.store().state());
+        let replica = self.replica;
+        let state = replica.read(|machine| machine.store().state());
         let mut sent_seq = self.progress.last_seq;
         if !self.progress.has_begun {
             let first_seq = state.first_seq;
@@ -219,15 +213,11 @@ impl<'a> Session<'a> {
         let limits = self.federation.env.consensus.limits();
         let bytes_max = MAX_BATCH_BYTES.min(limits.command_bytes_max) / 2;
         while sent_seq < state.last_seq {
-            let messages = match local
-                .replica
-                .read_in_background(|it| it.messages_after(sent_seq, bytes_max))
-                .await
-            {
+            let read = replica.read_in_background(|it| it.messages_after(sent_seq, bytes_max));
+            let messages = match read.await {
                 Ok(messages) => messages,
                 Err(messages::Error::Archived { seq }) => {
-                    (local.replica.bring_back_for_scan(seq).await)
-                        .map_err(|_| Failure::Interrupted)?;
+                    (replica.bring_back_for_scan(seq).await).map_err(|_| Failure::Interrupted)?;
                     continue;
                 }
                 Err(error) => return Err(Failure::Fatal(error.to_string())),

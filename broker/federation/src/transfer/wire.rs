@@ -28,7 +28,7 @@ pub enum Reply {
 }
 
 /// The progress of the copy.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Progress {
     pub has_begun: bool,
     pub is_complete: bool,

@@ -19,13 +19,9 @@ pub(crate) async fn store(
     if local.leadership().is_none() || !env.level.has(Feature::DeadLetters) {
         return None;
     }
-    let outcome = match admit(&local.replica, &request.batch) {
-        Ok(()) => {
-            local
-                .replica
-                .request(Action::StoreDeadLetters(request.batch))
-                .await?
-        }
+    let (replica, batch) = (&local.replica, request.batch);
+    let outcome = match admit(replica, &batch) {
+        Ok(()) => replica.request(Action::StoreDeadLetters(batch)).await?,
         Err(error) => Err(error),
     };
     let (through, refused) = match outcome {
