@@ -39,9 +39,7 @@ pub async fn wait_for_servers(servers: &Servers, config: &StreamConfig) {
 fn are_known(servers: &Servers, group: &Group) -> bool {
     let voters = group.members().voters;
     let mut online = voters.iter().filter(|node| servers.is_online(**node));
-    servers
-        .meta
-        .read(|meta| online.all(|node| meta.servers().contains_key(node)))
+    online.all(|node| servers.meta.is_listed(*node))
 }
 
 /// Whether more servers are about to join: a majority bootstraps the cluster without waiting long for the rest.
@@ -130,12 +128,19 @@ pub fn place(
     config: &StreamConfig,
     keep: &[NodeId],
 ) -> Result<Vec<NodeId>, ApiError> {
-    let env = &servers.env;
-    if !env.is_clustered() {
-        return Ok(vec![env.node()]);
+    choose(servers, plan, |it| it.place_requested(config, keep))
+}
+
+/// Applies a placement rule in a cluster. A standalone server holds every stream.
+pub fn choose(
+    servers: &Servers,
+    plan: &Plan<'_>,
+    rule: impl FnOnce(&mut Candidates) -> Result<Vec<NodeId>, Refusal>,
+) -> Result<Vec<NodeId>, ApiError> {
+    match servers.env.is_clustered() {
+        true => rule(&mut Candidates::new(servers, plan)).map_err(ApiError::cluster_no_peers),
+        false => Ok(vec![servers.env.node()]),
     }
-    let placed = Candidates::new(servers, plan).place_requested(config, keep);
-    placed.map_err(ApiError::cluster_no_peers)
 }
 
 /// Checks that the servers which keep a stream can reserve what an update adds to its `max_bytes`.
@@ -156,43 +161,6 @@ pub fn check_growth(
         storage if staying.all(|node| candidates.has_space(*node, storage, growth)) => Ok(()),
         storage => Err(insufficient(storage)),
     }
-}
-
-/// The servers for a stream that keeps only the replicas in `keep`. Refused if that would reduce its spread.
-pub fn relocate(
-    servers: &Servers,
-    plan: &Plan<'_>,
-    stream: &Assignment,
-    keep: &[NodeId],
-) -> Result<Vec<NodeId>, ApiError> {
-    if !servers.env.is_clustered() {
-        return Ok(vec![servers.env.node()]);
-    }
-    let placed = Candidates::new(servers, plan).relocate(stream, keep);
-    placed.map_err(ApiError::cluster_no_peers)
-}
-
-/// As [`place`], for a move with tags. It chooses only online servers other than `leaving`, and added servers must also
-/// match `tags`.
-pub fn place_without(
-    servers: &Servers,
-    plan: &Plan<'_>,
-    config: &StreamConfig,
-    keep: &[NodeId],
-    leaving: Option<NodeId>,
-    tags: &[String],
-) -> Result<Vec<NodeId>, ApiError> {
-    let env = &servers.env;
-    if !env.is_clustered() {
-        return Ok(vec![env.node()]);
-    }
-    let mut candidates = Candidates::new(servers, plan);
-    if let Some(leaving) = leaving {
-        candidates.exclude(leaving);
-    }
-    candidates.require_tags(tags, keep);
-    let placed = candidates.place(config, keep);
-    placed.map_err(ApiError::cluster_no_peers)
 }
 
 /// The error for a reservation that does not fit.

@@ -9,10 +9,9 @@ use jetstream::spread::{Location, Overlap, critical_zone};
 use replicas::meta::allowance::max_bytes;
 use replicas::meta::{Assignment, Load, MetaState};
 
-use crate::Servers;
-use crate::Standing;
 use crate::meta_group::plan::Plan;
 use crate::placement::{Candidate, Refusal, Requirements, Spread, place, tag_mismatch};
+use crate::{Servers, Standing};
 
 /// The servers' state after all placements so far.
 pub struct Candidates {
@@ -27,11 +26,9 @@ impl Candidates {
     /// Uses the plan, so that replicas which are proposed but not applied count towards every limit.
     pub fn new(servers: &Servers, plan: &Plan<'_>) -> Candidates {
         let (env, standing) = (&servers.env, Standing::of(servers));
-        let nodes: Vec<NodeId> = servers.meta.read(|meta| {
+        let nodes = servers.meta.read(|meta| {
             let nodes = meta.servers().keys().copied();
-            nodes
-                .filter(|node| standing.is_member(meta, *node))
-                .collect()
+            Vec::from_iter(nodes.filter(|node| standing.is_member(meta, *node)))
         });
         // Skip a server that began to join but never became a voter, and is now offline. The meta state still lists it,
         // but it may never return.
@@ -78,12 +75,6 @@ impl Candidates {
         }
     }
 
-    /// Leaves out the servers that do not match the tags, except those in `keep`.
-    pub fn require_tags(&mut self, tags: &[String], keep: &[NodeId]) {
-        self.by_node
-            .retain(|node, it| keep.contains(node) || tag_mismatch(&it.tags, tags).is_none());
-    }
-
     /// How many servers may get replicas.
     pub fn servers(&self) -> usize {
         let open = self.by_node.values();
@@ -100,12 +91,19 @@ impl Candidates {
         Ok(self.reserve(config, keep, chosen))
     }
 
-    /// Places a stream on online servers only, for a move whose request names its targets.
-    pub fn place(
+    /// Places a stream for a move with tags, on online servers other than `leaving`. Added servers must also match `tags`.
+    pub fn place_without(
         &mut self,
         config: &StreamConfig,
         keep: &[NodeId],
+        leaving: Option<NodeId>,
+        tags: &[String],
     ) -> Result<Vec<NodeId>, Refusal> {
+        if let Some(leaving) = leaving {
+            self.exclude(leaving);
+        }
+        self.by_node
+            .retain(|node, it| keep.contains(node) || tag_mismatch(&it.tags, tags).is_none());
         let chosen = self.choose(config, keep, &[], false)?;
         Ok(self.reserve(config, keep, chosen))
     }
@@ -173,15 +171,11 @@ impl Candidates {
             leaving,
             can_wait,
         };
-        let candidates: Vec<Candidate> = self
-            .by_node
-            .values()
-            .map(|candidate| Candidate {
-                free_bytes: self.free_bytes(candidate, config.storage),
-                ..candidate.clone()
-            })
-            .collect();
-        place(&candidates, &required)
+        let candidates = self.by_node.values().map(|candidate| Candidate {
+            free_bytes: self.free_bytes(candidate, config.storage),
+            ..candidate.clone()
+        });
+        place(&Vec::from_iter(candidates), &required)
     }
 
     /// Counts the new replicas among `chosen` towards the next placement.
@@ -198,15 +192,11 @@ impl Candidates {
             };
             candidate.replicas += 1;
             candidate.replicated += usize::from(chosen.len() > 1);
-            match config.storage {
-                Storage::File => {
-                    candidate.free_bytes = candidate.free_bytes.saturating_sub(bytes);
-                }
-                Storage::Memory => {
-                    let free = self.free_memory_bytes.entry(*node).or_default();
-                    *free = free.saturating_sub(bytes);
-                }
-            }
+            let free = match config.storage {
+                Storage::File => &mut candidate.free_bytes,
+                Storage::Memory => self.free_memory_bytes.entry(*node).or_default(),
+            };
+            *free = free.saturating_sub(bytes);
         }
         chosen
     }
@@ -220,11 +210,7 @@ impl Candidates {
     fn free_bytes(&self, candidate: &Candidate, storage: Storage) -> u64 {
         match storage {
             Storage::File => candidate.free_bytes,
-            Storage::Memory => self
-                .free_memory_bytes
-                .get(&candidate.node)
-                .copied()
-                .unwrap_or(0),
+            Storage::Memory => *self.free_memory_bytes.get(&candidate.node).unwrap_or(&0),
         }
     }
 }
@@ -233,17 +219,14 @@ impl Candidates {
 pub fn fitting(meta: &MetaState, unique_tag: Option<&str>, stream: &Assignment) -> Vec<NodeId> {
     let tags = required_tags(&stream.config);
     let mut spread = Spread::new(unique_tag, tags);
-    let replicas = stream.replicas.iter().copied();
-    replicas
-        .filter(|node| {
-            let Some(server) = meta.servers().get(node) else {
-                return false;
-            };
+    let fits = |node: &NodeId| {
+        meta.servers().get(node).is_some_and(|server| {
             !meta.is_evacuating(*node)
                 && tag_mismatch(&server.tags, tags).is_none()
                 && spread.insert(&server.tags)
         })
-        .collect()
+    };
+    stream.replicas.iter().copied().filter(fits).collect()
 }
 
 /// The tags that a stream's placement requires.
@@ -381,11 +364,11 @@ mod tests {
         let mut candidates = all_online(&meta);
         let mut chosen = Vec::new();
         for _ in 0..6 {
-            let placed = candidates.place(&stream(&[9], &[]).config, &[]);
+            let placed = candidates.place_without(&stream(&[9], &[]).config, &[], None, &[]);
             chosen.push(placed.expect("there is room")[0].0);
         }
         assert_eq!(chosen, [1, 2, 1, 2, 1, 2]);
-        let full = candidates.place(&stream(&[9], &[]).config, &[]);
+        let full = candidates.place_without(&stream(&[9], &[]).config, &[], None, &[]);
         assert_eq!(full, Err(Reason::Storage.into()));
         let elsewhere = StreamConfig {
             placement: Some(Placement {
@@ -394,7 +377,10 @@ mod tests {
             }),
             ..StreamConfig::default()
         };
-        assert_eq!(candidates.place(&elsewhere, &[]), Err(Refusal::default()));
+        assert_eq!(
+            candidates.place_without(&elsewhere, &[], None, &[]),
+            Err(Refusal::default())
+        );
     }
 
     #[test]

@@ -24,15 +24,12 @@ mod mqtt_sessions;
 mod offline;
 pub(crate) mod readers;
 mod replacement;
-mod scheduling;
 mod servers;
 mod streams;
-mod unacked;
 mod unarchive;
 
 mod workers;
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 pub use admission::try_restore;
@@ -41,7 +38,6 @@ use bytes::Bytes;
 pub use changes::check_consumers_here;
 use cluster::accounts::Accounts;
 use cluster::membership::MembershipChanges;
-use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, assignment};
 use consensus::BoxFuture;
 pub use consumers::limits as consumer_limits;
@@ -219,23 +215,23 @@ const MOVING: &str = "moving to another cluster";
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
 
 /// Listens for the API requests of one account.
-pub fn subscribe(env: &Env, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
-    listen(env, account, waiting, SUBJECTS)
+pub fn subscribe(env: &Env, account: &str, queue: &RequestQueue) -> Vec<SubscriptionId> {
+    listen(env, account, queue, SUBJECTS)
 }
 
 /// Subscribes to the system account's API subjects. The regular subjects are included, so that requests on them get the
 /// error that JetStream is not enabled for the account.
-pub fn subscribe_system(env: &Env, account: &str, waiting: &RequestQueue) -> Vec<SubscriptionId> {
-    listen(env, account, waiting, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
+pub fn subscribe_system(env: &Env, account: &str, queue: &RequestQueue) -> Vec<SubscriptionId> {
+    listen(env, account, queue, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
 }
 
 fn listen(
     env: &Env,
     account: &str,
-    waiting: &RequestQueue,
+    queue: &RequestQueue,
     subjects: &[&str],
 ) -> Vec<SubscriptionId> {
-    let handler: Arc<dyn Handler> = Arc::new(waiting.clone());
+    let handler: Arc<dyn Handler> = Arc::new(queue.clone());
     let subscribe = |subject: &&str| {
         let subject = format!("$JS.API.{subject}");
         env.bus.subscribe(account, &subject, handler.clone())
@@ -262,7 +258,11 @@ pub async fn serve(api: &Arc<Api>, job: Job) {
     } else if !api.cluster.member.is_ready() {
         Outcome::Silent
     } else if api::demands_higher_level(&job.headers) {
-        refuse_level(&api.cluster.meta)
+        // Only the meta leader responds, regardless of which server would handle the request.
+        match api.cluster.meta.is_leader() {
+            true => ApiError::REQUIRED_API_LEVEL.into(),
+            false => Outcome::Silent,
+        }
     } else {
         match api.router.admit(&mut job, &request).await {
             Admission::InDoubt => ApiError::CLUSTER_NOT_AVAIL.into(),
@@ -347,11 +347,9 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
 }
 
 /// Decides whether a request is audited or recorded in the trail, and looks up its client if a report needs it.
-async fn prepare_reports(cluster: &Arc<Cluster>, job: &mut Job, request: &ApiRequest<'_>) {
-    let (env, local) = (
-        &cluster.env,
-        cluster.registry.get(&job.account, request.stream),
-    );
+async fn prepare_reports(cluster: &Cluster, job: &mut Job, request: &ApiRequest<'_>) {
+    let env = &cluster.env;
+    let local = cluster.registry.get(&job.account, request.stream);
     job.is_audited = audit::has_subscriber(env, &job.account);
     if request.consumer.is_empty() && audit::trail::is_change(request.verb) {
         env.latencies
@@ -376,19 +374,10 @@ fn report(env: &Env, job: &Job, response: &[u8], is_read: bool) {
 }
 
 /// Whether this server is one that answers requests about the stream, or about all streams.
-fn may_answer(cluster: &Arc<Cluster>, job: &Job, request: &ApiRequest<'_>) -> bool {
+fn may_answer(cluster: &Cluster, job: &Job, request: &ApiRequest<'_>) -> bool {
     let local = cluster.registry.get(&job.account, request.stream);
     let is_alone = !cluster.env.is_clustered();
     is_alone || cluster.meta.is_leader() || local.is_some_and(|local| local.replica.is_leader())
-}
-
-/// Refuses a request that needs a higher API level. Only the meta leader responds, regardless of which server would
-/// handle the request.
-fn refuse_level(meta: &MetaGroup) -> Outcome {
-    match meta.is_leader() {
-        true => Outcome::Refused(ApiError::REQUIRED_API_LEVEL),
-        false => Outcome::Silent,
-    }
 }
 
 fn is_rescue(env: &Env, job: &Job, request: &ApiRequest<'_>) -> bool {
@@ -430,24 +419,21 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
             Err(error) => error.into(),
         };
     }
-    let (outcome, was_claimed) = execute_federated(api, job, request).await;
-    match outcome {
+    match execute_federated(api, job, request).await {
         // A concurrent creation may have used up this cluster's capacity while the name was being claimed, so route the
         // request again.
-        Outcome::Refused(error)
-            if is_creation && was_claimed && assignment::lacks_servers(&error) =>
-        {
+        (Outcome::Refused(error), true) if is_creation && assignment::lacks_servers(&error) => {
             execute_federated(api, job, request).await.0
         }
-        outcome => outcome,
+        (outcome, _) => outcome,
     }
 }
 
 /// Executes or relays a request. Also returns whether it was executed here under a claim.
 async fn execute_federated(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> (Outcome, bool) {
     let reservation = match Box::pin(federated::route(api, job, request)).await {
-        ControlFlow::Break(outcome) => return (outcome, false),
-        ControlFlow::Continue(reservation) => reservation,
+        Err(outcome) => return (outcome, false),
+        Ok(reservation) => reservation,
     };
     let outcome = execute(api, job, request).await;
     let was_claimed = reservation.is_some();
@@ -489,7 +475,7 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         }
         AccountInfo => Ok(account::info(api, job).await),
         StreamCreate => api.changes.create(job, request).await,
-        StreamUpdate => Ok(api.changes.update(job, request).await),
+        StreamUpdate => api.changes.update(job, request).await,
         StreamDelete => match serde_json::from_slice(&job.payload) {
             Ok(replacement) => api.changes.replace(job, request, replacement).await,
             Err(_) => deletion::delete(env, meta, job, request).await,
@@ -549,7 +535,7 @@ async fn dispatch_to_stream(
         ),
         StreamSnapshot => backups::snapshot(api, local, job),
         StreamPurge => streams::purge(&local.replica, job).await,
-        StreamMsgGet => Ok(messages::get(local, job).await),
+        StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
         StreamSessions => mqtt_sessions::list(&api.mqtt_stores, local, job, request).await,
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
@@ -561,11 +547,11 @@ async fn dispatch_to_stream(
         ConsumerCreate | ConsumerDurableCreate => api.consumers.create(local, job, request).await,
         ConsumerNames => consumers::names(&local.replica, job),
         ConsumerList => api.consumers.list(local, job),
-        ConsumerInfo => Ok(api.consumers.info(local, job, request)),
+        ConsumerInfo => api.consumers.info(local, job, request),
         ConsumerDelete => consumers::delete(local, job, request).await,
         ConsumerPause => consumers::pause(&api.cluster.env, local, job, request).await,
         ConsumerReset => api.consumers.reset(local, job, request).await,
-        ConsumerRelease => scheduling::release(local, job, request),
+        ConsumerRelease => consumers::release(local, job, request),
         ConsumerUnpin => consumers::unpin(local, job, request),
         _ => Err(ApiError::stream_general_error("not supported by this version").into()),
     }
@@ -573,19 +559,15 @@ async fn dispatch_to_stream(
 
 /// Why a stream that is moving or in conflict refuses a request. Its content can still be inspected and backed up.
 fn suspension(replica: &Replica, verb: Verb) -> Option<String> {
-    if matches!(
-        verb,
-        Verb::StreamInfo | Verb::StreamSnapshot | Verb::StreamMsgGet
-    ) {
-        let is_frozen = verb != Verb::StreamInfo && replica.read(|machine| machine.is_frozen());
-        return is_frozen.then(|| MOVING.to_owned());
+    let frozen = || replica.read(|it| it.is_frozen()).then(|| MOVING.to_owned());
+    match verb {
+        Verb::StreamInfo => None,
+        Verb::StreamSnapshot | Verb::StreamMsgGet => frozen(),
+        _ => {
+            let suspension = replica.assignment().suspension();
+            suspension.or_else(frozen)
+        }
     }
-    let suspension = replica.assignment().suspension();
-    suspension.or_else(|| {
-        replica
-            .read(|machine| machine.is_frozen())
-            .then(|| MOVING.to_owned())
-    })
 }
 
 /// The stream replica that has to answer, if it is on this server.

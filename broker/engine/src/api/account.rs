@@ -1,7 +1,6 @@
 //! An account's usage and limits.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Share;
@@ -25,23 +24,20 @@ use crate::api::Api;
 /// How long other servers are waited for.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn info(api: &Arc<Api>, job: &Job) -> Outcome {
+pub async fn info(api: &Api, job: &Job) -> Outcome {
     let Some(allowance) = api.accounts.allowance(&job.account) else {
         return ApiError::NOT_ENABLED_FOR_ACCOUNT.into();
     };
-    let AccountReport {
-        usage,
-        api_total,
-        api_errors,
-    } = report(api, &job.account).await;
+    let report = report(api, &job.account).await;
+    let usage = report.usage;
     let all = |_: u64| true;
     let mut info = AccountInfo {
         total: tier(&api.cluster.meta, job, &usage, all),
         domain: api.cluster.env.options.domain.clone(),
         api: ApiStats {
             level: API_LEVEL,
-            total: api_total,
-            errors: api_errors,
+            total: report.api_total,
+            errors: report.api_errors,
             inflight: 0,
         },
         ..AccountInfo::default()
@@ -98,7 +94,7 @@ fn tier(meta: &MetaGroup, job: &Job, usage: &TierUsage, is_meant: impl Fn(u64) -
 }
 
 /// An account's usage and API request counts in the whole cluster.
-async fn report(api: &Arc<Api>, account: &str) -> AccountReport {
+async fn report(api: &Api, account: &str) -> AccountReport {
     let mut report = api.accounts.account_report(&api.cluster.registry, account);
     let request = rpc::AccountUsage {
         account: account.to_owned(),

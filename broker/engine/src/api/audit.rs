@@ -2,14 +2,13 @@
 
 pub mod trail;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::Cluster;
 use jetstream::api::advisory::ApiAudit;
 use replicas::env::Env;
 use replicas::meta::{Audit, ReplyTo};
-use replicas::peer::{RequestKey, rpc};
+use replicas::peer::rpc;
 use replicas::replica::advisory;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
@@ -26,7 +25,7 @@ pub fn has_subscriber(env: &Env, account: &str) -> bool {
 }
 
 /// Describes the client that sent the request, even if it is connected to another server.
-pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
+pub async fn client(cluster: &Cluster, job: &Job) -> Value {
     let shared = wire::headers::request_info(&job.headers, job.reply.as_bytes());
     if let Some(Ok(info)) = shared.map(serde_json::from_slice) {
         return info;
@@ -43,12 +42,12 @@ pub async fn client(cluster: &Arc<Cluster>, job: &Job) -> Value {
 }
 
 /// Describes the local client that sent this request; null if no local client did.
-pub fn client_here(env: &Env, router: &Router, reply: &str, request: &RequestKey) -> Value {
-    let connection = router.queue.requester(reply, request);
+pub fn client_here(env: &Env, router: &Router, query: &rpc::DescribeRequester) -> Value {
+    let connection = router.queue.requester(&query.reply, &query.request);
     connection.map_or(Value::Null, |connection| env.bus.client(connection))
 }
 
-async fn client_elsewhere(cluster: &Arc<Cluster>, job: &Job) -> Value {
+async fn client_elsewhere(cluster: &Cluster, job: &Job) -> Value {
     let peers = cluster.servers.connected();
     let (reply, request) = (job.reply.clone(), job.key());
     let query = rpc::DescribeRequester { reply, request };

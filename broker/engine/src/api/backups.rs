@@ -8,7 +8,7 @@ use jetstream::api::stream::{RestoreRequest, SnapshotRequest, SnapshotResponse};
 use jetstream::api::{ApiRequest, Verb, respond};
 use jetstream::config::validate_restore;
 use jetstream::snapshot::Contents;
-use jetstream::{ApiError, StreamConfig, level};
+use jetstream::{ApiError, level};
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, MetaCommand, Ownership};
 use replicas::replica::advisory::Transfer;
@@ -26,13 +26,10 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled 
         return Err(ApiError::SNAPSHOT_DELIVER_SUBJECT_INVALID.into());
     }
     let Some(slot) = api.backups.take(&job.account, &job.client) else {
-        local
-            .replica
-            .memory_share()
-            .refuse(budget::Reason::Backups, 1);
-        return Err(
-            ApiError::stream_snapshot("too many concurrent backups, try again later").into(),
-        );
+        let share = local.replica.memory_share();
+        share.refuse(budget::Reason::Backups, 1);
+        let text = "too many concurrent backups, try again later";
+        return Err(ApiError::stream_snapshot(text).into());
     };
     let now_ns = api.cluster.env.now_ns();
     let (config, contents) = local.replica.query(|machine| {
@@ -47,9 +44,9 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled 
         state: contents.state.clone(),
     };
     let transfer = Transfer::new(now_ns, job.client.clone());
-    let (sending, local) = (api.cluster.env.clone(), local.clone());
+    let (env, replica) = (api.cluster.env.clone(), local.replica.clone());
     let work = async move {
-        backup::send::send(sending, local, request, contents, transfer).await;
+        backup::send::send(env, replica, request, contents, transfer).await;
         drop(slot);
     };
     Ok(Outcome::Begun {
@@ -61,7 +58,16 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled 
 impl StreamChanges {
     pub async fn restore(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         self.wait_for_backup(&job.account, request.stream).await;
-        let body = self.read_restore(job, request)?;
+        if self.accounts.allowance(&job.account).is_none() {
+            return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT.into());
+        }
+        let mut body: RestoreRequest = stated(job)?;
+        if body.config.name.is_empty() {
+            request.stream.clone_into(&mut body.config.name);
+        }
+        if body.config.name != request.stream {
+            return Err(ApiError::STREAM_MISMATCH.into());
+        }
         let staging = match body.weir_replace {
             Some(created) => {
                 let begun = self.begin_replacement(&job.account, &body.config, created);
@@ -78,25 +84,6 @@ impl StreamChanges {
         Ok(changes::propose(&mut plan, &command))
     }
 
-    fn read_restore(
-        &self,
-        job: &Job,
-        request: &ApiRequest<'_>,
-    ) -> Result<RestoreRequest, ApiError> {
-        if self.accounts.account_limits(&job.account).is_none() {
-            return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT);
-        }
-        let mut body: RestoreRequest = stated(job)?;
-        let config = &mut body.config;
-        if config.name.is_empty() {
-            request.stream.clone_into(&mut config.name);
-        }
-        if config.name != request.stream {
-            return Err(ApiError::STREAM_MISMATCH);
-        }
-        Ok(body)
-    }
-
     /// The assignment of the stream that receives the backup. If it is to replace the live stream, `ownership` marks it
     /// as staged.
     fn prepared(
@@ -110,9 +97,7 @@ impl StreamChanges {
         let is_stamped = level::is_stamped(&config.metadata);
         level::forget_all(&mut config.metadata);
         let context = self.context(plan, &job.account, &config, false);
-        let live = plan
-            .stream(&job.account, &config.name)
-            .map(|live| live.config);
+        let live = plan.stream(&job.account, &config.name).map(|it| it.config);
         if live.is_some() && ownership.is_none() {
             return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
         }
@@ -120,7 +105,12 @@ impl StreamChanges {
         if !is_stamped {
             level::forget_base_level(&mut config.metadata);
         }
-        self.check_space(plan, &job.account, &config, live.as_ref(), body.state.bytes)?;
+        // The account's quota must have space for the whole backup.
+        let bytes = i64::try_from(body.state.bytes);
+        let bytes = bytes.map_err(|_| assignment::insufficient(config.storage))?;
+        let mut filled = config.clone();
+        filled.max_bytes = filled.max_bytes.max(bytes);
+        self.admit(plan, &job.account, &filled, live.as_ref())?;
         // A replacement is told from the live stream by its creation time.
         let inherited = match ownership {
             None => Inherited::read(&self.env, &job.payload),
@@ -136,23 +126,5 @@ impl StreamChanges {
             created_ns: inherited.weir_created.map_or(stream.created_ns, |it| it.0),
             ..stream
         })
-    }
-
-    /// Checks that the account's quota has space for the whole backup.
-    fn check_space(
-        &self,
-
-        plan: &Plan<'_>,
-        account: &str,
-        config: &StreamConfig,
-        replaced: Option<&StreamConfig>,
-        bytes: u64,
-    ) -> Result<(), ApiError> {
-        let bytes = i64::try_from(bytes).map_err(|_| assignment::insufficient(config.storage))?;
-        let filled = StreamConfig {
-            max_bytes: config.max_bytes.max(bytes),
-            ..config.clone()
-        };
-        self.admit(plan, account, &filled, replaced)
     }
 }

@@ -11,7 +11,6 @@ use cluster::{Cluster, Registry, Servers, assignment};
 use consensus::{NodeId, ProposeError};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jetstream::api::stream::ConfigRequest;
 use jetstream::api::{ApiRequest, Verb};
 use jetstream::config::{
     ConsumerLimits, Context, is_same_config, validate_create, validate_update,
@@ -22,7 +21,7 @@ use replicas::archive::{check_after, reads_content};
 use replicas::env::{Env, StorageEnv};
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Move, Origin};
-use replicas::peer::rpc;
+use replicas::peer::{Rpc, rpc};
 
 use super::unarchive::{self, Preparation};
 use super::{Handled, Infos, Job, Outcome, account, admission, offline};
@@ -114,14 +113,24 @@ impl StreamChanges {
         }
         let group = planned.group;
         let query = rpc::AwaitsBackup { group };
+        self.first_reply(&planned, &query, |awaits| awaits).await == Some(true)
+    }
+
+    /// Queries the stream's online servers one at a time, until `accept` takes a reply.
+    async fn first_reply<R: Rpc, T>(
+        &self,
+        stream: &Assignment,
+        query: &R,
+        accept: fn(R::Reply) -> Option<T>,
+    ) -> Option<T> {
         let peers = &*self.env.peers;
-        for node in planned.holders().filter(|node| peers.is_online(*node)) {
-            let answer = rpc::call(peers, node, &query, RPC_TIMEOUT).await;
-            if let Some(Some(awaits)) = answer {
-                return awaits;
+        for node in stream.holders().filter(|node| peers.is_online(*node)) {
+            let reply = rpc::call(peers, node, query, RPC_TIMEOUT).await;
+            if let Some(accepted) = reply.and_then(accept) {
+                return Some(accepted);
             }
         }
-        false
+        None
     }
 
     fn propose_new(&self, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
@@ -154,48 +163,33 @@ impl StreamChanges {
         Ok(New::Proposed(propose(&mut plan, &command)))
     }
 
-    pub async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-        let (mut checked, mut ranking, mut prepared) = (None, None, None);
+    pub async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+        let mut known = Known::default();
         for _ in 0..UPDATE_TRIES {
-            match self.propose_update(
-                job,
-                request,
-                checked.as_ref(),
-                ranking.as_deref(),
-                prepared.as_ref(),
-            ) {
-                Ok(Update::Proposed(outcome)) => return outcome,
-                Ok(Update::LimitsConsumers(stream, limits)) => {
+            match self.propose_update(job, request, &known)? {
+                Update::Proposed(outcome) => return Ok(outcome),
+                Update::LimitsConsumers(stream, limits) => {
                     if let Some(refusal) = self.check_consumers_of(&stream, &limits).await {
-                        return refusal.into();
+                        return Err(refusal.into());
                     }
-                    checked = Some(limits);
+                    known.checked = Some(limits);
                 }
-                Ok(Update::LeavesArchive(work)) => {
-                    match work.run(&self.storage, &self.registry).await {
-                        Ok(()) => prepared = Some(work),
-                        Err(refusal) => return refusal.into(),
-                    }
+                Update::LeavesArchive(work) => {
+                    work.run(&self.storage, &self.registry).await?;
+                    known.prepared = Some(work);
                 }
-                Ok(Update::DropsReplicas(stream)) => {
-                    ranking = Some(self.by_progress(&stream).await);
-                }
-                Err(error) => return error.into(),
+                Update::DropsReplicas(it) => known.ranking = Some(self.by_progress(&it).await),
             }
         }
-        ApiError::CLUSTER_NOT_AVAIL.into()
+        Err(ApiError::CLUSTER_NOT_AVAIL.into())
     }
 
-    /// Proposes an update. `checked` are limits that all of the stream's consumers are known to satisfy. `ranking`
-    /// lists the stream's replicas, best first. `prepared` is what has been done for leaving the archive.
     fn propose_update(
         &self,
 
         job: &Job,
         request: &ApiRequest<'_>,
-        checked: Option<&ConsumerLimits>,
-        ranking: Option<&[NodeId]>,
-        prepared: Option<&Preparation>,
+        known: &Known,
     ) -> Result<Update, ApiError> {
         let (config, pedantic) = checked_config(job, request)?;
         let mut plan = self.meta.plan();
@@ -216,16 +210,16 @@ impl StreamChanges {
         self.admit(&plan, &job.account, &config, before)?;
         check_after(&config, before)?;
         let limits = &config.consumer_limits;
-        if *limits != old.config.consumer_limits && checked != Some(limits) {
+        if *limits != old.config.consumer_limits && known.checked.as_ref() != Some(limits) {
             return Ok(Update::LimitsConsumers(Box::new(old), limits.clone()));
         }
         let moves = config.placement != old.config.placement
             || config.num_replicas != old.config.num_replicas;
-        if replicas_of(&config) < old.replicas.len() as u64 && ranking.is_none() {
+        if replicas_of(&config) < old.replicas.len() as u64 && known.ranking.is_none() {
             return Ok(Update::DropsReplicas(Box::new(old)));
         }
         let mut keep = old.replicas.clone();
-        let ranking = ranking.unwrap_or_default();
+        let ranking = known.ranking.as_deref().unwrap_or_default();
         keep.sort_by_key(|node| ranking.iter().take_while(|ranked| *ranked != node).count());
         // A stream that becomes replicated starts to count towards `max_ha_assets` on its server.
         let most = self.env.offer().ceilings.max_replicated_streams;
@@ -249,7 +243,7 @@ impl StreamChanges {
                 holders: old.holders().count(),
                 needs_recall: reads_content(&config),
             };
-            if prepared != Some(&work) {
+            if known.prepared.as_ref() != Some(&work) {
                 return Ok(Update::LeavesArchive(work));
             }
         }
@@ -259,16 +253,13 @@ impl StreamChanges {
             leaving: Vec::new(),
             origin: Some(origin),
         });
-        let stream = Box::new(Assignment {
+        let stream = Assignment {
             config,
             replicas,
             moving: old.moving.clone().or(moving),
             ..old
-        });
-        let command = MetaCommand::UpdateStream {
-            stream,
-            reply: Some(job.reply_to()),
         };
+        let command = MetaCommand::update(stream, Some(job.reply_to()));
         Ok(Update::Proposed(propose(&mut plan, &command)))
     }
 
@@ -281,31 +272,22 @@ impl StreamChanges {
         limits: &ConsumerLimits,
     ) -> Option<ApiError> {
         let (account, name) = (&stream.account, &stream.config.name);
-        if self.registry.get(account, name).is_some() {
-            return check_consumers_here(&self.registry, account, name, limits);
-        }
         let query = rpc::CheckConsumerLimits {
             account: account.clone(),
             stream: name.clone(),
             limits: limits.clone(),
         };
-        let peers = &*self.env.peers;
-        for node in stream.holders().filter(|node| peers.is_online(*node)) {
-            let answer = rpc::call(peers, node, &query, RPC_TIMEOUT).await;
-            if let Some(refusal) = answer {
-                return refusal;
-            }
+        match self.registry.get(account, name) {
+            Some(_) => check_consumers_here(&self.registry, &query),
+            None => self.first_reply(stream, &query, Some).await?,
         }
-        None
     }
 
     /// The response to a repeated create request. If the stream was just created, this waits until it has a leader.
     async fn info_once_led(&self, account: &str, name: &str, created_ns: i64) -> Outcome {
         loop {
-            let outcome = self
-                .infos
-                .gathered_info(account, name, Verb::StreamCreate)
-                .await;
+            let verb = Verb::StreamCreate;
+            let outcome = self.infos.gathered_info(account, name, verb).await;
             let is_young = self.env.now_ns().abs_diff(created_ns) < BEGINNING_MAX_NS.unsigned_abs();
             if !is_young || !matches!(outcome, Outcome::Refused(_)) {
                 return outcome;
@@ -341,11 +323,8 @@ impl StreamChanges {
                 let id = node.to_string();
                 let status = followers.into_iter().flatten().find(|it| it["peer"] == id);
                 let is_current = status.is_some_and(|it| it["current"] == true);
-                (
-                    *node != leader,
-                    !is_current,
-                    status.and_then(|it| it["lag"].as_u64()),
-                )
+                let lag = status.and_then(|it| it["lag"].as_u64());
+                (*node != leader, !is_current, lag)
             });
             break;
         }
@@ -362,6 +341,17 @@ enum New {
     },
 }
 
+/// What earlier attempts at an update have established.
+#[derive(Default)]
+struct Known {
+    /// Limits that all of the stream's consumers satisfy.
+    checked: Option<ConsumerLimits>,
+    /// The stream's replicas, best first.
+    ranking: Option<Vec<NodeId>>,
+    /// What has been done for leaving the archive.
+    prepared: Option<Preparation>,
+}
+
 /// The outcome of validating an update.
 enum Update {
     Proposed(Outcome),
@@ -376,14 +366,13 @@ enum Update {
 /// Checks the consumers of the local replica against new limits.
 pub fn check_consumers_here(
     registry: &Registry,
-    account: &str,
-    stream: &str,
-    limits: &ConsumerLimits,
+    query: &rpc::CheckConsumerLimits,
 ) -> Option<ApiError> {
-    registry.get(account, stream)?.replica.read(|machine| {
+    let local = registry.get(&query.account, &query.stream)?;
+    local.replica.read(|machine| {
         let consumers = machine.consumers().iter();
         let configs = consumers.map(|(name, consumer)| (name.as_str(), &consumer.config));
-        check_consumers(limits, configs).err()
+        check_consumers(&query.limits, configs).err()
     })
 }
 
@@ -404,24 +393,18 @@ pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
 /// change that a new leader could lose.
 pub async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ApiError> {
     let commit = commit.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
-    commit
-        .applied()
-        .await
-        .then_some(())
-        .ok_or(ApiError::CLUSTER_NOT_AVAIL)
+    let is_applied = commit.applied().await;
+    is_applied.then_some(()).ok_or(ApiError::CLUSTER_NOT_AVAIL)
 }
 
 pub fn checked_config(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<(StreamConfig, bool), ApiError> {
-    let ConfigRequest {
-        mut config,
-        pedantic,
-    } = job.read_config()?;
-    level::forget_all(&mut config.metadata);
-    if config.name != request.stream {
+    let mut body = job.read_config()?;
+    level::forget_all(&mut body.config.metadata);
+    if body.config.name != request.stream {
         return Err(ApiError::STREAM_MISMATCH);
     }
-    Ok((config, pedantic))
+    Ok((body.config, body.pedantic))
 }

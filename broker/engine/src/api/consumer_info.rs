@@ -28,12 +28,8 @@ impl Infos {
     pub(super) fn complete(&self, local: &LocalStream, mut info: Info) -> Info {
         info.cluster = cluster::info::cluster_info(&self.servers, local);
         if let Some(dead_letter) = &mut info.dead_letter {
-            cluster::dead_letters::check_route(
-                &self.env,
-                &self.meta,
-                &local.replica.key(),
-                dead_letter,
-            );
+            let origin = local.replica.key();
+            cluster::dead_letters::check_route(&self.env, &self.meta, &origin, dead_letter);
         }
         info
     }

@@ -7,11 +7,13 @@ use cluster::meta_group::MetaGroup;
 use cluster::{Cluster, Servers};
 use jetstream::api::consumer::{
     CreateAction, CreateRequest, ListRequest, ListResponse, NamesResponse, PauseRequest,
-    PauseResponse, ResetRequest, ResetResponse, UnpinRequest,
+    PauseResponse, ReleaseRequest, ReleaseResponse, ResetRequest, ResetResponse, UnpinRequest,
 };
+use jetstream::api::unacked::{InfoRequest, InfoResponse};
 use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, respond};
 use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
+use jetstream::dead_letter::refusal;
 use jetstream::{ApiError, level};
 use replicas::bus::Outgoing;
 use replicas::env::Env;
@@ -21,7 +23,7 @@ use replicas::replica::{Replica, advisory};
 
 use super::account::config_fits;
 use super::consumer_info::describe;
-use super::{Handled, Infos, Job, Outcome, account, dead_letters, readers, unacked};
+use super::{Handled, Infos, Job, Outcome, account, dead_letters, readers};
 
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -37,11 +39,7 @@ pub(super) struct ConsumerRequests {
 }
 
 impl ConsumerRequests {
-    pub(super) fn new(
-        cluster: &Cluster,
-        accounts: Arc<Accounts>,
-        infos: Arc<Infos>,
-    ) -> ConsumerRequests {
+    pub(super) fn new(cluster: &Cluster, accounts: Arc<Accounts>, infos: Arc<Infos>) -> Self {
         ConsumerRequests {
             env: cluster.env.clone(),
             meta: cluster.meta.clone(),
@@ -71,7 +69,8 @@ impl ConsumerRequests {
         let lock = ConsumerLock::acquire(local, &body.config.name)
             .await
             .ok_or(Outcome::Leaderless)?;
-        let name = self.create_locked(local, job, body, &lock).await?;
+        let name = body.config.name.clone();
+        self.create_locked(local, job, body, &lock).await?;
         let info = self.infos.consumer_info(local, &name);
         let info = info.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
         Ok(Outcome::Consumer {
@@ -81,47 +80,40 @@ impl ConsumerRequests {
         })
     }
 
-    /// Returns the consumer's name.
     async fn create_locked(
         &self,
         local: &Arc<LocalStream>,
         job: &Job,
         body: CreateRequest,
         lock: &ConsumerLock,
-    ) -> Result<String, Outcome> {
-        let replica = &local.replica;
+    ) -> Result<(), Outcome> {
+        let (replica, name) = (&local.replica, body.config.name.clone());
         match prepare(&self.env, &self.accounts, replica, body, lock)? {
-            Prepared::Unchanged(name) => {
+            Prepared::Unchanged => advisory::consumer_still_paused(replica, &name),
+            Prepared::Create(config) => {
+                lock.begin_change();
+                let action = Action::CreateConsumer {
+                    name: name.clone(),
+                    config,
+                };
+                replica.execute(job.id(), action).await??;
+                advisory::consumer_created(replica, &name);
+                cluster::advisory::consumer_led(&self.servers, local, &name);
+            }
+            Prepared::Update(config) => {
+                lock.begin_change();
+                lock.check_update(&config)?;
+                replica.execute(job.id(), update(&name, config)).await??;
                 advisory::consumer_still_paused(replica, &name);
-                Ok(name)
             }
-            Prepared::Change { name, action } => {
+            Prepared::Resume { asked, config } => {
                 lock.begin_change();
-                if let Action::UpdateConsumer { config, .. } = &action {
-                    lock.check_update(config)?;
-                }
-                let is_new = matches!(action, Action::CreateConsumer { .. });
-                replica.execute(job.id(), action).await??;
-                if is_new {
-                    advisory::consumer_created(replica, &name);
-                    cluster::advisory::consumer_led(&self.servers, local, &name);
-                } else {
-                    advisory::consumer_still_paused(replica, &name);
-                }
-                Ok(name)
-            }
-            Prepared::Resume {
-                name,
-                asked,
-                action,
-            } => {
-                lock.begin_change();
-                replica.execute(job.id(), action).await??;
+                replica.execute(job.id(), update(&name, config)).await??;
                 let leadership = local.leadership().ok_or(Outcome::Leaderless)?;
                 leadership.with_settled_consumers(replica, |it| it.resume(replica, &name, &asked));
-                Ok(name)
             }
         }
+        Ok(())
     }
 
     pub fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
@@ -139,25 +131,38 @@ impl ConsumerRequests {
         Ok(Outcome::respond(Verb::ConsumerList, &response))
     }
 
-    pub fn info(&self, replica: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+    pub fn info(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
         if !jetstream::json::says_nothing(&job.payload) {
-            return unacked::info(&self.infos, replica, job, request.consumer);
+            return self.info_with_unacked(local, job, request.consumer);
         }
-        match self.infos.consumer_info(replica, request.consumer) {
-            Some(info) => Outcome::respond(request.verb, &info),
-            None => ApiError::CONSUMER_NOT_FOUND.into(),
-        }
+        let info = self.infos.consumer_info(local, request.consumer);
+        let info = info.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
+        Ok(Outcome::respond(request.verb, &info))
+    }
+
+    /// Consumer info with the list of unacknowledged messages.
+    fn info_with_unacked(&self, local: &LocalStream, job: &Job, name: &str) -> Handled {
+        let request = serde_json::from_slice::<InfoRequest>(&job.payload);
+        let query = request.map_err(|_| ApiError::NOT_EMPTY_REQUEST)?.unacked;
+        let leadership = local.leadership().ok_or(Outcome::Leaderless)?;
+        let replica = &local.replica;
+        let found = leadership.with_settled_consumers(replica, |consumers| {
+            let delivery = consumers.inspect(replica, name);
+            let unacked = match delivery {
+                Some(delivery) => query.list(delivery.state()),
+                None => replica.read(|it| Some(query.list(&it.consumers().get(name)?.state)))?,
+            };
+            Some((describe(&self.env, replica, name, delivery)?, unacked))
+        });
+        let (info, unacked) = found.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
+        let info = self.infos.complete(local, info);
+        let response = InfoResponse { info, unacked };
+        Ok(Outcome::respond(Verb::ConsumerInfo, &response))
     }
 
     /// Resets a consumer to another start sequence. The response is sent once the reset is committed, so that no new
     /// leader can undo it.
-    pub async fn reset(
-        &self,
-
-        local: &Arc<LocalStream>,
-        job: &Job,
-        request: &ApiRequest<'_>,
-    ) -> Handled {
+    pub async fn reset(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
         let body = match jetstream::json::says_nothing(&job.payload) {
             true => ResetRequest::default(),
             false => job.read(jetstream::json::parse_document)?,
@@ -173,20 +178,14 @@ impl ConsumerRequests {
         let started = leadership.with_settled_consumers(&local.replica, |consumers| {
             let started = consumers.reset(&local.replica, name, body.seq)?;
             // Describe the consumer under the same lock, so that the response shows no delivery after the reset.
-            let info = describe(
-                &self.env,
-                &local.replica,
-                name,
-                consumers.inspect(&local.replica, name),
-            )?;
+            let delivery = consumers.inspect(&local.replica, name);
+            let info = describe(&self.env, &local.replica, name, delivery)?;
             Some(started.map(|reset_seq| (reset_seq, info)))
         });
         let (reset_seq, info) = started.ok_or(ApiError::CONSUMER_NOT_FOUND)??;
         let info = self.infos.complete(local, info);
-        let response = respond(
-            request.verb.response_name(),
-            &ResetResponse { info, reset_seq },
-        );
+        let response = ResetResponse { info, reset_seq };
+        let response = respond(request.verb.response_name(), &response);
         let message = Outgoing {
             headers: headers.into(),
             ..Outgoing::new(job.reply.clone(), response)
@@ -199,17 +198,19 @@ impl ConsumerRequests {
 
 /// The result of preparing a create request.
 enum Prepared {
-    Unchanged(String),
-    Change {
-        name: String,
-        action: Action,
-    },
+    Unchanged,
+    Create(Box<ConsumerConfig>),
+    Update(Box<ConsumerConfig>),
     /// A mirror or source asks again for the consumer that was kept for it.
     Resume {
-        name: String,
         asked: Box<ConsumerConfig>,
-        action: Action,
+        config: Box<ConsumerConfig>,
     },
+}
+
+fn update(name: &str, config: Box<ConsumerConfig>) -> Action {
+    let name = name.to_owned();
+    Action::UpdateConsumer { name, config }
 }
 
 /// Reads a create request, with the checks that need no stream.
@@ -232,14 +233,10 @@ fn parse_create(
     let body = read_create(job, request)?;
     let mut config = body.config;
     level::forget_all(&mut config.metadata);
-    config.name = if !request.consumer.is_empty() {
-        // The subject names the consumer; clients may leave the name out of the body.
-        request.consumer.to_owned()
-    } else {
-        match config.consumer_name() {
-            "" => chosen_name(&env.random),
-            name => name.to_owned(),
-        }
+    config.name = match (request.consumer, config.consumer_name()) {
+        ("", "") => chosen_name(&env.random),
+        // If the subject names the consumer, clients may leave the name out of the body.
+        ("", name) | (name, _) => name.to_owned(),
     };
     config.adapt_to_origin(replica.config().retention, &chosen_name(&env.random));
     Ok(CreateRequest { config, ..body })
@@ -284,11 +281,7 @@ fn prepare(
                 false => Err(replica.memory_share().state_limit()),
             };
             admitted.map_err(|limit| replica.refusal(limit, 1))?;
-            let action = Action::CreateConsumer {
-                name: name.clone(),
-                config: Box::new(config),
-            };
-            return Ok(Prepared::Change { name, action });
+            return Ok(Prepared::Create(Box::new(config)));
         };
         if !config_fits(replica.memory_share(), &config, Some(&existing.config)) {
             return Err(replica.refusal(replica.memory_share().state_limit(), 1));
@@ -303,15 +296,8 @@ fn prepare(
                 config.set_local_reader();
             }
             let updated = rules::validate_update(&existing.config, config, &facts, &limits, false)?;
-            let action = Action::UpdateConsumer {
-                name: name.clone(),
-                config: Box::new(updated),
-            };
-            return Ok(Prepared::Resume {
-                name,
-                asked,
-                action,
-            });
+            let config = Box::new(updated);
+            return Ok(Prepared::Resume { asked, config });
         }
         // A standalone nats-server compares the request with the default inactivity threshold that it filled in. So a
         // repeated create request without a threshold counts as a different configuration.
@@ -327,7 +313,7 @@ fn prepare(
         let shown = existing.config.clone().with_replicas_of(machine.config());
         let is_unchanged = updated.as_ref() == Ok(&shown);
         if is_unchanged && !(body.action == CreateAction::Create && is_taken_for_another) {
-            return Ok(Prepared::Unchanged(name));
+            return Ok(Prepared::Unchanged);
         }
         if body.action == CreateAction::Create {
             // An invalid configuration is reported before a conflict with an existing consumer of
@@ -335,11 +321,7 @@ fn prepare(
             rules::checked(config, &facts, &limits)?;
             return Err(ApiError::CONSUMER_ALREADY_EXISTS);
         }
-        let action = Action::UpdateConsumer {
-            name: name.clone(),
-            config: Box::new(updated?),
-        };
-        Ok(Prepared::Change { name, action })
+        Ok(Prepared::Update(Box::new(updated?)))
     })
 }
 
@@ -456,10 +438,7 @@ pub async fn pause(
     let now_ns = env.now_ns();
     config.set_pause(body.pause_until);
     let until = body.pause_until.unwrap_or_default();
-    let action = Action::UpdateConsumer {
-        name: name.clone(),
-        config: Box::new(config),
-    };
+    let action = update(&name, Box::new(config));
     local.replica.execute(job.id(), action).await??;
     let response = PauseResponse {
         paused: until.0 > now_ns,
@@ -499,5 +478,21 @@ pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> H
         Some(true) => Outcome::respond(request.verb, &serde_json::Map::new()),
         Some(false) => ApiError::CONSUMER_INVALID_PRIORITY_GROUP.into(),
         None => ApiError::CONSUMER_NOT_FOUND.into(),
+    })
+}
+
+/// Releases a consumer's blocked keys. The response is sent once that is committed.
+pub(super) fn release(local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    let body: ReleaseRequest = job.read_if_any()?;
+    if body.key.is_some() == body.all {
+        return Err(refusal("a release needs either key or all").into());
+    }
+    let leadership = local.leadership().ok_or(Outcome::Leaderless)?;
+    let replica = &local.replica;
+    leadership.with_settled_consumers(replica, |consumers| {
+        let released = consumers.release_keys(replica, request.consumer, &body)?;
+        let response = respond(request.verb.response_name(), &ReleaseResponse { released });
+        consumers.confirm(Outgoing::new(job.reply.clone(), response));
+        Ok(Outcome::Silent)
     })
 }

@@ -81,13 +81,8 @@ pub(super) async fn check_reach(
             return None;
         }
         // A route can look open for seconds after a partition has begun.
-        rpc::call(
-            &*env.peers,
-            node,
-            &rpc::IsUnreachable { node },
-            PING_TIMEOUT,
-        )
-        .await?;
+        let ping = rpc::IsUnreachable { node };
+        rpc::call(&*env.peers, node, &ping, PING_TIMEOUT).await?;
         while is_behind(node) || env.disk.fault_of(node) == Some(DiskFault::Hung) {
             sleep(POLL_INTERVAL).await;
         }

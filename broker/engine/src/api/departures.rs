@@ -1,28 +1,24 @@
 //! Requests that begin or cancel a stream's move to another cluster. `federation::transfer` carries it out.
 
-use std::sync::Arc;
-
-use federation::Federation;
 use federation::ownership::{abandon, begin};
 use jetstream::api::Verb;
 use jetstream::config::is_same_config;
 use jetstream::{ApiError, StreamConfig, level};
 use replicas::meta::{Assignment, Phase};
 
-use super::{Infos, Outcome};
+use super::{Api, Outcome};
 
 /// Handles an update that moves a stream to the cluster `target`, or any update of a stream that is already leaving.
 pub(super) async fn update(
-    infos: &Infos,
-    federation: &Arc<Federation>,
+    api: &Api,
     old: &Assignment,
-    config: StreamConfig,
+    mut config: StreamConfig,
     target: Option<&str>,
 ) -> Outcome {
     let begun = match (old.departure(), target) {
-        (None, Some(target)) => begin(federation, old, &config, target).await,
+        (None, Some(target)) => begin(&api.federation, old, &config, target).await,
         (Some(_), None) if is_same_config(&old.config, &config) => {
-            return cancel(infos, federation, old, Verb::StreamUpdate).await;
+            return cancel(api, old, Verb::StreamUpdate).await;
         }
         (Some(moving), _) if moving.config == config && moving.phase != Phase::Cancelled => Ok(()),
         _ => Err(ApiError::STREAM_MOVE_IN_PROGRESS),
@@ -31,32 +27,23 @@ pub(super) async fn update(
         return error.into();
     }
     let names = [config.name.clone()];
-    let infos = infos.gather_infos(&old.account, &names).await;
+    let infos = api.infos.gather_infos(&old.account, &names).await;
     let Some(mut info) = infos.into_iter().next() else {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     };
-    let mut config = config;
     level::add_server(&mut config.metadata);
     info["config"] = serde_json::to_value(config).unwrap_or_default();
     Outcome::respond(Verb::StreamUpdate, &info)
 }
 
-pub(super) async fn cancel(
-    infos: &Infos,
-    federation: &Arc<Federation>,
-    stream: &Assignment,
-    verb: Verb,
-) -> Outcome {
+pub(super) async fn cancel(api: &Api, stream: &Assignment, verb: Verb) -> Outcome {
     let is_cancelled = match stream.departure().map(|departure| departure.phase) {
-        Some(Phase::Copying) => abandon(federation, stream, "requested by a client").await,
+        Some(Phase::Copying) => abandon(&api.federation, stream, "requested by a client").await,
         phase => phase == Some(Phase::Cancelled),
     };
+    let (account, name) = stream.key();
     match is_cancelled {
-        true => {
-            infos
-                .gathered_info(&stream.account, &stream.config.name, verb)
-                .await
-        }
+        true => api.infos.gathered_info(&account, &name, verb).await,
         false => ApiError::STREAM_MOVE_IN_PROGRESS.into(),
     }
 }

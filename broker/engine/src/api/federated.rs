@@ -1,8 +1,6 @@
 //! What a super-cluster adds to the API: a request is executed in the cluster that has its stream, and new names and
 //! subjects are claimed first. The meta leader of the client's cluster decides.
 
-use std::ops::ControlFlow::{self, Break, Continue};
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::accounts::Accounts;
@@ -17,7 +15,6 @@ use jetstream::api::{ApiRequest, SUCCESS, Verb};
 use jetstream::config::{validate_create, validate_restore, validate_update};
 use jetstream::{ApiError, StreamConfig};
 use replicas::bus::Outgoing;
-use replicas::env::Env;
 use replicas::level::Feature;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, Ownership};
@@ -34,43 +31,36 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 const CLAIM_BACKOFF_MS: u64 = 400;
 
 /// Either the request's outcome, or permission to handle it in this cluster.
-type Routed = ControlFlow<Outcome, Option<Reservation>>;
+type Routed = Result<Option<Reservation>, Outcome>;
 
-pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
+pub(super) async fn route(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Routed {
     use Verb::*;
     if request.verb.is_account_move() && api.cluster.meta.is_leader() {
         return account_move(api, job, request).await;
     }
     if request.stream.is_empty() || request.verb.is_system_only() {
-        return Continue(None);
+        return Ok(None);
     }
-    let local = api
-        .cluster
-        .meta
-        .assignment(&(job.account.clone(), request.stream.to_owned()));
+    let local = api.cluster.meta.stream(&job.account, request.stream);
     if !api.cluster.meta.is_leader() {
         return match local.is_some_and(|local| local.is_arriving()) {
-            true => Break(Outcome::Silent),
-            false => Continue(None),
+            true => Err(Outcome::Silent),
+            false => Ok(None),
         };
     }
     let federation = &api.federation;
     match (local, request.verb) {
-        (Some(local), _) if local.is_arriving() => {
-            arriving(&api.federation, job, request, &local).await
-        }
+        (Some(local), _) if local.is_arriving() => arriving(federation, job, request, &local).await,
         (_, StreamCreate | StreamRestore) => create(api, job, request).await,
         (Some(local), StreamUpdate) => update(api, job, request, &local).await,
         (Some(local), StreamDelete) => {
-            match ownership::check_settled(&api.federation, &local).await {
-                Ok(()) => Continue(None),
-                Err(error) => Break(error.into()),
-            }
+            ownership::check_settled(federation, &local).await?;
+            Ok(None)
         }
         (Some(local), StreamCancelMove) if local.departure().is_some() => {
-            Break(departures::cancel(&api.infos, &api.federation, &local, request.verb).await)
+            Err(departures::cancel(api, &local, request.verb).await)
         }
-        (Some(_), _) => Continue(None),
+        (Some(_), _) => Ok(None),
         (None, _) => {
             // A stream that was just created in another cluster may be known here only as a claim.
             let claim = claim_of(job, request.stream, Vec::new(), None);
@@ -80,54 +70,49 @@ pub(super) async fn route(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -
                 futures::future::join(rivals, federation.sync_outdated()).await;
             }
             match federation.owner(&job.account, request.stream) {
-                Some(owner) => Break(relay(&api.federation, job, &owner)),
-                None => Continue(None),
+                Some(owner) => Err(relay(federation, job, &owner)),
+                None => Ok(None),
             }
         }
     }
 }
 
 /// The system account's request to move a stream of any cluster, or to cancel that.
-async fn account_move(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
+async fn account_move(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Routed {
     let (cluster, federation, account) = (&api.cluster, &api.federation, request.rest);
-    let local = cluster
-        .meta
-        .assignment(&(account.to_owned(), request.stream.to_owned()));
+    let local = cluster.meta.stream(account, request.stream);
     let Some(stream) = local.filter(|it| !it.is_arriving()) else {
         return match federation.owner(account, request.stream) {
             Some(owner) if federation.level().has(Feature::RemotePlacement) => {
-                Break(relay(federation, job, &owner))
+                Err(relay(federation, job, &owner))
             }
-            _ => Continue(None),
+            _ => Ok(None),
         };
     };
     let is_cancel = request.verb == Verb::AccountStreamCancelMove;
     match (stream.departure(), is_cancel) {
         (Some(_), true) => {
-            return Break(departures::cancel(&api.infos, federation, &stream, request.verb).await);
+            return Err(departures::cancel(api, &stream, request.verb).await);
         }
-        (Some(_), false) => return Break(ApiError::STREAM_MOVE_IN_PROGRESS.into()),
-        (None, true) => return Continue(None),
+        (Some(_), false) => return Err(ApiError::STREAM_MOVE_IN_PROGRESS.into()),
+        (None, true) => return Ok(None),
         (None, false) => {}
     }
     let Some(desired) = api.moves.unmet_placement(job, &stream) else {
-        return Continue(None);
+        return Ok(None);
     };
-    match placement::choose(&api.federation, account, &desired, &stream.replicas).await {
-        Ok(Some(target)) => {
-            let config = stream.config.clone();
-            Break(departures::update(&api.infos, federation, &stream, config, Some(&target)).await)
-        }
-        Ok(None) => Continue(None),
-        Err(error) => Break(error.into()),
-    }
+    let chosen = placement::choose(federation, account, &desired, &stream.replicas).await?;
+    let Some(target) = chosen else {
+        return Ok(None);
+    };
+    Err(departures::update(api, &stream, stream.config.clone(), Some(&target)).await)
 }
 
 /// Refuses to create streams that belong to another cluster, on a server that has links but has not met another cluster
 /// yet.
 pub(super) fn check_unjoined(
     meta: &MetaGroup,
-    federation: &Arc<Federation>,
+    federation: &Federation,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<(), ApiError> {
@@ -138,7 +123,7 @@ pub(super) fn check_unjoined(
     let Some(membership) = federation.membership() else {
         return Ok(());
     };
-    let old = meta.assignment(&(job.account.clone(), request.stream.to_owned()));
+    let old = meta.stream(&job.account, request.stream);
     if membership.awaits_hub && old.is_none() && request.verb != StreamUpdate {
         return Err(unavailable(
             "extension_hint is will_extend, and this leafnode has not joined its hub yet",
@@ -157,13 +142,13 @@ pub(super) fn check_unjoined(
 /// Routes a request about a stream that is moving to this cluster. The source cluster serves the stream until it
 /// activates the copy. A copy whose source is gone can be deleted.
 async fn arriving(
-    federation: &Arc<Federation>,
+    federation: &Federation,
     job: &Job,
     request: &ApiRequest<'_>,
     local: &Assignment,
 ) -> Routed {
     let Some(Ownership::Arriving { from, .. }) = &local.ownership else {
-        return Continue(None);
+        return Ok(None);
     };
     let is_orphan = request.verb == Verb::StreamDelete
         && (!federation.is_member(from)
@@ -173,19 +158,17 @@ async fn arriving(
                     holders.all(|(cluster, _)| cluster != from)
                 }));
     match is_orphan {
-        true => Continue(None),
-        false => Break(relay(federation, job, from)),
+        true => Ok(None),
+        false => Err(relay(federation, job, from)),
     }
 }
 
-fn relay(federation: &Arc<Federation>, job: &Job, cluster: &str) -> Outcome {
+fn relay(federation: &Federation, job: &Job, cluster: &str) -> Outcome {
     if job.routing.hops >= HOPS_MAX {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     }
-    let origin = job
-        .routing
-        .origin
-        .unwrap_or_else(|| checksum(federation.name().as_bytes()));
+    let here = || checksum(federation.name().as_bytes());
+    let origin = job.routing.origin.unwrap_or_else(here);
     let origin = (federation.level().has(Feature::RemotePlacement)).then_some(origin);
     let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed(origin));
     match federation.is_reachable(cluster) && federation.send(message) {
@@ -205,7 +188,7 @@ fn claim_of(job: &Job, name: &str, subjects: Vec<String>, created_ns: Option<i64
 
 /// The cluster that the configuration's placement names, unless it is this one.
 pub(super) fn placed_elsewhere<'a>(
-    federation: &Arc<Federation>,
+    federation: &Federation,
     config: &'a StreamConfig,
 ) -> Option<&'a str> {
     let cluster = config.placement.as_ref()?.cluster.as_str();
@@ -229,31 +212,25 @@ pub(super) fn requested_config(
     (config.name == request.stream).then_some((config, false))
 }
 
-async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
+async fn create(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Routed {
     let Some((asked, pedantic)) = requested_config(job, request) else {
-        return Continue(None);
+        return Ok(None);
     };
-    let (federation, account) = (&api.federation, &job.account);
+    let (federation, meta, account) = (&api.federation, &api.cluster.meta, &job.account);
     api.changes.wait_for_backup(account, &asked.name).await;
     let mut claim = claim_of(job, &asked.name, asked.subjects.clone(), None);
     let deadline = Instant::now() + CLAIM_TIMEOUT;
     loop {
-        if api
-            .cluster
-            .meta
-            .plan()
-            .stream(account, &asked.name)
-            .is_some()
-        {
-            return Continue(None);
+        if meta.plan().stream(account, &asked.name).is_some() {
+            return Ok(None);
         }
         federation.refresh_rivals(&claim).await;
         if let Some(owner) = federation.owner(account, &asked.name) {
-            return Break(relay(&api.federation, job, &owner));
+            return Err(relay(federation, job, &owner));
         }
         if let Some(cluster) = placed_elsewhere(&api.federation, &asked) {
-            return Break(match federation.is_reachable(cluster) {
-                true => relay(&api.federation, job, cluster),
+            return Err(match federation.is_reachable(cluster) {
+                true => relay(federation, job, cluster),
                 false => no_such_place(&api.federation, cluster).into(),
             });
         }
@@ -262,31 +239,25 @@ async fn create(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Routed {
             false => Ok(None),
         };
         if let Ok(Some(cluster)) = &choice {
-            return Break(relay(federation, job, cluster));
+            return Err(relay(federation, job, cluster));
         }
         match has_quota(&api.accounts, account, &asked) {
             true => _ = federation.sync_all().await,
             false => refresh_origins(&api.federation, account, &asked).await,
         }
-        let context = api
-            .changes
-            .context(&api.cluster.meta.plan(), account, &asked, pedantic);
+        let context = api.changes.context(&meta.plan(), account, &asked, pedantic);
         let validate = match request.verb {
             Verb::StreamRestore => validate_restore,
             _ => validate_create,
         };
-        let config = match validate(&asked, &context) {
-            Ok(config) => config,
-            Err(error) => return Break(error.into()),
-        };
+        let config = validate(&asked, &context)?;
         if let Err(no_place) = choice {
             // As in one cluster, the account's limits are reported first.
-            let plan = api.cluster.meta.plan();
-            let admitted = api.changes.admit(&plan, account, &config, None);
-            return Break(admitted.err().unwrap_or(no_place).into());
+            api.changes.admit(&meta.plan(), account, &config, None)?;
+            return Err(no_place.into());
         }
         claim.subjects = config.subjects;
-        if let Some(routed) = try_claim(&api.cluster.env, &api.federation, &claim, deadline).await {
+        if let Some(routed) = try_claim(api, &claim, deadline).await {
             return routed;
         }
     }
@@ -304,7 +275,7 @@ fn has_quota(accounts: &Accounts, account: &str, config: &StreamConfig) -> bool 
 }
 
 /// A mirror inherits settings from its origin, which may be so new that only its claim is known.
-async fn refresh_origins(federation: &Arc<Federation>, account: &str, config: &StreamConfig) {
+async fn refresh_origins(federation: &Federation, account: &str, config: &StreamConfig) {
     let is_claimed = |name: &str| {
         federation.directory(|directory| {
             let mut entries = directory.of(account);
@@ -317,31 +288,23 @@ async fn refresh_origins(federation: &Arc<Federation>, account: &str, config: &S
     }
 }
 
-async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assignment) -> Routed {
+async fn update(api: &Api, job: &Job, request: &ApiRequest<'_>, old: &Assignment) -> Routed {
     let Some((asked, pedantic)) = requested_config(job, request) else {
-        return Continue(None);
+        return Ok(None);
     };
     let added = |subjects: &[String]| -> Vec<String> {
         let added = subjects.iter();
         let added = added.filter(|subject| !old.config.subjects.contains(subject));
         added.cloned().collect()
     };
-    let mut claim = claim_of(
-        job,
-        &asked.name,
-        added(&asked.subjects),
-        Some(old.created_ns),
-    );
+    let (meta, account) = (&api.cluster.meta, &job.account);
+    let subjects = added(&asked.subjects);
+    let mut claim = claim_of(job, &asked.name, subjects, Some(old.created_ns));
     let deadline = Instant::now() + CLAIM_TIMEOUT;
     loop {
         api.federation.refresh_rivals(&claim).await;
-        let context = api
-            .changes
-            .context(&api.cluster.meta.plan(), &job.account, &asked, pedantic);
-        let config = match validate_update(&old.config, &asked, &context) {
-            Ok(config) => config,
-            Err(error) => return Break(error.into()),
-        };
+        let context = api.changes.context(&meta.plan(), account, &asked, pedantic);
+        let config = validate_update(&old.config, &asked, &context)?;
         // A standalone server accepts any placement, so a stream may name a cluster that never existed.
         let target = placed_elsewhere(&api.federation, &asked).filter(|cluster| {
             api.federation.is_member(cluster) || config.placement != old.config.placement
@@ -349,17 +312,12 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         let is_retagged =
             config.placement != old.config.placement && !required_tags(&config).is_empty();
         let chosen = match is_retagged && old.departure().is_none() {
-            true => placement::choose(&api.federation, &job.account, &config, &old.replicas).await,
-            false => Ok(None),
+            true => placement::choose(&api.federation, account, &config, &old.replicas).await?,
+            false => None,
         };
-        let target = match &chosen {
-            Ok(chosen) => target.or(chosen.as_deref()),
-            Err(error) => return Break(error.clone().into()),
-        };
+        let target = target.or(chosen.as_deref());
         if target.is_some() || old.departure().is_some() {
-            return Break(
-                departures::update(&api.infos, &api.federation, old, config, target).await,
-            );
+            return Err(departures::update(api, old, config, target).await);
         }
         let reserves_more = config.max_bytes > old.config.max_bytes
             || config.num_replicas != old.config.num_replicas;
@@ -368,9 +326,9 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
         }
         claim.subjects = added(&config.subjects);
         if claim.subjects.is_empty() {
-            return Continue(None);
+            return Ok(None);
         }
-        if let Some(routed) = try_claim(&api.cluster.env, &api.federation, &claim, deadline).await {
+        if let Some(routed) = try_claim(api, &claim, deadline).await {
             return routed;
         }
     }
@@ -378,27 +336,22 @@ async fn update(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>, old: &Assig
 
 /// Tries to claim a name and subjects. If another cluster contends for them or has them, this pauses and returns
 /// `None`, and the caller routes the request again.
-async fn try_claim(
-    env: &Env,
-    federation: &Arc<Federation>,
-    claim: &Claim,
-    deadline: Instant,
-) -> Option<Routed> {
-    match federation.claim(claim).await {
-        Ok(reservation) => Some(Continue(Some(reservation))),
-        Err(Refusal::Deposed) => Some(Break(Outcome::Leaderless)),
+async fn try_claim(api: &Api, claim: &Claim, deadline: Instant) -> Option<Routed> {
+    match api.federation.claim(claim).await {
+        Ok(reservation) => Some(Ok(Some(reservation))),
+        Err(Refusal::Deposed) => Some(Err(Outcome::Leaderless)),
         Err(Refusal::Rival(rival)) if Instant::now() < deadline => {
-            let pause = env.random.draw() % CLAIM_BACKOFF_MS;
+            let pause = api.cluster.env.random.draw() % CLAIM_BACKOFF_MS;
             tokio::time::sleep(Duration::from_millis(pause)).await;
-            federation.sync(&rival).await;
+            api.federation.sync(&rival).await;
             None
         }
-        Err(refusal) => Some(Break(unavailable(refusal).into())),
+        Err(refusal) => Some(Err(unavailable(refusal).into())),
     }
 }
 
 /// Removes a permanently lost cluster from the super-cluster, here and in every reachable cluster.
-pub(super) async fn remove_cluster(federation: &Arc<Federation>, job: &Job) -> Handled {
+pub(super) async fn remove_cluster(federation: &Federation, job: &Job) -> Handled {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Request {

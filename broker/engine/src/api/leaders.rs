@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster::Servers;
+use cluster::leader_transfer::successor;
 use cluster::meta_group::MetaGroup;
 use cluster::placement::tag_mismatch;
 use consensus::{ChangeError, Group, NodeId};
@@ -21,11 +22,7 @@ pub async fn step_down(
     request: &ApiRequest<'_>,
 ) -> Handled {
     let group = local.replica.group().ok_or(ApiError::CLUSTER_REQUIRED)?;
-    let has_consumer = |name: &str| {
-        local
-            .replica
-            .read(|machine| machine.consumers().contains_key(name))
-    };
+    let has_consumer = |name: &str| local.replica.read(|it| it.consumers().contains_key(name));
     if request.verb == Verb::ConsumerLeaderStepDown && !has_consumer(request.consumer) {
         return Err(ApiError::CONSUMER_NOT_FOUND.into());
     }
@@ -36,12 +33,9 @@ pub async fn step_down(
     let body: StepDownRequest = job.read_if_any()?;
     let target = target(meta, servers, body.placement, group)?;
     let consumer = (request.verb == Verb::ConsumerLeaderStepDown).then_some(request.consumer);
+    let reason = "a client asked for it";
     let transfer = match target {
-        Some(target) => {
-            local
-                .transfer_leader(target, consumer, "a client asked for it")
-                .await
-        }
+        Some(target) => local.transfer_leader(target, consumer, reason).await,
         None => {
             local.commit_progress().await;
             group.transfer_leader(None).await
@@ -59,10 +53,8 @@ pub async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> H
     let group = meta.group().ok_or(ApiError::CLUSTER_REQUIRED)?;
     let body: StepDownRequest = job.read_if_any()?;
     let target = target(meta, servers, body.placement, &group)?;
-    Ok(respond(
-        group.transfer_leader(target).await,
-        Verb::MetaLeaderStepDown,
-    ))
+    let transfer = group.transfer_leader(target).await;
+    Ok(respond(transfer, Verb::MetaLeaderStepDown))
 }
 
 fn respond(transfer: Result<NodeId, ChangeError>, verb: Verb) -> Outcome {
@@ -82,9 +74,7 @@ fn target(
 ) -> Result<Option<NodeId>, ApiError> {
     let placement = placement.unwrap_or_default();
     if placement == Placement::default() {
-        return Ok(cluster::leader_transfer::successor(servers, group, |_| {
-            true
-        }));
+        return Ok(successor(servers, group, |_| true));
     }
     let here = servers.cluster_name().unwrap_or_default();
     let elsewhere = !placement.cluster.is_empty() && placement.cluster != here;
@@ -102,7 +92,7 @@ fn target(
         let text = format!("preferred server {preferred:?} not known");
         return Err(ApiError::cluster_no_peers(text));
     }
-    match cluster::leader_transfer::successor(servers, group, suits).filter(|_| !elsewhere) {
+    match successor(servers, group, suits).filter(|_| !elsewhere) {
         Some(node) => Ok(Some(node)),
         None => Err(ApiError::cluster_no_peers("no replacement peer connected")),
     }

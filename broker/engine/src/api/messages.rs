@@ -13,18 +13,15 @@ use serde::de::DeserializeOwned;
 
 use super::{Handled, Job, Outcome};
 
-pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
+pub async fn get(local: &LocalStream, job: &Job) -> Handled {
     let replica = &*local.replica;
-    let request: MsgGetRequest = match stated(job) {
-        Ok(request) => request,
-        Err(error) => return error.into(),
-    };
+    let request: MsgGetRequest = stated(job)?;
     // Another server may be the leader by now, and have stored messages that this one lacks.
     if !read_index::reach(local).await {
-        return Outcome::Leaderless;
+        return Err(Outcome::Leaderless);
     }
     let mut seq = match read_local(replica, &request).await {
-        Ok(outcome) => return outcome,
+        Ok(outcome) => return Ok(outcome),
         Err(seq) => seq,
     };
     let mut get = ArchivedGet::new(replica, job.routing.arrived);
@@ -40,10 +37,10 @@ pub async fn get(local: &LocalStream, job: &Job) -> Outcome {
             }
         }
     });
-    match may_detach {
+    Ok(match may_detach {
         true => Outcome::Deferred(outcome),
         false => outcome.await,
-    }
+    })
 }
 
 /// The error is the sequence of a message that must first be fetched from the archive.

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use cluster::accounts::Accounts;
+use cluster::assignment::choose;
 use cluster::meta_group::MetaGroup;
 use cluster::meta_group::plan::Plan;
 use cluster::{Cluster, Servers, assignment};
@@ -49,16 +50,14 @@ impl Moves {
             let leaving =
                 holder(&self.servers, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
-            let replicas = assignment::relocate(&self.servers, &plan, &stream, &staying);
+            let replicas = choose(&self.servers, &plan, |it| it.relocate(&stream, &staying));
             let replicas = replicas.map_err(|reason| {
                 // The API error has a fixed text, so the reason is logged.
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
                 ApiError::PEER_REMAP
             })?;
-            plan.commit(&MetaCommand::update(
-                stream.moved_to(replicas, self.env.now_ns(), None),
-                None,
-            ))
+            let moved = stream.moved_to(replicas, self.env.now_ns(), None);
+            plan.commit(&MetaCommand::update(moved, None))
         };
         changes::committed(commit).await?;
         Ok(Outcome::respond(request.verb, &SUCCESS))
@@ -115,23 +114,18 @@ impl Moves {
         let one = leaving.or(stream.replicas.last().copied());
         let rest = others(stream, one);
         let replicas = if body.tags.is_empty() {
-            assignment::relocate(&self.servers, plan, stream, &rest)?
+            choose(&self.servers, plan, |it| it.relocate(stream, &rest))?
         } else {
             // If too few servers have the tags for all replicas, as with a tag unique to one server, only one replica
             // moves to them.
-            let replace_one = || {
-                assignment::place_without(
-                    &self.servers,
-                    plan,
-                    &stream.config,
-                    &rest,
-                    one,
-                    &body.tags,
-                )
+            let place = |config, keep, leaving, tags| {
+                choose(&self.servers, plan, |it| {
+                    it.place_without(config, keep, leaving, tags)
+                })
             };
             let (desired, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
-            assignment::place_without(&self.servers, plan, &desired, &staying, leaving, &[])
-                .or_else(|error| replace_one().map_err(|_| error))?
+            place(&desired, &staying, leaving, &[])
+                .or_else(|error| place(&stream.config, &rest, one, &body.tags).map_err(|_| error))?
         };
         if stream.moving.is_some() {
             return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
@@ -143,46 +137,32 @@ impl Moves {
 
     /// Cancels a move. `account` is that of the stream.
     pub async fn cancel_move(&self, account: &str, request: &ApiRequest<'_>) -> Handled {
-        self.take_back(account, request.stream).await?;
-        Ok(self
-            .infos
-            .gathered_info(account, request.stream, request.verb)
-            .await)
-    }
-
-    async fn take_back(&self, account: &str, name: &str) -> Result<(), ApiError> {
+        let name = request.stream;
         if !self.accounts.knows_account(account) {
-            return Err(ApiError::NO_ACCOUNT);
+            return Err(ApiError::NO_ACCOUNT.into());
         }
         let commit = {
             let mut plan = self.meta.plan();
             let mut stream = plan
                 .stream(account, name)
                 .ok_or(ApiError::STREAM_NOT_FOUND)?;
-            let origin = stream
-                .moving
-                .as_ref()
-                .and_then(|moving| moving.origin.clone());
+            let origin = stream.moving.as_ref().and_then(|it| it.origin.clone());
             let origin = origin.ok_or(ApiError::STREAM_RECONFIGURE_NOT_IN_PROGRESS)?;
             stream.config.num_replicas = origin.num_replicas;
             stream.config.placement = origin.placement;
-            let is_listed = |node| self.meta.read(|meta| meta.servers().contains_key(node));
+            let is_listed = |node: &NodeId| self.meta.is_listed(*node);
             stream.replicas = match origin.replicas.iter().all(is_listed) {
                 true => origin.replicas,
                 // One of the original servers has since been removed or replaced.
                 false => {
-                    let keep: Vec<NodeId> = origin
-                        .replicas
-                        .iter()
-                        .copied()
-                        .chain(stream.holders())
-                        .collect();
+                    let keep = Vec::from_iter(origin.replicas.into_iter().chain(stream.holders()));
                     assignment::place(&self.servers, &plan, &stream.config, &keep)?
                 }
             };
             plan.commit(&MetaCommand::update(stream, None))
         };
-        changes::committed(commit).await
+        changes::committed(commit).await?;
+        Ok(self.infos.gathered_info(account, name, request.verb).await)
     }
 }
 
@@ -212,7 +192,7 @@ fn with_tags(stream: &Assignment, tags: &[String]) -> StreamConfig {
     config
 }
 
-fn others(stream: &Assignment, leaving: Option<NodeId>) -> Vec<NodeId> {
+pub(super) fn others(stream: &Assignment, leaving: Option<NodeId>) -> Vec<NodeId> {
     let replicas = stream.replicas.iter().copied();
     replicas.filter(|node| Some(*node) != leaving).collect()
 }

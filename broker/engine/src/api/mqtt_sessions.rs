@@ -60,13 +60,7 @@ pub async fn list(
 }
 
 fn session(session: &SessionSummary) -> Value {
-    let time = |ms: u64| {
-        Timestamp(
-            i64::try_from(ms)
-                .unwrap_or(i64::MAX)
-                .saturating_mul(1_000_000),
-        )
-    };
+    let time = |ms: u64| Timestamp(i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX));
     let subscriptions = session.subscriptions.iter();
     let subscriptions =
         subscriptions.map(|(filter, qos)| json!({"filter": filter, "qos": *qos as u8}));

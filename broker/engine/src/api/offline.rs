@@ -30,7 +30,7 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
 
 /// Why a stream is offline, if this server is the one to report that. This server reports it if it has the only
 /// replica, or the first replica of a stream that a newer release wrote.
-pub fn reason(cluster: &Arc<Cluster>, job: &Job, stream: &str) -> Option<String> {
+pub fn reason(cluster: &Cluster, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
     let assignment = cluster.meta.assignment(&key)?;
     let here = cluster.env.node();
@@ -55,19 +55,15 @@ pub fn is_absent(servers: &Servers, stream: &Assignment) -> bool {
 
 /// The stream, if all its servers are offline and this server must report that.
 fn absent(meta: &MetaGroup, servers: &Servers, account: &str, stream: &str) -> Option<Assignment> {
-    let stream = meta.read(|meta| meta.stream(account, stream).cloned())?;
+    let stream = meta.stream(account, stream)?;
     let is_told = meta.is_leader() && is_absent(servers, &stream);
     is_told.then_some(stream)
 }
 
 /// Refuses a request about a stream whose servers are all offline.
 pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
-    let Some(stream) = absent(
-        &api.cluster.meta,
-        &api.cluster.servers,
-        &job.account,
-        request.stream,
-    ) else {
+    let Cluster { meta, servers, .. } = &*api.cluster;
+    let Some(stream) = absent(meta, servers, &job.account, request.stream) else {
         return Outcome::Silent;
     };
     let error = match request.verb {

@@ -63,11 +63,7 @@ impl StreamChanges {
     ) -> Handled {
         let key = (job.account.clone(), request.stream.to_owned());
         let is_replacement = |stream: &Assignment| stream.created_ns == body.weir_replacement.0;
-        if self
-            .meta
-            .assignment(&key)
-            .is_some_and(|it| is_replacement(&it))
-        {
+        if self.meta.assignment(&key).iter().any(is_replacement) {
             return Ok(Outcome::respond(request.verb, &SUCCESS));
         }
         let Some(staged) = self.planned(&staged_key(&key)).filter(is_replacement) else {
@@ -78,15 +74,11 @@ impl StreamChanges {
             return Err(ApiError::CLUSTER_NOT_AVAIL.into());
         }
         deletion::check_reach(&self.env, &self.meta, self.planned(&key).as_slice()).await?;
-        Ok(match self.propose_replacement(job, &staged) {
-            Ok(outcome) => outcome,
-            Err(error) => self
-                .discard_staged(&key)
-                .await
-                .err()
-                .unwrap_or(error)
-                .into(),
-        })
+        let proposed = self.propose_replacement(job, &staged);
+        if proposed.is_err() {
+            self.discard_staged(&key).await?;
+        }
+        Ok(proposed?)
     }
 
     fn propose_replacement(&self, job: &Job, staged: &Assignment) -> Result<Outcome, ApiError> {
@@ -132,16 +124,11 @@ impl StreamChanges {
 
     /// Whether any replica has applied the end of the restore, which proves that it is committed.
     async fn is_complete(&self, stream: &Assignment) -> bool {
-        let local = self.registry.of_group(stream.group);
-        let query = rpc::AwaitsBackup {
-            group: stream.group,
-        };
+        let group = stream.group;
+        let (local, query) = (self.registry.of_group(group), rpc::AwaitsBackup { group });
         let is_complete = |awaits: Option<bool>| (awaits == Some(false)).then_some(());
         local.is_some_and(|local| !local.replica.awaits_backup())
-            || self
-                .query_replicas(stream, &query, is_complete)
-                .await
-                .is_some()
+            || self.query_replicas(stream, &query, is_complete).await == Some(())
     }
 
     /// The size of one replica; 0 if none can be reached.

@@ -12,7 +12,7 @@ use jetstream::ApiError;
 use jetstream::api::{
     EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,
 };
-use replicas::env::{Env, StorageEnv};
+use replicas::env::StorageEnv;
 use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand};
 
@@ -23,9 +23,8 @@ use crate::recovery::streams::Losses;
 
 /// Handles the requests about whole servers.
 pub(super) struct ServerRequests {
-    env: Arc<Env>,
-    /// Only to record the permit of a rescue.
-    storage: Arc<StorageEnv>,
+    /// The store is needed only to record the permit of a rescue.
+    env: Arc<StorageEnv>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     membership: Arc<MembershipChanges>,
@@ -40,8 +39,7 @@ impl ServerRequests {
         losses: Arc<Losses>,
     ) -> ServerRequests {
         ServerRequests {
-            env: cluster.env.clone(),
-            storage: storage.clone(),
+            env: storage.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             membership,
@@ -67,10 +65,7 @@ impl ServerRequests {
             Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
             Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
             Err(ChangeError::Away(nodes)) => {
-                let names: Vec<_> = nodes
-                    .iter()
-                    .map(|node| self.servers.server_name(*node))
-                    .collect();
+                let names = self.servers.names(nodes);
                 ApiError::raft_general(format_args!(
                     "the cluster needs this server while these are offline or behind: {}",
                     names.join(", ")
@@ -88,7 +83,7 @@ impl ServerRequests {
         };
         let error = match job.read(jetstream::json::parse) {
             _ if jetstream::json::says_nothing(&job.payload) => ApiError::BAD_REQUEST,
-            Ok(request) => rescue::handle(&self.storage, &self.servers, &group, request).await,
+            Ok(request) => rescue::handle(&self.env, &self.servers, &group, request).await,
             Err(error) => error,
         };
         let response = RescueResponse {
@@ -192,12 +187,7 @@ impl ServerRequests {
         }
         for stream in plan.streams(|stream| stream.replicas.contains(&node) && is_selected(stream))
         {
-            let staying: Vec<NodeId> = stream
-                .replicas
-                .iter()
-                .copied()
-                .filter(|replica| *replica != node)
-                .collect();
+            let staying = moves::others(&stream, Some(node));
             candidates.relocate(&stream, &staying).map_err(|refusal| {
                 let (account, stream) = (&stream.account, &stream.config.name);
                 ApiError::cluster_no_peers(format!(
@@ -212,8 +202,7 @@ impl ServerRequests {
     fn member(&self, body: &PeerRequest) -> Result<NodeId, ApiError> {
         // A founder may be a voter without a record. Reports show its ID as its name.
         let with_id = |id: &str| {
-            let group = self.meta.group();
-            let voters = group.into_iter().flat_map(|group| group.members().voters);
+            let voters = self.meta.voters();
             self.meta.read(|meta| {
                 let mut servers = meta.servers().keys().copied().chain(voters);
                 servers.find(|node| node.to_string() == id)

@@ -36,7 +36,7 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub async fn names(meta: &MetaGroup, federation: &Arc<Federation>, job: &Job) -> Handled {
+pub async fn names(meta: &MetaGroup, federation: &Federation, job: &Job) -> Handled {
     let request: ListRequest = job.read_if_any()?;
     let names = names_matching(meta, federation, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
@@ -78,7 +78,7 @@ impl Infos {
         }
     }
 
-    pub async fn list(&self, federation: &Arc<Federation>, job: &Job) -> Handled {
+    pub async fn list(&self, federation: &Federation, job: &Job) -> Handled {
         let request: ListRequest = job.read_if_any()?;
         let names = names_matching(&self.meta, federation, &job.account, &request.subject).await;
         let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
@@ -100,11 +100,8 @@ impl Infos {
                 let owner = federation.owner(&key.0, name)?;
                 Some(errors::unreachable(&owner))
             };
-            let reason = self
-                .registry
-                .offline
-                .unsupported(&self.meta, &key)
-                .or_else(unreachable)?;
+            let unsupported = self.registry.offline.unsupported(&self.meta, &key);
+            let reason = unsupported.or_else(unreachable)?;
             Some((key.1, reason))
         });
         let offline = offline.collect();
@@ -142,10 +139,10 @@ impl Infos {
     /// A stream and its mirrors, those in its own cluster first. Empty if the stream has no mirrors.
     fn alternates(&self, replica: &Replica, cluster_name: &str) -> Vec<Alternate> {
         let (account, name) = replica.key();
-        let alternate = |name: &String| Alternate {
+        let alternate = |name: &String, cluster: &str| Alternate {
             name: name.clone(),
             domain: self.env.options.domain.clone(),
-            cluster: cluster_name.to_owned(),
+            cluster: cluster.to_owned(),
         };
         let found: Vec<Alternate> = self.meta.read(|meta| {
             let mut same: BTreeSet<_> = meta.streams().mirrors(&account, &name).collect();
@@ -154,12 +151,9 @@ impl Infos {
             let mirrors = entries.filter(|(_, _, entry)| {
                 entry.is_mirror && entry.origins.iter().any(|origin| origin.name == name)
             });
-            let remote = mirrors.map(|(owner, mirror, _)| Alternate {
-                name: mirror.clone(),
-                domain: self.env.options.domain.clone(),
-                cluster: owner.clone(),
-            });
-            same.into_iter().map(alternate).chain(remote).collect()
+            let remote = mirrors.map(|(owner, mirror, _)| alternate(mirror, owner));
+            let here = same.into_iter().map(|name| alternate(name, cluster_name));
+            here.chain(remote).collect()
         });
         if found.len() > 1 { found } else { Vec::new() }
     }
@@ -185,21 +179,18 @@ impl Infos {
         local.replica.query(|machine| {
             let mut config = machine.config().clone();
             level::add_server(&mut config.metadata);
+            let (mirror, sources) = match config.mirror {
+                Some(_) => (origins.first().cloned(), Vec::new()),
+                None => (None, origins.clone()),
+            };
             StreamInfo {
                 config,
                 created: Timestamp(machine.created_ns()),
                 state: machine.info_state(&InfoRequest::default()).1,
                 domain: self.env.options.domain.clone(),
                 cluster: group.clone(),
-                mirror: machine
-                    .config()
-                    .mirror
-                    .as_ref()
-                    .and(origins.first().cloned()),
-                sources: match machine.config().mirror {
-                    Some(_) => Vec::new(),
-                    None => origins.clone(),
-                },
+                mirror,
+                sources,
                 alternates: Vec::new(),
                 ts: Timestamp(self.env.now_ns()),
             }
@@ -217,14 +208,11 @@ impl Infos {
         if replies.is_empty() || !is_first || age_ns > AWAITED_NS && local.replica.has_followed() {
             return;
         }
-        let info = self.stream_info(local);
-        let response = respond(
-            Verb::StreamCreate.response_name(),
-            &CreateResponse {
-                info,
-                did_create: true,
-            },
-        );
+        let response = CreateResponse {
+            info: self.stream_info(local),
+            did_create: true,
+        };
+        let response = respond(Verb::StreamCreate.response_name(), &response);
         for reply in replies {
             accounts.count_request(&account, false);
             super::answer(&self.env, Some(reply), response.clone());
@@ -253,7 +241,7 @@ impl Infos {
     async fn gather_everywhere(
         &self,
 
-        federation: &Arc<Federation>,
+        federation: &Federation,
         account: &str,
         names: &[String],
     ) -> Vec<Value> {
@@ -331,7 +319,7 @@ fn name_of(info: &Value) -> Option<&str> {
 /// The sorted names of the matching streams in all clusters. For an unreachable cluster, the last known names are used.
 async fn names_matching(
     meta: &MetaGroup,
-    federation: &Arc<Federation>,
+    federation: &Federation,
     account: &str,
     filter: &str,
 ) -> Vec<String> {
@@ -353,11 +341,7 @@ async fn names_matching(
         let remote = meta.directory().of(account);
         let remote = remote.filter(|(_, _, entry)| entry.exists() && matches(&entry.subjects));
         let names = local.into_iter().chain(remote.map(|(_, name, _)| name));
-        names
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .cloned()
-            .collect()
+        BTreeSet::from_iter(names).into_iter().cloned().collect()
     })
 }
 

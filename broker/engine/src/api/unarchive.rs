@@ -71,19 +71,12 @@ impl Preparation {
         if !capacities.iter().any(|it| it.uses_archive) {
             return Ok(());
         }
-        let needed = capacities
-            .iter()
-            .map(|it| it.stream_bytes)
-            .fold(0, u64::max);
-        let available = capacities
-            .iter()
-            .map(|it| it.available_bytes)
-            .fold(needed, u64::min);
+        let all = || capacities.iter();
+        let needed = all().map(|it| it.stream_bytes).fold(0, u64::max);
+        let available = all().map(|it| it.available_bytes).fold(needed, u64::min);
         if available < needed {
-            let (error, mib) = (
-                ApiError::STORAGE_RESOURCES_EXCEEDED,
-                (needed - available).div_ceil(1 << 20),
-            );
+            let error = ApiError::STORAGE_RESOURCES_EXCEEDED;
+            let mib = (needed - available).div_ceil(1 << 20);
             let reason = explain(&format!("a replica's volume lacks {mib} MiB for that"));
             let description = format!("{}: {reason}", error.description).into();
             return Err(ApiError {

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use cluster::{exclusion, read_index};
+use consensus::formation::{Event, Message};
 use consensus::{GroupId, NodeId};
 use replicas::peer::{Request, Rpc, UnsupportedRpc};
 use replicas::replica::{archive, repair};
 
-use super::{Engine, formation};
+use super::Engine;
 use crate::controllers::{archiving, dead_letters, upgrade, usage};
 use crate::health::stop_safety;
 use crate::recovery::replica::ReplicaRecovery;
@@ -16,17 +17,18 @@ use crate::{api, recovery};
 impl Engine {
     /// Handles a peer RPC and returns the encoded reply.
     pub async fn handle_peer(&self, from: NodeId, request: Bytes) -> Result<Bytes, UnsupportedRpc> {
-        let api = &self.api;
-        let cluster = &self.cluster.clone();
-        let env = &self.env;
+        let (api, cluster, env) = (&self.api, &self.cluster, &self.env);
+        let (meta, member, registry) = (&cluster.meta, &cluster.member, &cluster.registry);
         let local = |group| cluster.registry.of_group(group);
         Ok(match &Request::decode(request)? {
             Request::Formation(rpc) => {
-                formation::receive(&cluster.member, from, &rpc.message);
+                if let Some(message) = Message::decode(&rpc.message) {
+                    member.notify_formation(Event::Received(from, message));
+                }
                 rpc.reply(())
             }
             Request::ReportFacts(rpc) => {
-                cluster.meta.put_facts(rpc.node, rpc.facts.clone());
+                meta.put_facts(rpc.node, rpc.facts.clone());
                 rpc.reply(())
             }
             Request::Leaving(rpc) => {
@@ -37,10 +39,8 @@ impl Engine {
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
             Request::Time(rpc) => rpc.reply(crate::controllers::clocks::vote(env)),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
-            Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(&cluster.meta).await),
-            Request::IsExcluded(rpc) => {
-                rpc.reply(exclusion::decide(&cluster.member, from, rpc).await)
-            }
+            Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(meta).await),
+            Request::IsExcluded(rpc) => rpc.reply(exclusion::decide(member, from, rpc).await),
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
             }
@@ -50,7 +50,7 @@ impl Engine {
                 rpc.reply(api.infos.local_stream_infos(&rpc.account, &rpc.names))
             }
             Request::AccountUsage(rpc) => {
-                rpc.reply(api.accounts.account_report(&cluster.registry, &rpc.account))
+                rpc.reply(api.accounts.account_report(registry, &rpc.account))
             }
             Request::ReportUsage(rpc) => {
                 self.quotas.set_report(from, rpc.accounts.clone());
@@ -69,38 +69,29 @@ impl Engine {
                 rpc.reply(())
             }
             Request::DiskDelay(rpc) => rpc.reply(env.disk.delays.lock().peak()),
-            Request::ReportSpace(rpc) => {
-                rpc.reply(usage::space(env, &cluster.registry, &rpc.groups))
-            }
+            Request::ReportSpace(rpc) => rpc.reply(usage::space(env, registry, &rpc.groups)),
             Request::ReportShortage(rpc) => {
                 if let Some(local) = local(rpc.group) {
                     archive::note_follower_shortage(&local.replica);
                 }
                 rpc.reply(())
             }
-            Request::StreamCapacity(rpc) => {
-                rpc.reply(api::capacity(env, &cluster.registry, rpc.group))
-            }
+            Request::StreamCapacity(rpc) => rpc.reply(api::capacity(env, registry, rpc.group)),
             Request::RecallSegments(rpc) => {
-                rpc.reply(api::recall_segments(&cluster.registry, rpc.group).await)
+                rpc.reply(api::recall_segments(registry, rpc.group).await)
             }
-            Request::CheckConsumerLimits(rpc) => rpc.reply(api::check_consumers_here(
-                &cluster.registry,
-                &rpc.account,
-                &rpc.stream,
-                &rpc.limits,
-            )),
+            Request::CheckConsumerLimits(rpc) => {
+                rpc.reply(api::check_consumers_here(registry, rpc))
+            }
             Request::AwaitsBackup(rpc) => {
                 rpc.reply(local(rpc.group).map(|local| local.replica.awaits_backup()))
             }
             Request::ReportMoved(rpc) => {
-                cluster.meta.plan().finish_move(rpc);
+                meta.plan().finish_move(rpc);
                 rpc.reply(())
             }
             Request::ReportRestoreFailed(rpc) => {
-                cluster
-                    .meta
-                    .remove_abandoned(rpc.account.clone(), rpc.name.clone(), rpc.group);
+                meta.remove_abandoned(rpc.account.clone(), rpc.name.clone(), rpc.group);
                 rpc.reply(())
             }
 
@@ -119,7 +110,7 @@ impl Engine {
             Request::ForwardRequest(rpc) => rpc.reply(api.router.accept(&rpc.request)),
             Request::WasExecuted(rpc) => rpc.reply(api.router.has_executed(&rpc.request)),
             Request::ReportPulls(rpc) => {
-                waiting_pulls::note(&cluster.registry, from, rpc.told.clone());
+                waiting_pulls::note(registry, from, rpc.told.clone());
                 rpc.reply(())
             }
             Request::PullsDismissed(rpc) => {
@@ -128,21 +119,18 @@ impl Engine {
                 }
                 rpc.reply(())
             }
-            Request::DescribeRequester(rpc) => rpc.reply(api::audit::client_here(
-                env,
-                &api.router,
-                &rpc.reply,
-                &rpc.request,
-            )),
+            Request::DescribeRequester(rpc) => {
+                rpc.reply(api::audit::client_here(env, &api.router, rpc))
+            }
             Request::IsCongested(rpc) => {
                 rpc.reply(env.bus.backlog(&rpc.account, &rpc.subject).is_congested)
             }
             Request::IsUplinkDown(rpc) => rpc.reply(self.uplinks.is_down(&rpc.account)),
             Request::StoreCaptured(rpc) => {
-                rpc.reply(mqtt_runtime::store_captured(&cluster.registry, rpc).await)
+                rpc.reply(mqtt_runtime::store_captured(registry, rpc).await)
             }
             Request::StoreDeadLetters(rpc) => {
-                rpc.reply(dead_letters::target::store(env, &cluster.registry, rpc.clone()).await)
+                rpc.reply(dead_letters::target::store(env, registry, rpc.clone()).await)
             }
 
             Request::ReleaseReplica(rpc) => rpc.reply(
@@ -168,14 +156,9 @@ impl Engine {
             Request::ArchiveClaim(rpc) => {
                 rpc.reply(archiving::claim::exchange(env, &rpc.history).await)
             }
-            Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(
-                &cluster.member,
-                &cluster.registry,
-                &rpc.groups,
-                &rpc.fenced,
-            )),
+            Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(member, registry, rpc)),
             Request::ForceSingleVoter(rpc) => {
-                recovery::streams::force_single_voter(&cluster.registry, rpc.groups.clone());
+                recovery::streams::force_single_voter(registry, rpc.groups.clone());
                 rpc.reply(())
             }
         })

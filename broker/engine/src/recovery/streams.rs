@@ -84,16 +84,13 @@ impl QuorumRecovery {
             .filter_map(|stream| stream.assess(&ends))
             .partition(|loss| loss.is_recoverable(&fenced));
         let mut survivors: BTreeMap<NodeId, Vec<(u64, VoterSets)>> = BTreeMap::new();
-        for Loss {
-            stream, survivor, ..
-        } in recoverable
-        {
-            match survivor {
+        for loss in recoverable {
+            match loss.survivor {
                 Some((node, end)) => {
                     let groups = survivors.entry(node).or_default();
-                    groups.push((stream.group, end.voter_sets));
+                    groups.push((loss.stream.group, end.voter_sets));
                 }
-                None => remove(&self.meta, stream),
+                None => remove(&self.meta, loss.stream),
             }
         }
         for (node, groups) in survivors {
@@ -138,14 +135,14 @@ impl QuorumRecovery {
     ) -> Vec<((u64, NodeId), LogEnd)> {
         let mut ends = Vec::new();
         for groups in groups.chunks(GROUPS_PER_RPC) {
-            if node == self.env.node() {
-                ends.extend(log_ends(&self.member, &self.registry, groups, fenced));
-                continue;
-            }
             let request = rpc::LogEnds {
                 groups: groups.to_vec(),
                 fenced: fenced.clone(),
             };
+            if node == self.env.node() {
+                ends.extend(log_ends(&self.member, &self.registry, &request));
+                continue;
+            }
             let answer = rpc::call(&*self.env.peers, node, &request, RPC_TIMEOUT);
             match answer.await {
                 Some(answer) => ends.extend(answer),
@@ -188,8 +185,7 @@ fn remove(meta: &MetaGroup, stream: Affected) {
 pub(crate) fn log_ends(
     member: &LocalMember,
     registry: &Registry,
-    groups: &[u64],
-    fenced: &BTreeSet<NodeId>,
+    rpc::LogEnds { groups, fenced }: &rpc::LogEnds,
 ) -> Vec<(u64, LogEnd)> {
     if !fenced.is_subset(&member.lineage.borrow().fenced_stores) {
         return Vec::new();
@@ -197,10 +193,8 @@ pub(crate) fn log_ends(
     let end_of = |id: &u64| {
         let local = registry.of_group(*id)?;
         let group = local.replica.group().filter(|group| !group.is_stopped())?;
-        let (progress, state) = (
-            group.progress(),
-            local.replica.read(|it| it.store().state()),
-        );
+        let progress = group.progress();
+        let state = local.replica.read(|it| it.store().state());
         let end = LogEnd {
             term: progress.last_term,
             index: progress.last_index,

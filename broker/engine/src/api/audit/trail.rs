@@ -9,6 +9,8 @@ use serde::Serialize;
 use serde_json::Value;
 use wire::reserved::AUDIT;
 
+use crate::router::lookup::is_read;
+
 /// A client chooses its own name, so the name is cut to this many characters.
 const NAME_CHARS_MAX: usize = 256;
 
@@ -54,21 +56,7 @@ pub fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replic
 /// Whether requests with this verb change streams, consumers or servers.
 pub fn is_change(verb: Verb) -> bool {
     use Verb::*;
-    !matches!(
-        verb,
-        AccountInfo
-            | StreamNames
-            | StreamList
-            | StreamInfo
-            | StreamSnapshot
-            | StreamMsgGet
-            | StreamSessions
-            | ConsumerNames
-            | ConsumerList
-            | ConsumerInfo
-            | ConsumerMsgNext
-            | DirectGet
-    )
+    !is_read(verb) && !matches!(verb, StreamSnapshot | ConsumerMsgNext | DirectGet)
 }
 
 /// Records a request, unless it was refused.

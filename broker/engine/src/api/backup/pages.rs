@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jetstream::snapshot::{Contents, message_entry};
 use messages::ReadLimits;
-use replicas::leader::LocalStream;
+use replicas::replica::Replica;
 use replicas::replica::archive::lost;
 use stream_snapshot::BackupWriter;
 
@@ -16,7 +16,7 @@ const BATCH: ReadLimits = ReadLimits {
 };
 
 pub struct Pages {
-    replica: Arc<LocalStream>,
+    replica: Arc<Replica>,
     contents: Contents,
     writer: BackupWriter,
     next_seq: u64,
@@ -26,7 +26,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    pub fn new(replica: Arc<LocalStream>, contents: Contents) -> Self {
+    pub fn new(replica: Arc<Replica>, contents: Contents) -> Self {
         Pages {
             next_seq: contents.next_seq,
             replica,
@@ -51,7 +51,7 @@ impl Pages {
 
     /// Continues after the messages that are lost together with the next one, which is `seq`.
     pub fn skip_lost(&mut self, seq: u64) {
-        let (last_seq, count) = lost::extent(&self.replica.replica, seq);
+        let (last_seq, count) = lost::extent(&self.replica, seq);
         self.next_seq = last_seq + 1;
         self.lost += count;
     }
@@ -59,7 +59,6 @@ impl Pages {
     async fn add_messages(&mut self) -> Result<(), messages::Error> {
         let from_seq = self.next_seq;
         let batch = self
-            .replica
             .replica
             .read_messages(|machine| machine.store().read_batch(from_seq, BATCH))
             .await?;

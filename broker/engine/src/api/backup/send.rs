@@ -9,7 +9,6 @@ use jetstream::snapshot::Contents;
 use replicas::archive::ArchiveError;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
-use replicas::leader::LocalStream;
 use replicas::listening::Listening;
 use replicas::replica::Replica;
 use replicas::replica::advisory::{self, Transfer};
@@ -70,8 +69,7 @@ impl Failure {
         match self {
             Failure::NoInterest => (408, "No Interest".to_owned()),
             Failure::NoFlow => (408, "No Flow Response".to_owned()),
-            Failure::Store(error) => (500, error.to_string()),
-            Failure::Archive(error) => (500, error.to_string()),
+            Failure::Store(_) | Failure::Archive(_) => (500, self.to_string()),
         }
     }
 }
@@ -79,15 +77,15 @@ impl Failure {
 /// Sends a whole backup, and publishes the advisories for its start and end.
 pub async fn send(
     env: Arc<Env>,
-    local: Arc<LocalStream>,
+    replica: Arc<Replica>,
     request: SnapshotRequest,
     contents: Contents,
     transfer: Transfer,
 ) {
-    advisory::snapshot_begun(&local.replica, &contents.state, &transfer);
+    advisory::snapshot_begun(&replica, &contents.state, &transfer);
     let deliver = Bytes::from(request.deliver_subject.clone());
-    let mut pages = Pages::new(local.clone(), contents);
-    let outcome = stream_out(&env, &local.replica, &request, &mut pages).await;
+    let mut pages = Pages::new(replica.clone(), contents);
+    let outcome = stream_out(&env, &replica, &request, &mut pages).await;
     let headers = match &outcome {
         Ok(()) if pages.lost > 0 => {
             Builder::with_status(204, "").add_number("Weir-Lost-Messages", pages.lost)
@@ -95,7 +93,7 @@ pub async fn send(
         Ok(()) => Builder::with_status(204, ""),
         Err(failure) => {
             let (code, description) = failure.status();
-            let (account, stream) = local.replica.key();
+            let (account, stream) = replica.key();
             tracing::warn!(account, stream, %failure, "stream backup aborted");
             Builder::with_status(code, &description)
         }
@@ -104,9 +102,9 @@ pub async fn send(
         headers: headers.build().into(),
         ..Outgoing::new(deliver, Bytes::new())
     };
-    local.replica.send(&[end]);
+    replica.send(&[end]);
     let error = outcome.err().map(|failure| failure.to_string());
-    advisory::snapshot_complete(&local.replica, &transfer, error.unwrap_or_default());
+    advisory::snapshot_complete(&replica, &transfer, error.unwrap_or_default());
 }
 
 async fn stream_out(
