@@ -19,7 +19,7 @@ pub(crate) mod relocation;
 pub(crate) mod repacking;
 mod responses;
 mod spread;
-mod stalls;
+pub(crate) mod stalls;
 mod supervisor;
 pub(crate) mod upgrade;
 pub(crate) mod uplinks;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use cluster::meta_group::{Change, MetaGroup};
 use cluster::{Cluster, exclusion};
-use consensus::formation::{ClusterId, Identity};
+use consensus::formation::{ClusterId, Event, Identity};
 use consensus::{NodeId, Role};
 pub use formation::Founding;
 pub use import::ImportReadError;
@@ -34,6 +34,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::api::{self, Api};
 use crate::controllers::reconciler::Reconciler;
+use crate::controllers::stalls::Stalls;
 use crate::controllers::{
     archiving, checkpoints, clocks, copied, disk_health, failover, housekeeping, memory_reports,
     relocation, repacking, upgrade, uplinks, usage,
@@ -50,6 +51,11 @@ const META_DIR: &str = "meta";
 pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()> {
     clocks::check_format(fs, store_dir)?;
     MetaGroup::check_format(fs, &store_dir.join(META_DIR))
+}
+
+/// Consumed by starting the engine, so that it starts once.
+pub struct Start {
+    pub(crate) changes: mpsc::UnboundedReceiver<Change>,
 }
 
 /// JetStream on this server. Cheap to clone.
@@ -112,17 +118,11 @@ impl Engine {
     pub fn start_clustered(&self, start: Start, founding: Founding, identity: Identity) {
         self.begin_serving();
         standalone::revoke_permit(self.env());
-        self.cluster
-            .member
-            .lineage
-            .send_replace(Lineage::of(&identity));
-        *self.cluster.member.formation.lock() = Some(founding.events.clone());
-        self.cluster.tasks.spawn(formation::run(
-            self.clone(),
-            founding,
-            identity,
-            start.changes,
-        ));
+        let Cluster { member, tasks, .. } = &*self.cluster;
+        member.lineage.send_replace(Lineage::of(&identity));
+        *member.formation.lock() = Some(founding.events.clone());
+        let formation = formation::run(self.clone(), founding, identity, start.changes);
+        tasks.spawn(formation);
     }
 
     /// Makes this store the only member of the new cluster `id`, which fences the former one and those in `fenced`.
@@ -164,20 +164,21 @@ impl Engine {
     /// Reports that a peer has connected or disconnected.
     pub fn peer_changed(&self, node: NodeId, is_up: bool) {
         self.cluster.servers.set_connected(node, is_up);
-        if !is_up {
-            // Forget the peer's usage, because other servers now lead and count its streams.
-            self.quotas.forget_report(node);
-        }
         if is_up {
             // A recovery may have been waiting for this peer.
             self.cluster.registry.offline.reset_backoff();
+        } else {
+            // Forget the peer's usage, because other servers now lead and count its streams.
+            self.quotas.forget_report(node);
         }
         self.env().consensus.set_reachable(node, is_up);
-        formation::peer_changed(&self.cluster.member, node, is_up);
-        if !is_up {
-            self.cluster
-                .tasks
-                .spawn(failover::Failover::new(&self.cluster).server_lost(node));
+        let Cluster { member, tasks, .. } = &*self.cluster;
+        if is_up {
+            member.notify_formation(Event::Connected(node));
+        } else {
+            member.notify_formation(Event::Disconnected(node));
+            let (env, servers) = (self.cluster.env.clone(), self.cluster.servers.clone());
+            tasks.spawn(failover::run(env, self.meta().clone(), servers, node));
         }
     }
 
@@ -212,7 +213,9 @@ impl Engine {
         usage::settle_offer(&cluster.env, &cluster.registry);
         cluster.member.ready.send_replace(true);
         tasks.spawn(reconciler.run());
-        tasks.spawn(housekeeping::Housekeeping::new(cluster, quotas()).run());
+        let (env, registry) = (cluster.env.clone(), cluster.registry.clone());
+        let stalls = Stalls::new(cluster);
+        tasks.spawn(housekeeping::run(env, registry, quotas(), stalls));
         tasks.spawn(clocks.run(votes));
         let engine = self.clone();
         tasks.spawn(async move { engine.announce_leadership().await });
@@ -231,16 +234,10 @@ impl Engine {
             copied::CopyConsumers::new(cluster, api.accounts.clone(), api.federation.clone());
         self.spawn_after_import(copies.run(changed()));
         tasks.spawn(checkpoints::Checkpointer::new(&self.env, cluster).run());
-        tasks.spawn(upgrade::LevelRaiser::new(&self.env, cluster).run());
+        let (meta, servers) = (cluster.meta.clone(), cluster.servers.clone());
+        tasks.spawn(upgrade::run(self.env.clone(), meta, servers));
     }
-}
 
-/// Consumed by starting the engine, so that it starts once.
-pub struct Start {
-    pub(crate) changes: mpsc::UnboundedReceiver<Change>,
-}
-
-impl Engine {
     /// This server's record in the meta state.
     fn facts(&self) -> ServerFacts {
         let (options, offer) = (&self.env.options, self.env.offer());

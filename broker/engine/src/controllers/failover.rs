@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::Servers;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use replicas::env::Env;
 use replicas::peer::rpc;
@@ -19,57 +19,38 @@ const ATTEMPTS: usize = 5;
 /// Covers slow links; the wait ends as soon as a majority agrees.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Starts elections early for the groups that a lost server led.
-pub(crate) struct Failover {
-    env: Arc<Env>,
-    meta: Arc<MetaGroup>,
-    servers: Arc<Servers>,
+/// Handles a broken connection to a server.
+pub(crate) async fn run(env: Arc<Env>, meta: Arc<MetaGroup>, servers: Arc<Servers>, lost: NodeId) {
+    for _ in 0..ATTEMPTS {
+        tokio::time::sleep(SETTLE).await;
+        if servers.is_online(lost) {
+            return;
+        }
+        if is_unreachable_for_majority(&env, meta.voters(), lost).await {
+            tracing::info!(
+                server = servers.server_name(lost),
+                "server is unreachable from a quorum; starting leader failover"
+            );
+            env.consensus.take_over_from(lost);
+            return;
+        }
+    }
 }
 
-impl Failover {
-    pub(crate) fn new(cluster: &Cluster) -> Failover {
-        Failover {
-            env: cluster.env.clone(),
-            meta: cluster.meta.clone(),
-            servers: cluster.servers.clone(),
-        }
+async fn is_unreachable_for_majority(env: &Env, voters: BTreeSet<NodeId>, lost: NodeId) -> bool {
+    let Some((others, mut needed)) = witnesses(voters, env.node(), lost) else {
+        return false;
+    };
+    let (request, mut calls) = (rpc::IsUnreachable { node: lost }, JoinSet::new());
+    for server in others.into_iter().filter(|it| env.peers.is_online(*it)) {
+        calls.spawn(rpc::call(&*env.peers, server, &request, RPC_TIMEOUT));
     }
-
-    /// Handles a broken connection to a server.
-    pub(crate) async fn server_lost(self, lost: NodeId) {
-        for _ in 0..ATTEMPTS {
-            tokio::time::sleep(SETTLE).await;
-            if self.servers.is_online(lost) {
-                return;
-            }
-            if self.is_unreachable_for_majority(lost).await {
-                tracing::info!(
-                    server = self.servers.server_name(lost),
-                    "server is unreachable from a quorum; starting leader failover"
-                );
-                self.env.consensus.take_over_from(lost);
-                return;
-            }
-        }
+    while needed > 0
+        && let Some(reply) = calls.join_next().await
+    {
+        needed -= usize::from(matches!(reply, Ok(Some(true))));
     }
-
-    async fn is_unreachable_for_majority(&self, lost: NodeId) -> bool {
-        let voters = self.meta.group().map(|group| group.members().voters);
-        let Some((others, mut needed)) = voters.and_then(|it| witnesses(it, self.env.node(), lost))
-        else {
-            return false;
-        };
-        let (request, mut calls) = (rpc::IsUnreachable { node: lost }, JoinSet::new());
-        for server in others.into_iter().filter(|it| self.servers.is_online(*it)) {
-            calls.spawn(rpc::call(&*self.env.peers, server, &request, RPC_TIMEOUT));
-        }
-        while needed > 0
-            && let Some(reply) = calls.join_next().await
-        {
-            needed -= usize::from(matches!(reply, Ok(Some(true))));
-        }
-        needed == 0
-    }
+    needed == 0
 }
 
 /// The other voters, and how many of them make a majority with this server. `None` unless both servers vote.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::{Cluster, Registry};
+use cluster::Registry;
 use replicas::activity::Duty;
 use replicas::env::Env;
 
@@ -16,55 +16,57 @@ const TICKS_PER_RELEASE: u32 = 8;
 const TICKS_PER_SECOND: u32 = 4;
 
 /// Runs the periodic checks that are too small for a task of their own.
-pub(crate) struct Housekeeping {
+pub(crate) async fn run(
     env: Arc<Env>,
     registry: Arc<Registry>,
     quotas: Arc<Quotas>,
-    stalls: Stalls,
-}
-
-impl Housekeeping {
-    pub(crate) fn new(cluster: &Cluster, quotas: Arc<Quotas>) -> Housekeeping {
-        Housekeeping {
-            env: cluster.env.clone(),
-            registry: cluster.registry.clone(),
-            quotas,
-            stalls: Stalls::new(cluster),
+    mut stalls: Stalls,
+) {
+    let mut usage = UsageTracker::default();
+    let mut used = BTreeSet::new();
+    let mut ticks = tokio::time::interval(TICK);
+    for tick in (1..=TICKS_PER_RELEASE).cycle() {
+        ticks.tick().await;
+        usage.update(&quotas);
+        env.memory.fit_read_cache();
+        if tick == TICKS_PER_RELEASE {
+            release_buffers(&registry, &mut used);
         }
-    }
-
-    pub(crate) async fn run(mut self) {
-        let mut usage = UsageTracker::default();
-        let mut used = BTreeSet::new();
-        let mut ticks = tokio::time::interval(TICK);
-        for tick in (1..=TICKS_PER_RELEASE).cycle() {
-            ticks.tick().await;
-            usage.update(&self.quotas);
-            self.env.memory.fit_read_cache();
-            if tick == TICKS_PER_RELEASE {
-                release_buffers(&self.registry, &mut used);
-            }
-            if tick.is_multiple_of(TICKS_PER_SECOND) {
-                self.stalls.check();
-                for local in self.registry.due(Duty::CountMemory) {
-                    local.replica.update_memory();
-                }
+        if tick.is_multiple_of(TICKS_PER_SECOND) {
+            stalls.check();
+            for local in registry.due(Duty::CountMemory) {
+                local.replica.update_memory();
             }
         }
     }
 }
 
 /// A buffer is freed by the second visit after its last use, so the groups that were `used` last time are visited again.
+fn to_visit(used: &mut BTreeSet<u64>, active: BTreeSet<u64>) -> BTreeSet<u64> {
+    &std::mem::replace(used, active) | &*used
+}
+
 fn release_buffers(registry: &Registry, used: &mut BTreeSet<u64>) {
     let due = registry.changes(Duty::ReleaseBuffers).into_iter();
-    let before = std::mem::replace(used, due.map(|(group, _)| group).collect());
-    for local in used
-        .union(&before)
-        .filter_map(|group| registry.of_group(*group))
-    {
+    let groups = to_visit(used, due.map(|(group, _)| group).collect());
+    for local in groups.into_iter().filter_map(|it| registry.of_group(it)) {
         local.updates.expire();
         if !local.replica.release_idle_buffers() || !local.updates.is_empty() {
             local.replica.revisit(Duty::ReleaseBuffers);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_visited_twice_after_its_last_use() {
+        let mut used = BTreeSet::new();
+        assert_eq!(to_visit(&mut used, [1].into()), [1].into());
+        assert_eq!(to_visit(&mut used, [2].into()), [1, 2].into());
+        assert_eq!(to_visit(&mut used, [].into()), [2].into());
+        assert!(to_visit(&mut used, [].into()).is_empty());
     }
 }

@@ -14,7 +14,7 @@ use replicas::replica::Replica;
 const REPORT_INTERVAL_NS: i64 = 10_000_000_000;
 
 /// Remembers what was reported, and when.
-pub(super) struct Stalls {
+pub(crate) struct Stalls {
     env: Arc<Env>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
@@ -53,11 +53,8 @@ impl Stalls {
                 let assignment = local.replica.assignment();
                 (assignment.group, assignment.replicas.clone())
             };
-            let online: Vec<NodeId> = replicas
-                .iter()
-                .copied()
-                .filter(|node| self.servers.is_online(*node))
-                .collect();
+            let mut online = replicas.clone();
+            online.retain(|node| self.servers.is_online(*node));
             if !has_lost_quorum(replicas.len(), &online, here) {
                 continue;
             }
@@ -79,11 +76,8 @@ impl Stalls {
         let is_full = self.env.disk.is_wal_full() && self.env.disk.error().is_none()
             || full.iter().any(|it| it.replica.write_error().is_none());
         if is_full && !self.is_full {
-            let full = self
-                .registry
-                .all()
-                .into_iter()
-                .find(|local| local.replica.is_full());
+            let all = self.registry.all();
+            let full = all.iter().find(|local| local.replica.is_full());
             let stream = full.map(|local| local.replica.key().1);
             cluster::advisory::out_of_storage(&self.servers, stream.unwrap_or_default());
         }

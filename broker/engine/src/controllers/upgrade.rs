@@ -4,12 +4,11 @@
 //! with an older release. A server uses a committed level only after it is in its meta checkpoint, which keeps older
 //! releases from starting on the store.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster::Servers;
 use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use futures::future::join_all;
 use replicas::env::{Env, StorageEnv};
@@ -43,85 +42,59 @@ pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
         .coalesce_heartbeats(env.level.has(Feature::CoalescedHeartbeats));
 }
 
-/// Proposes and records higher feature levels.
-pub(crate) struct LevelRaiser {
-    env: Arc<StorageEnv>,
-    meta: Arc<MetaGroup>,
-    servers: Arc<Servers>,
+/// Proposes and records higher feature levels, until this server is at the newest level that it supports.
+pub(crate) async fn run(env: Arc<StorageEnv>, meta: Arc<MetaGroup>, servers: Arc<Servers>) {
+    let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
+    loop {
+        let committed = meta.read(MetaState::level);
+        if committed > meta.stored_level() {
+            record(&meta, committed).await;
+        }
+        activate(&env, &meta);
+        let current = env.level.get().max(committed);
+        if env.level.get() == Level::NEWEST {
+            return;
+        }
+        if meta.is_leader() && accepted(&env) > current {
+            let blockers = try_raise(&env, &meta, &servers, current).await;
+            if !blockers.is_empty() && blockers != reported {
+                tracing::info!(
+                    level = %current,
+                    servers = blockers.join(","),
+                    "feature level is held back by servers that are offline, older or pinned"
+                );
+            }
+            reported = blockers;
+        }
+        // Wake up on these events too, so that a new cluster raises its level before its first requests.
+        tokio::select! {
+            biased;
+            () = meta.level_raised.notified() => {}
+            Ok(()) = roles.changed() => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
+    }
 }
 
-impl LevelRaiser {
-    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> LevelRaiser {
-        LevelRaiser {
-            env: env.clone(),
-            meta: cluster.meta.clone(),
-            servers: cluster.servers.clone(),
-        }
-    }
-
-    /// Runs until this server is at the newest level that it supports.
-    pub(crate) async fn run(self) {
-        let (env, meta) = (&self.env, &self.meta);
-        let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
-        loop {
-            let committed = meta.read(MetaState::level);
-            if committed > meta.stored_level() {
-                record(&self.meta, committed).await;
-            }
-            activate(&self.env, &self.meta);
-            let current = env.level.get().max(committed);
-            if env.level.get() == Level::NEWEST {
-                return;
-            }
-            if meta.is_leader() && accepted(env) > current {
-                let blockers = self.try_raise(current).await;
-                if !blockers.is_empty() && blockers != reported {
-                    tracing::info!(
-                        level = %current,
-                        servers = blockers.join(","),
-                        "feature level is held back by servers that are offline, older or pinned"
-                    );
-                }
-                reported = blockers;
-            }
-            // Wake up on these events too, so that a new cluster raises its level before its first requests.
-            tokio::select! {
-                biased;
-                () = meta.level_raised.notified() => {}
-                Ok(()) = roles.changed() => {}
-                () = tokio::time::sleep(POLL_INTERVAL) => {}
-            }
-        }
-    }
-
-    /// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
-    async fn try_raise(&self, current: Level) -> Vec<String> {
-        let asked = self.members();
-        let levels = join_all(asked.iter().map(|node| ask(&self.env, *node))).await;
-        if let Some(level) = next_level(current, &levels)
-            && self.members() == asked
-        {
-            // The next round repeats a proposal that fails.
-            self.meta.propose(&MetaCommand::RaiseLevel { level }).ok();
-        }
-        let answers = asked.into_iter().zip(levels);
-        let blockers = answers.filter(|(_, level)| *level <= current);
-        blockers
-            .map(|(node, _)| self.servers.server_name(node))
-            .collect()
-    }
-
-    /// All members, online or not, and the connected servers that may be about to join.
-    fn members(&self) -> BTreeSet<NodeId> {
-        let mut nodes = self.servers.connected();
-        nodes.insert(self.env.node());
-        if let Some(group) = self.meta.group() {
-            let members = group.members();
-            nodes.extend(members.voters);
-            nodes.extend(members.learners);
-        }
+/// Proposes the highest level that all members accept. Returns the names of those that accept none above `current`.
+async fn try_raise(env: &Env, meta: &MetaGroup, servers: &Servers, current: Level) -> Vec<String> {
+    // All members, online or not, and the connected servers that may be about to join.
+    let members = || {
+        let mut nodes = &servers.connected() | &meta.members();
+        nodes.insert(env.node());
         nodes
+    };
+    let asked = members();
+    let levels = join_all(asked.iter().map(|node| ask(env, *node))).await;
+    if let Some(level) = next_level(current, &levels)
+        && members() == asked
+    {
+        // The next round repeats a proposal that fails.
+        meta.propose(&MetaCommand::RaiseLevel { level }).ok();
     }
+    let answers = asked.into_iter().zip(levels);
+    let blockers = answers.filter(|(_, level)| *level <= current);
+    servers.names(blockers.map(|(node, _)| node))
 }
 
 async fn record(meta: &MetaGroup, level: Level) {

@@ -10,7 +10,8 @@ use consensus::formation::{
     Action, ClusterId, Event, Formation, Identity, Membership, Message, Roster, Settings,
 };
 use consensus::{NodeId, Start as GroupStart};
-use replicas::peer::{Lineage, rpc};
+use futures::FutureExt;
+use replicas::peer::{Lineage, Rpc, rpc};
 use tokio::sync::mpsc;
 
 use super::Engine;
@@ -57,20 +58,6 @@ impl Founding {
     }
 }
 
-pub(super) fn receive(member: &LocalMember, from: NodeId, message: &[u8]) {
-    if let Some(message) = Message::decode(message) {
-        member.notify_formation(Event::Received(from, message));
-    }
-}
-
-pub(super) fn peer_changed(member: &LocalMember, node: NodeId, is_up: bool) {
-    member.notify_formation(if is_up {
-        Event::Connected(node)
-    } else {
-        Event::Disconnected(node)
-    });
-}
-
 /// Bootstraps or joins the cluster, and then handles other servers' requests to join.
 pub(super) async fn run(
     engine: Engine,
@@ -78,24 +65,14 @@ pub(super) async fn run(
     identity: Identity,
     changes: mpsc::UnboundedReceiver<Change>,
 ) {
-    let Founding {
-        settings,
-        is_join_only,
-        waiting: mut events,
-        ..
-    } = founding;
-    let identity = migration::migrate_store(
-        &engine.env,
-        &engine.cluster.meta,
-        settings.cluster,
-        identity,
-    )
-    .await;
+    let (settings, mut events) = (founding.settings, founding.waiting);
+    let (env, meta) = (engine.env(), engine.meta());
+    let identity = migration::migrate_store(env, meta, settings.cluster, identity).await;
     announce(&engine.cluster.member, &identity);
     let started = tokio::time::Instant::now();
     engine.cluster.servers.set_start(started, settings.expected);
     let mut formation = Formation::new(settings, identity);
-    if is_join_only {
+    if founding.is_join_only {
         formation.join_only();
     }
     let mut driver = Driver {
@@ -212,13 +189,14 @@ impl Driver {
     }
 
     fn send(&self, to: NodeId, message: &Message) {
-        let request = rpc::Formation {
-            message: message.encode().to_vec(),
-        };
+        let message = message.encode().to_vec();
+        self.notify(to, rpc::Formation { message });
+    }
+
+    /// Sends a request without waiting for its reply.
+    fn notify(&self, to: NodeId, request: impl Rpc<Reply = ()> + 'static) {
         let call = rpc::call(&*self.engine.env().peers, to, &request, SEND_TIMEOUT);
-        self.engine.cluster.tasks.spawn(async move {
-            call.await;
-        });
+        self.engine.cluster.tasks.spawn(call.map(drop));
     }
 
     fn start(&mut self, membership: Membership) {
@@ -227,12 +205,7 @@ impl Driver {
         };
         tracing::info!(cluster = %membership.cluster, "jetstream cluster joined");
         let engine = self.engine.clone();
-        engine
-            .cluster
-            .member
-            .founders
-            .lock()
-            .clone_from(&membership.founders);
+        *engine.cluster.member.founders.lock() = membership.founders.clone();
         self.engine.cluster.tasks.spawn(async move {
             let here = engine.env().node();
             let start = match membership.founders.contains(&here) {
@@ -265,7 +238,7 @@ impl Driver {
         // A rejoining replica is admitted like a new server. Unlike a removed replica, it may not know any members yet.
         let joins_anew = members.voters.is_empty() || members.learners.contains(&here);
         // A founder lists itself as a voter from the start, and may have been removed before it got a record.
-        let is_recorded = meta.read(|meta| meta.servers().contains_key(&here));
+        let is_recorded = meta.is_listed(here);
         if joins_anew
             || members.voters.contains(&here) && !is_recorded
             || !members.voters.contains(&here) && meta.is_rejoining.load(Ordering::Relaxed)
@@ -296,11 +269,7 @@ impl Driver {
         if self.engine.meta().is_leader() {
             self.engine.cluster.meta.put_facts(here, facts);
         } else if let Some(leader) = self.engine.meta_leader() {
-            let request = rpc::ReportFacts { node: here, facts };
-            let call = rpc::call(&*self.engine.env().peers, leader, &request, SEND_TIMEOUT);
-            self.engine.cluster.tasks.spawn(async move {
-                call.await;
-            });
+            self.notify(leader, rpc::ReportFacts { node: here, facts });
         }
     }
 
