@@ -172,7 +172,7 @@ impl Hub {
     }
 
     /// Closes the listeners, asks clients to leave, and disconnects them after the grace period. Resolves when the last
-    /// one is gone. See [`crate::Limits::lame_duck_duration`].
+    /// one is gone. See [`settings::options::Limits::lame_duck_duration`].
     pub async fn lame_duck(self: &Arc<Self>) {
         self.stop_accepting();
         sweeper::drain_clients(self).await;

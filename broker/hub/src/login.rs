@@ -117,13 +117,9 @@ pub(crate) async fn reauthenticate(
 
 /// The lower of the user's and the server's subscription limits.
 pub(crate) fn max_subscriptions(login: &Login, server: &Limits) -> usize {
-    let server_limit = (server.max_subscriptions > 0).then_some(server.max_subscriptions as u64);
-    let limits = login
-        .limits
-        .max_subscriptions
-        .into_iter()
-        .chain(server_limit);
-    limits.min().map_or(usize::MAX, |max| max as usize)
+    let limits = [login.limits.max_subscriptions, server.max_subscriptions];
+    let lowest = limits.into_iter().flatten().min();
+    lowest.map_or(usize::MAX, |max| max as usize)
 }
 
 /// The lowest of the user's, the account's and the server's payload limits.

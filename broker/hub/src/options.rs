@@ -96,49 +96,26 @@ pub struct Advertised {
 /// (`Hub::set_limits`); a connection sees the new ones at its next operation.
 #[derive(Clone, Debug, SmartDefault)]
 pub struct Limits {
-    #[default(65_536)]
-    pub max_connections: usize,
-    /// Largest header plus payload of one message, bytes.
-    #[default(1024 * 1024)]
-    pub max_payload: usize,
-    /// Pending bytes for one connection before it is closed as a slow consumer.
-    #[default(64 * 1024 * 1024)]
-    pub max_pending: usize,
-    /// Longest protocol line, bytes.
-    #[default(4096)]
-    pub max_control_line: usize,
-    /// The same for a client's `CONNECT`, if it differs.
+    pub configured: settings::options::Limits,
+    /// The longest `CONNECT` line of a client, if it differs from `max_control_line`.
     pub max_connect_line: Option<usize>,
-    /// Subscriptions per connection; 0 = no limit.
-    pub max_subscriptions: usize,
-    /// Tokens in a subscription's subject; 0 = no limit.
-    pub max_sub_tokens: usize,
-    #[default(Duration::from_secs(120))]
-    pub ping_interval: Duration,
-    /// Unanswered pings before `Stale Connection`.
-    #[default(2)]
-    pub ping_max: u32,
-    #[default(Duration::from_secs(10))]
-    pub write_deadline: Duration,
-    pub write_timeout: WriteTimeout,
     /// Time for CONNECT when authentication is required.
     #[default(Duration::from_secs(2))]
     pub auth_timeout: Duration,
-    /// Closed connections remembered for monitoring.
-    #[default(10_000)]
-    pub max_closed_clients: usize,
     /// Drop messages for a slow consumer at once instead of stalling the publisher first.
     pub no_fast_producer_stall: bool,
     /// Clients may connect through a proxy that sends a PROXY protocol header.
     pub proxy_protocol: bool,
     /// Clients may not use headers at all.
     pub no_header_support: bool,
-    /// Whole length of lame duck mode, grace included.
-    #[default(Duration::from_secs(120))]
-    pub lame_duck_duration: Duration,
-    /// Time between the announcement of lame duck mode and the first closed client.
-    #[default(Duration::from_secs(10))]
-    pub lame_duck_grace: Duration,
+}
+
+impl std::ops::Deref for Limits {
+    type Target = settings::options::Limits;
+
+    fn deref(&self) -> &Self::Target {
+        &self.configured
+    }
 }
 
 /// TLS on the client port.

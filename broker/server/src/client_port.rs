@@ -62,34 +62,19 @@ fn max_connect_line(options: &Options) -> Option<usize> {
         || !options.trusted_keys.is_empty()
         || !options.token_issuers.is_empty()
         || options.authorization.auth_callout.is_some();
-    let control_line = options.limits.max_control_line_bytes as usize;
+    let control_line = options.limits.max_control_line;
     (uses_jwts && control_line >= wire::client::MAX_CONTROL_LINE_DEFAULT)
         .then(|| control_line.max(WITH_JWT_BYTES))
 }
 
 pub fn limits(options: &Options) -> Limits {
-    let configured = &options.limits;
     Limits {
-        max_connections: usize::try_from(configured.max_connections).unwrap_or(usize::MAX),
-        max_payload: configured.max_payload_bytes as usize,
-        max_pending: usize::try_from(configured.max_pending_bytes).unwrap_or(usize::MAX),
-        max_control_line: configured.max_control_line_bytes as usize,
+        configured: options.limits.clone(),
         max_connect_line: max_connect_line(options),
-        max_subscriptions: configured
-            .max_subscriptions
-            .map_or(0, |max| usize::try_from(max).unwrap_or(usize::MAX)),
-        max_sub_tokens: configured.max_subscription_tokens.map_or(0, usize::from),
-        ping_interval: configured.ping_interval,
-        ping_max: configured.max_pings_out,
-        write_deadline: configured.write_deadline,
-        write_timeout: configured.write_timeout,
         auth_timeout: options.authentication_timeout(),
-        max_closed_clients: configured.max_closed_clients,
         no_fast_producer_stall: options.no_fast_producer_stall,
         proxy_protocol: options.proxy_protocol,
         no_header_support: options.no_header_support,
-        lame_duck_duration: configured.lame_duck_duration,
-        lame_duck_grace: configured.lame_duck_grace_period,
     }
 }
 

@@ -40,7 +40,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let server_id = server_key.public_key();
     log_banner(&configured, &server_id);
     client_port::log_protocol(&configured);
-    descriptors::raise_limit(configured.limits.max_connections);
+    descriptors::raise_limit(configured.limits.max_connections as u64);
 
     let mut options = configured.clone();
     let trust = Trust::open(&mut options, server_key).await?;

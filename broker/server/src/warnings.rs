@@ -5,7 +5,7 @@ use settings::options::{Limits, Tls};
 use settings::{Options, unserved};
 
 /// Larger payloads delay other messages on the same connection for too long.
-const ADVISABLE_PAYLOAD_BYTES: u32 = 8 * 1024 * 1024;
+const ADVISABLE_PAYLOAD_BYTES: usize = 8 * 1024 * 1024;
 
 /// Logs the warnings about a configuration.
 pub fn log(options: &Options) {
@@ -22,7 +22,7 @@ pub fn of(options: &Options) -> impl Iterator<Item = String> {
 
 /// Warnings about settings that work but are not advisable.
 fn risks(options: &Options) -> impl Iterator<Item = &'static str> {
-    let payload = options.limits.max_payload_bytes;
+    let payload = options.limits.max_payload;
     let has_large_payloads =
         payload > ADVISABLE_PAYLOAD_BYTES && payload != Limits::NO_PAYLOAD_LIMIT;
     let payloads = "Maximum payloads over 8.00 MB are generally discouraged and could lead to poor performance";
@@ -63,7 +63,7 @@ mod tests {
     fn risky_settings_are_reported() {
         let mut options = Options::default();
         assert_eq!(risks(&options).count(), 0);
-        options.limits.max_payload_bytes = ADVISABLE_PAYLOAD_BYTES + 1;
+        options.limits.max_payload = ADVISABLE_PAYLOAD_BYTES + 1;
         options.cluster.tls = Some(Tls {
             insecure: true,
             ..Tls::default()
@@ -73,7 +73,7 @@ mod tests {
             tls.cert_file = Some("server.pem".into());
         }
         assert_eq!(risks(&options).count(), 2);
-        options.limits.max_payload_bytes = Limits::NO_PAYLOAD_LIMIT;
+        options.limits.max_payload = Limits::NO_PAYLOAD_LIMIT;
         assert_eq!(risks(&options).count(), 1);
     }
 }

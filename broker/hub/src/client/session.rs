@@ -433,8 +433,7 @@ impl Session {
                 queue: queue.map(text),
             });
         }
-        let max_tokens = self.clients.shared.limits().max_sub_tokens;
-        if max_tokens > 0 && subject::tokens(subject).count() > max_tokens {
+        if self.clients.shared.limits().has_excess_tokens(subject) {
             return Err(Error::TooManyTokens {
                 subject: text(subject),
             });

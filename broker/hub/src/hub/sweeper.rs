@@ -118,7 +118,7 @@ impl Policy {
             write_deadline: limits.write_deadline,
             write_timeout: write_timeout(limits.write_timeout, WriteTimeout::Close),
             ping_interval: limits.ping_interval,
-            ping_max: limits.ping_max,
+            ping_max: limits.max_pings_out,
             always_pinged: false,
             is_probed: false,
         }
@@ -131,7 +131,7 @@ impl Policy {
             ping_interval: own
                 .ping_interval
                 .unwrap_or(limits.ping_interval.min(interval_max)),
-            ping_max: own.max_pings_out.unwrap_or(limits.ping_max),
+            ping_max: own.max_pings_out.unwrap_or(limits.max_pings_out),
             always_pinged: true,
             is_probed: own.ping_interval.is_none() && own.max_pings_out.is_none(),
         }
@@ -142,7 +142,7 @@ impl Policy {
             write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
             write_timeout: write_timeout(cluster.write_timeout, WriteTimeout::Retry),
             ping_interval: cluster.ping_interval.unwrap_or(ROUTE_PING_INTERVAL),
-            ping_max: cluster.ping_max.unwrap_or(limits.ping_max),
+            ping_max: cluster.ping_max.unwrap_or(limits.max_pings_out),
             always_pinged: matches!(cluster.compression, Compression::Auto(_)),
             is_probed: cluster.ping_interval.is_none() && cluster.ping_max.is_none(),
         }
@@ -421,7 +421,7 @@ pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
     hub.clients.announce_lame_duck();
     hub.routes.announce();
     let limits = hub.shared.limits().clone();
-    sleep(limits.lame_duck_grace).await;
+    sleep(limits.lame_duck_grace_period).await;
     let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
     let left = limits.lame_duck_duration.saturating_sub(started.elapsed());
     let begun = Instant::now();

@@ -334,18 +334,12 @@ impl Protocol for LeafSession {
         };
         self.max_payload = message_limit(login, &bound.account, &server);
         let limits = [
-            login
-                .limits
-                .max_subscriptions
-                .and_then(|max| usize::try_from(max).ok()),
-            usize::try_from(bound.account.limits().max_subscriptions).ok(),
-            Some(server.max_subscriptions).filter(|max| *max > 0),
+            login.limits.max_subscriptions,
+            u64::try_from(bound.account.limits().max_subscriptions).ok(),
+            server.max_subscriptions,
         ];
-        self.max_subscriptions = limits
-            .into_iter()
-            .flatten()
-            .min()
-            .unwrap_or(SUBSCRIPTIONS_MAX);
+        let lowest = limits.into_iter().flatten().min();
+        self.max_subscriptions = lowest.map_or(SUBSCRIPTIONS_MAX, |max| max as usize);
         drop(facts);
         if bound.announced_limit.replace(self.max_payload) != Some(self.max_payload) {
             let info = ServerInfo {

@@ -204,9 +204,7 @@ impl Host for BrokerHost {
                 queue: queue.map(text),
             });
         }
-        let max_tokens = self.mqtt.shared.limits().max_sub_tokens;
-        max_tokens == 0
-            || subject::tokens(subject).count() <= max_tokens
+        !self.mqtt.shared.limits().has_excess_tokens(subject)
             || self.deny(&Error::TooManyTokens {
                 subject: text(subject),
             })

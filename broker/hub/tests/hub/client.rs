@@ -385,9 +385,9 @@ async fn mistakes_the_connection_survives() {
 #[tokio::test]
 async fn limits_of_subscriptions_tokens_and_connections() {
     let mut options = options("NLIMITS");
-    options.limits.max_subscriptions = 2;
-    options.limits.max_sub_tokens = 3;
-    options.limits.max_connections = 1;
+    options.limits.configured.max_subscriptions = Some(2);
+    options.limits.configured.max_subscription_tokens = Some(3);
+    options.limits.configured.max_connections = 1;
     let server = Server::with(options, Users::default()).await;
     let mut client = server.modern().await;
     client
@@ -490,8 +490,8 @@ async fn one_client_can_be_asked_to_leave() {
 #[tokio::test]
 async fn lame_duck_mode_asks_clients_to_leave_and_then_makes_them() {
     let mut options = options("NDUCK");
-    options.limits.lame_duck_grace = std::time::Duration::from_millis(30);
-    options.limits.lame_duck_duration = std::time::Duration::from_millis(60);
+    options.limits.configured.lame_duck_grace_period = std::time::Duration::from_millis(30);
+    options.limits.configured.lame_duck_duration = std::time::Duration::from_millis(60);
     let server = Server::with(options, Users::default()).await;
     let mut client = server.modern().await;
     let hub = server.hub.clone();
@@ -511,9 +511,12 @@ async fn lowered_limits_reach_live_connections() {
     first.send("PUB foo 3\r\nabc\r\n").await;
     first.sync().await;
     let limits = hub::Limits {
-        max_payload: 2,
-        max_control_line: 100,
-        max_connections: 1,
+        configured: settings::options::Limits {
+            max_payload: 2,
+            max_control_line: 100,
+            max_connections: 1,
+            ..Default::default()
+        },
         ..hub::Limits::default()
     };
     server.hub.set_limits(limits);

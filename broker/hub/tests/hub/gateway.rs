@@ -201,7 +201,7 @@ async fn a_gateway_that_goes_silent_is_closed_as_stale() {
     // With it, ordinary pings would take longer than the test's deadline.
     for server in [&a, &b] {
         let mut limits = (**server.hub.shared.limits()).clone();
-        limits.ping_max = 4;
+        limits.configured.max_pings_out = 4;
         server.hub.set_limits(limits);
     }
     connected(&[&a, &b], 2).await;

@@ -508,7 +508,7 @@ async fn a_leafnode_that_goes_silent_is_closed_as_stale() {
 #[tokio::test]
 async fn a_message_above_the_hubs_limit_is_dropped_and_the_link_stays() {
     let mut small = options("HUB");
-    small.limits.max_payload = 1024;
+    small.limits.configured.max_payload = 1024;
     let hub = Server::with(small, Users::default()).await;
     let edge = Server::named("EDGE").await;
     let heard = hub.hear("up.*", None);

@@ -25,7 +25,7 @@ async fn flood(server: &Server) -> (Client<TcpStream>, Client<TcpStream>) {
 #[tokio::test]
 async fn a_reader_too_far_behind_is_cut_off_without_a_word() {
     let mut options = options("NSLOW");
-    options.limits.max_pending = 256 * KIB;
+    options.limits.configured.max_pending = 256 * KIB;
     let server = Server::with(options, Users::default()).await;
     let (_slow, _publisher) = flood(&server).await;
     eventually("the slow reader is cut off", || {
@@ -50,7 +50,7 @@ async fn the_backlog_of_a_closed_reader_is_freed_although_a_publisher_has_cached
 #[tokio::test]
 async fn a_reader_misses_messages_where_nobody_waits_for_it() {
     let mut options = options("NMISS");
-    options.limits.max_pending = 512 * KIB;
+    options.limits.configured.max_pending = 512 * KIB;
     options.limits.no_fast_producer_stall = true;
     let server = Server::with(options, Users::default()).await;
     let (mut slow, mut publisher) = flood(&server).await;
@@ -74,7 +74,7 @@ async fn a_reader_misses_messages_where_nobody_waits_for_it() {
 async fn a_publisher_waits_for_readers_that_do_read() {
     const MESSAGES: usize = 200;
     let mut options = options("NSTALL");
-    options.limits.max_pending = 2048 * KIB;
+    options.limits.configured.max_pending = 2048 * KIB;
     let server = Server::with(options, Users::default()).await;
     let mut reader = server.modern().await;
     reader.send("SUB flood 1\r\n").await;
@@ -99,7 +99,7 @@ async fn a_publisher_waits_for_readers_that_do_read() {
 #[tokio::test]
 async fn a_socket_that_stays_full_is_given_up() {
     let mut options = options("NDEADLINE");
-    options.limits.write_deadline = Duration::from_millis(100);
+    options.limits.configured.write_deadline = Duration::from_millis(100);
     let server = Server::with(options, Users::default()).await;
     let mut slow = server.modern().await;
     slow.send("SUB flood 1\r\n").await;
@@ -116,9 +116,9 @@ async fn a_socket_that_stays_full_is_given_up() {
 #[tokio::test]
 async fn a_silent_client_is_pinged_and_then_given_up() {
     let mut options = options("NPING");
-    options.limits.ping_interval = Duration::from_millis(300);
+    options.limits.configured.ping_interval = Duration::from_millis(300);
     // However late the answer is.
-    options.limits.ping_max = 1000;
+    options.limits.configured.max_pings_out = 1000;
     let server = Server::with(options.clone(), Users::default()).await;
     let mut alive = server.connect().await;
     alive.send("CONNECT {\"verbose\":false}\r\n").await;
@@ -133,7 +133,7 @@ async fn a_silent_client_is_pinged_and_then_given_up() {
             .and_then(|connection| connection.rtt)
     };
     eventually("the round trip is measured", || rtt().is_some()).await;
-    options.limits.ping_max = 1;
+    options.limits.configured.max_pings_out = 1;
     let server = Server::with(options, Users::default()).await;
     let mut silent = server.connect().await;
     silent.send("CONNECT {\"verbose\":false}\r\n").await;

@@ -142,7 +142,7 @@ pub fn options(id: &str) -> Options {
     options.server.server_name = id.to_lowercase();
     options.server.host = "127.0.0.1".to_owned();
     options.limits.auth_timeout = DEADLINE;
-    options.limits.write_deadline = DEADLINE;
+    options.limits.configured.write_deadline = DEADLINE;
     options
 }
 

@@ -233,7 +233,10 @@ async fn handshakes_beyond_the_rate_are_refused() {
 async fn there_may_be_no_room_any_more_after_the_handshake() {
     let (server, connector) = secured(HandshakeFirst::No, false).await;
     server.hub.set_limits(hub::Limits {
-        max_connections: 1,
+        configured: settings::options::Limits {
+            max_connections: 1,
+            ..Default::default()
+        },
         ..hub::Limits::default()
     });
     let (first, second) = (server.connect().await, server.connect().await);

@@ -131,7 +131,7 @@ async fn who_asks_is_told_who_gets_a_message_and_who_does_not() {
 #[tokio::test]
 async fn a_message_too_large_is_told_of() {
     let mut options = options("NTEST");
-    options.limits.max_payload = 100;
+    options.limits.configured.max_payload = 100;
     let server = Server::with(options, Users::default()).await;
     let mut reports = Reports::of(&server);
     let mut client = server.modern().await;

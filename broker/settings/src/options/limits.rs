@@ -8,18 +8,20 @@ use smart_default::SmartDefault;
 pub struct Limits {
     /// Zero refuses every client.
     #[default(65_536)]
-    pub max_connections: u64,
+    pub max_connections: usize,
     /// Subscriptions of one client; no limit if absent.
     pub max_subscriptions: Option<u64>,
     /// Tokens in the subject of a subscription; no limit if absent.
     pub max_subscription_tokens: Option<u8>,
+    /// Longest protocol line, in bytes.
     #[default(4096)]
-    pub max_control_line_bytes: u32,
+    pub max_control_line: usize,
+    /// Largest header plus payload of one message, in bytes.
     #[default(1024 * 1024)]
-    pub max_payload_bytes: u32,
+    pub max_payload: usize,
     /// Bytes that may wait to be written to one client.
     #[default(64 * 1024 * 1024)]
-    pub max_pending_bytes: u64,
+    pub max_pending: usize,
     /// Closed connections remembered for monitoring.
     #[default(10_000)]
     pub max_closed_clients: usize,
@@ -33,15 +35,23 @@ pub struct Limits {
     #[default(Duration::from_secs(10))]
     pub write_deadline: Duration,
     pub write_timeout: WriteTimeout,
+    /// Whole length of lame duck mode, grace included.
     #[default(Duration::from_secs(120))]
     pub lame_duck_duration: Duration,
+    /// Time between the announcement of lame duck mode and the first closed client.
     #[default(Duration::from_secs(10))]
     pub lame_duck_grace_period: Duration,
 }
 
 impl Limits {
     /// The largest payload the protocol can carry, which stands for having no limit.
-    pub const NO_PAYLOAD_LIMIT: u32 = i32::MAX as u32;
+    pub const NO_PAYLOAD_LIMIT: usize = i32::MAX as usize;
+
+    /// Whether the subject of a subscription has too many tokens.
+    pub fn has_excess_tokens(&self, subject: &[u8]) -> bool {
+        let max = self.max_subscription_tokens;
+        max.is_some_and(|max| subject::tokens(subject).count() > max.into())
+    }
 }
 
 /// What happens to a connection whose write deadline passes.

@@ -43,11 +43,11 @@ impl Options {
                 limits.lame_duck_grace_period, limits.lame_duck_duration
             ));
         }
-        let payload = limits.max_payload_bytes;
-        if payload != Limits::NO_PAYLOAD_LIMIT && u64::from(payload) > limits.max_pending_bytes {
+        let payload = limits.max_payload;
+        if payload != Limits::NO_PAYLOAD_LIMIT && payload > limits.max_pending {
             return Err(format!(
                 "max_payload ({payload}) cannot be higher than max_pending ({})",
-                limits.max_pending_bytes
+                limits.max_pending
             ));
         }
         Ok(())

@@ -69,9 +69,9 @@ fn defaults_are_those_of_nats_server() {
     assert_eq!(options.host, "0.0.0.0");
     assert_eq!(options.port, Port::Fixed(4222));
     assert_eq!(options.limits.max_connections, 65_536);
-    assert_eq!(options.limits.max_payload_bytes, 1_048_576);
-    assert_eq!(options.limits.max_pending_bytes, 67_108_864);
-    assert_eq!(options.limits.max_control_line_bytes, 4096);
+    assert_eq!(options.limits.max_payload, 1_048_576);
+    assert_eq!(options.limits.max_pending, 67_108_864);
+    assert_eq!(options.limits.max_control_line, 4096);
     assert_eq!(options.limits.ping_interval, Duration::from_secs(120));
     assert_eq!(options.limits.max_pings_out, 2);
     assert_eq!(options.limits.write_deadline, Duration::from_secs(10));
@@ -185,7 +185,7 @@ fn all_errors_are_reported_with_their_places() {
 #[test]
 fn variables_may_have_any_name() {
     let options = ok("SIZE: 5\nmax_payload: $SIZE\ncluster { SIZE: 7, ping_max: $SIZE }");
-    assert_eq!(options.limits.max_payload_bytes, 5);
+    assert_eq!(options.limits.max_payload, 5);
     assert_eq!(options.cluster.max_pings_out, Some(7));
     check_errors(
         "SIZE: 5\ncluster { SIZE: 7, ping_max: $SIZE }",

@@ -151,10 +151,8 @@ impl Reader<'_> {
         match key {
             // Unlike other limits, zero and less do not mean that there is none.
             "max_connections" | "max_conn" => {
-                set(
-                    &mut limits.max_connections,
-                    self.limit(entry).map(Option::unwrap_or_default),
-                );
+                let max = self.limit(entry).map(|max| max.unwrap_or(0) as usize);
+                set(&mut limits.max_connections, max);
             }
             "max_subscriptions" | "max_subs" => {
                 set(&mut limits.max_subscriptions, self.positive_limit(entry));
@@ -171,7 +169,7 @@ impl Reader<'_> {
             }
             "max_control_line" => {
                 set(
-                    &mut limits.max_control_line_bytes,
+                    &mut limits.max_control_line,
                     self.nonzero::<i32>(entry).and_then(unsigned),
                 );
             }
@@ -186,7 +184,7 @@ impl Reader<'_> {
                 options.max_connect_line_bytes = bytes;
             }
             "max_payload" => self.max_payload(entry, limits),
-            "max_pending" => set(&mut limits.max_pending_bytes, self.nonzero::<u64>(entry)),
+            "max_pending" => set(&mut limits.max_pending, self.nonzero::<usize>(entry)),
             "max_closed_clients" => {
                 set(&mut limits.max_closed_clients, self.nonzero::<usize>(entry));
             }
@@ -222,14 +220,14 @@ impl Reader<'_> {
     fn max_payload(&mut self, entry: &Entry, limits: &mut Limits) {
         match self.integer(entry) {
             Some(0) | None => {}
-            Some(-1) => limits.max_payload_bytes = Limits::NO_PAYLOAD_LIMIT,
+            Some(-1) => limits.max_payload = Limits::NO_PAYLOAD_LIMIT,
             Some(_) => {
                 let size = self.number::<i32>(entry);
                 if size.is_some_and(|size| size < 0) {
                     let reason = "\"max_payload\" can not be negative, except -1 for no limit";
                     self.problem(&entry.value.position, reason);
                 }
-                set(&mut limits.max_payload_bytes, size.and_then(unsigned));
+                set(&mut limits.max_payload, size.and_then(unsigned));
             }
         }
     }
@@ -379,6 +377,6 @@ pub fn switch(value: &Value) -> Option<bool> {
     }
 }
 
-fn unsigned(value: i32) -> Option<u32> {
-    u32::try_from(value).ok()
+fn unsigned(value: i32) -> Option<usize> {
+    usize::try_from(value).ok()
 }

@@ -185,7 +185,7 @@ impl Changes {
             0 => "-1".to_owned(),
             max => max.to_string(),
         };
-        let payload = |limits: &Limits| match limits.max_payload_bytes {
+        let payload = |limits: &Limits| match limits.max_payload {
             Limits::NO_PAYLOAD_LIMIT => "-1".to_owned(),
             max => max.to_string(),
         };
@@ -195,11 +195,9 @@ impl Changes {
             ("max_connections", &connections),
             ("max_payload", &payload),
             ("max_control_line", &|limits| {
-                limits.max_control_line_bytes.to_string()
+                limits.max_control_line.to_string()
             }),
-            ("max_pending", &|limits| {
-                limits.max_pending_bytes.to_string()
-            }),
+            ("max_pending", &|limits| limits.max_pending.to_string()),
             ("max_subscriptions", &|limits| {
                 none_as_zero(limits.max_subscriptions)
             }),

@@ -129,10 +129,10 @@ const DECIDED: &[Decided] = &[
         options.limits.max_connections.to_string()
     }),
     ("max_payload", "use limits.maxPayload", |options| {
-        options.limits.max_payload_bytes.to_string()
+        options.limits.max_payload.to_string()
     }),
     ("max_pending", "use limits.maxPending", |options| {
-        options.limits.max_pending_bytes.to_string()
+        options.limits.max_pending.to_string()
     }),
     (
         "max_subscriptions",

@@ -22,7 +22,7 @@ fn the_broker_parses_the_intended_options() {
     assert_eq!(options.port, Port::Fixed(4222));
     assert_eq!(options.monitoring.http_port, Some(Port::Fixed(8222)));
     assert_eq!(options.limits.max_connections, 1000);
-    assert_eq!(options.limits.max_payload_bytes, 2 << 20);
+    assert_eq!(options.limits.max_payload, 2 << 20);
     assert_eq!(options.limits.write_deadline, Duration::from_millis(2500));
     let tls = options.tls.expect("clients use TLS");
     assert!(tls.verify && tls.ca_file.is_some());
