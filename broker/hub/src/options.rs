@@ -167,6 +167,7 @@ fn system_lookup(address: &str) -> BoxFuture<'static, io::Result<Vec<SocketAddr>
 /// How this server finds and trusts its peers.
 #[derive(Clone, SmartDefault)]
 pub struct ClusterOptions {
+    pub configured: settings::options::Cluster,
     /// Peers with another cluster name are refused.
     #[default("weir")]
     pub name: String,
@@ -176,8 +177,6 @@ pub struct ClusterOptions {
     pub host: String,
     /// Cluster port; if it is 0, [`crate::Routes::serve`] uses the listener's.
     pub port: u16,
-    /// `host:port` advertised to the other servers in place of the listen address.
-    pub advertise: Option<String>,
     /// User and password that a peer must present. This server presents them when it dials, unless the password is a
     /// bcrypt hash.
     pub user: Option<(String, String)>,
@@ -186,37 +185,11 @@ pub struct ClusterOptions {
     pub admits: Option<Admission>,
     #[default(Arc::new(system_lookup))]
     pub lookup: Lookup,
-    /// Initial and maximum backoff between attempts to reach a peer.
-    #[default(Duration::from_millis(50))]
-    pub retry_min: Duration,
-    #[default(Duration::from_secs(30))]
-    pub retry_max: Duration,
-    /// Consecutive failed attempts after which a discovered peer is abandoned.
-    #[default(20)]
-    pub attempts_max: u32,
     /// The first failed attempt is logged, and then every nth: before the first route to the peer, and after it.
     #[default(3600)]
     pub connect_error_reports: u64,
     #[default(1)]
     pub reconnect_error_reports: u64,
-    /// With neither this nor `ping_max`, a dead path is detected within seconds.
-    pub ping_interval: Option<Duration>,
-    /// Unanswered pings before a route is closed; `None` = as many as for clients.
-    pub ping_max: Option<u32>,
-    /// Pending bytes for a peer before the route is closed.
-    #[default(256 * 1024 * 1024)]
-    pub max_pending: usize,
-    /// `None` = the same as for clients.
-    pub write_deadline: Option<Duration>,
-    pub write_timeout: WriteTimeout,
-    #[default(Duration::from_secs(5))]
-    pub auth_timeout: Duration,
-    /// Connections to each peer that accounts are spread over; 0 = one connection for everything.
-    #[default(3)]
-    pub pool_size: u32,
-    /// Accounts with a connection of their own, if there is a pool. The system account always has one.
-    pub accounts: Vec<String>,
-    pub compression: Compression,
     /// `publish` filters the local interest that is sent to peers, and `subscribe` the peers' interest that is served.
     pub permissions: Permissions,
 }

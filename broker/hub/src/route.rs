@@ -181,7 +181,8 @@ impl Routes {
         if name != current.name {
             tracing::info!("Cluster name updated to {name}");
         }
-        let has_other_compression = new.compression.name() != current.compression.name();
+        let has_other_compression =
+            new.configured.compression.name() != current.configured.compression.name();
         self.options.store(Some(Arc::new(ClusterOptions {
             name,
             is_name_dynamic,
@@ -261,7 +262,7 @@ impl Routes {
 
     fn wanted_pool(&self) -> Pool {
         self.options().map_or(Pool::default(), |cluster| {
-            Pool::wanted(&cluster, &self.shared.options().system_account)
+            Pool::wanted(&cluster.configured, &self.shared.options().system_account)
         })
     }
 

@@ -99,11 +99,6 @@ pub struct ServerFacts {
     pub trusted_operators_claim: Vec<serde_json::Value>,
     /// Routes that the configuration names, `host:port`.
     pub cluster_urls: Vec<String>,
-    /// The configured policy for write timeouts, or empty for the default.
-    pub write_timeout: &'static str,
-    pub cluster_write_timeout: &'static str,
-    pub leaf_write_timeout: &'static str,
-    pub gateway_write_timeout: &'static str,
     /// The certificates of leafnodes are checked with OCSP.
     pub leaf_ocsp_peer_verify: bool,
     pub jetstream: Option<JetStreamFacts>,

@@ -10,6 +10,7 @@ use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
+use settings::options::RoutePool;
 
 use crate::jsz::{self, JetStreamVarz};
 use crate::trust::TrustStats;
@@ -240,7 +241,7 @@ pub fn varz(sources: &Sources) -> Varz {
         jetstream: jsz::jetstream_varz(sources, true),
         tls_timeout: facts.tls_timeout.as_secs_f64(),
         write_deadline: text::nanos(limits.write_deadline),
-        write_timeout: facts.write_timeout,
+        write_timeout: limits.write_timeout.name(),
         start: text::timestamp(hub.shared.started()),
         now: text::now(),
         uptime: text::lasted(hub.shared.started().elapsed().unwrap_or_default()),
@@ -309,12 +310,12 @@ fn cluster(sources: &Sources) -> ClusterVarz {
             ..ClusterVarz::default()
         };
     };
-    let facts = sources.facts();
+    let (facts, timeouts) = (sources.facts(), cluster.configured.timeouts);
     ClusterVarz {
         name: cluster.name.clone(),
         addr: cluster.host.clone(),
         cluster_port: usize::from(cluster.port),
-        auth_timeout: cluster.auth_timeout.as_secs_f64(),
+        auth_timeout: cluster.configured.auth_timeout().as_secs_f64(),
         urls: facts.cluster_urls.clone(),
         tls_timeout: cluster
             .tls
@@ -322,12 +323,12 @@ fn cluster(sources: &Sources) -> ClusterVarz {
             .map_or(2.0, |tls| tls.timeout.as_secs_f64()),
         tls_required: cluster.tls.is_some(),
         tls_verify: cluster.tls.is_some(),
-        pool_size: match cluster.pool_size {
-            0 => -1,
-            size => i64::from(size),
+        pool_size: match cluster.configured.pool {
+            RoutePool::Disabled => -1,
+            RoutePool::Connections(size) => i64::from(size),
         },
-        write_deadline: cluster.write_deadline.map_or(0, text::nanos),
-        write_timeout: facts.cluster_write_timeout,
+        write_deadline: timeouts.write_deadline.map_or(0, text::nanos),
+        write_timeout: timeouts.write_timeout.name(),
         tls_cert_not_after: facts.certificate_ends.cluster.map(text::timestamp),
     }
 }

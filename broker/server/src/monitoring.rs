@@ -19,7 +19,7 @@ use monitor::{
 use pki::ocsp;
 use pki::tls;
 use settings::Options;
-use settings::options::{self, SyncInterval, WriteTimeout};
+use settings::options::{self, SyncInterval};
 use tokio::net::TcpListener;
 
 use crate::https::{self, Certificates, HttpsListener};
@@ -139,10 +139,6 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
             .into_iter()
             .map(|url| format!("{}:{}", url.host, url.port))
             .collect(),
-        write_timeout: write_timeout_name(options.limits.write_timeout),
-        cluster_write_timeout: write_timeout_name(options.cluster.write_timeout),
-        leaf_write_timeout: write_timeout_name(options.leafnodes.timeouts.write_timeout),
-        gateway_write_timeout: write_timeout_name(options.gateway.timeouts.write_timeout),
         leaf_ocsp_peer_verify: leaf_tls.is_some_and(ocsp::clients::is_enabled),
         ..ServerFacts::default()
     }
@@ -151,14 +147,6 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
 fn has_users(options: &Options) -> bool {
     let mut accounts = options.accounts.iter();
     !options.authorization.users.is_empty() || accounts.any(|account| !account.users.is_empty())
-}
-
-fn write_timeout_name(timeout: WriteTimeout) -> &'static str {
-    match timeout {
-        WriteTimeout::Default => "",
-        WriteTimeout::Close => "close",
-        WriteTimeout::Retry => "retry",
-    }
 }
 
 fn jetstream_facts(options: &Options, engine: &Engine) -> JetStreamFacts {

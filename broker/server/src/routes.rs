@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
-use std::time::Duration;
 
 use anyhow::Context;
 use hub::{ClusterOptions, RouteUrl};
 use settings::Options;
-use settings::options::RoutePool;
 
 use crate::server_url::ServerUrl;
 use crate::{auth_rules, transport};
@@ -42,17 +40,12 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
     let user = authorization.user.clone().map(|user| (user, password));
     let tls = cluster.tls.as_ref();
     let hosts: Vec<String> = urls(options)?.into_iter().map(|url| url.host).collect();
-    let defaults = ClusterOptions::default();
-    let attempts_max = match cluster.connect_retries {
-        0 => defaults.attempts_max,
-        retries => retries.saturating_add(1),
-    };
     Ok(Some(ClusterOptions {
+        configured: cluster.clone(),
         name: cluster_name(options),
         is_name_dynamic: cluster.name.is_none(),
-        host: cluster.host.clone().unwrap_or(defaults.host),
+        host: host(options).to_owned(),
         port: port.to_bind(),
-        advertise: cluster.advertise.clone(),
         user,
         tls: tls
             .map(|tls| transport::route_tls(tls, &hosts))
@@ -60,21 +53,8 @@ pub fn cluster_options(options: &Options) -> anyhow::Result<Option<ClusterOption
             .context("cluster tls")?,
         admits: tls
             .and_then(|tls| transport::admission(tls, &hosts, authorization.user.as_deref())),
-        ping_interval: cluster.ping_interval,
-        auth_timeout: authorization.timeout.unwrap_or(defaults.auth_timeout),
-        retry_max: Duration::from_secs(if cluster.connect_backoff { 30 } else { 1 }),
-        attempts_max,
         connect_error_reports: options.connect_error_reports,
         reconnect_error_reports: options.reconnect_error_reports,
-        ping_max: cluster.max_pings_out,
-        write_deadline: cluster.write_deadline,
-        write_timeout: cluster.write_timeout,
-        pool_size: match cluster.pool {
-            RoutePool::Disabled => 0,
-            RoutePool::Connections(size) => size,
-        },
-        accounts: cluster.accounts.clone(),
-        compression: cluster.compression.clone(),
         permissions: authorization
             .permissions
             .as_ref()

@@ -17,13 +17,14 @@ use routing::{
     liveness::{Liveness, Sample, Timeouts},
     outbound::WriteTimeout,
 };
+use settings::options::Cluster;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 use wire::{CloseReason, Error, encode};
 
 use super::{Hub, timers::Timers};
 use crate::{
     close,
-    options::{self, ClusterOptions, Compression, Limits, LinkTimeouts},
+    options::{self, Compression, Limits, LinkTimeouts},
     shared::Phase,
 };
 
@@ -137,14 +138,12 @@ impl Policy {
         }
     }
 
-    fn for_routes(limits: &Limits, cluster: &ClusterOptions) -> Policy {
+    fn for_routes(limits: &Limits, cluster: &Cluster) -> Policy {
+        let own = &cluster.timeouts;
         Policy {
-            write_deadline: cluster.write_deadline.unwrap_or(limits.write_deadline),
-            write_timeout: write_timeout(cluster.write_timeout, WriteTimeout::Retry),
-            ping_interval: cluster.ping_interval.unwrap_or(ROUTE_PING_INTERVAL),
-            ping_max: cluster.ping_max.unwrap_or(limits.max_pings_out),
+            ping_interval: own.ping_interval.unwrap_or(ROUTE_PING_INTERVAL),
             always_pinged: matches!(cluster.compression, Compression::Auto(_)),
-            is_probed: cluster.ping_interval.is_none() && cluster.ping_max.is_none(),
+            ..Policy::for_links(limits, own, ROUTE_PING_INTERVAL)
         }
     }
 
@@ -232,7 +231,7 @@ fn sweep(hub: &Hub, clients: &mut ClientChecks) {
     batch::run(|| {
         clients.run(&hub.router, [client_policy, websocket_policy]);
         if let Some(cluster) = hub.routes.options() {
-            let route_policy = Policy::for_routes(&limits, &cluster);
+            let route_policy = Policy::for_routes(&limits, &cluster.configured);
             for route in &hub.routes.connections() {
                 check(route, &route_policy);
             }

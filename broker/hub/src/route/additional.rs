@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use wire::CloseReason;
 
 use super::{
-    dialling::{Attempts, Target, is_stopped, run, sleep_unless_stopped},
+    dialling::{Attempts, Target, is_stopped, retry_max, run, sleep_unless_stopped},
     handshake::{self, Opened},
     pool::{Assignment, Pool},
 };
@@ -107,7 +107,7 @@ async fn maintain_one(
             Ok(()) => attempts = Attempts::for_reconnect(&cluster),
             Err(error) => attempts.record_failure(&address, &error),
         }
-        let wait = attempts.next_delay(cluster.retry_max);
+        let wait = attempts.next_delay(retry_max(&cluster));
         if !sleep_unless_stopped(&routes, wait, &mut stopped).await {
             return;
         }

@@ -37,6 +37,10 @@ use crate::{
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Addresses of one name that are dialled at the same time.
 const ADDRESSES_MAX: usize = 256;
+/// The initial backoff between attempts to reach a peer.
+const RETRY_MIN: Duration = Duration::from_millis(50);
+/// Consecutive failed attempts after which a discovered peer is abandoned.
+const DEFAULT_ATTEMPTS: u32 = 20;
 
 /// The discovery state of one configured route.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -214,7 +218,7 @@ pub(super) struct Attempts {
 impl Attempts {
     pub fn new(cluster: &ClusterOptions) -> Attempts {
         Attempts {
-            next: cluster.retry_min,
+            next: RETRY_MIN,
             failures: 0,
             log_every: cluster.connect_error_reports,
         }
@@ -241,6 +245,12 @@ impl Attempts {
         self.next = backoff.delay(1);
         backoff.delay(0).mul_f64(0.5 + 0.5 * rand::random::<f64>())
     }
+}
+
+/// The longest backoff between attempts to reach a peer.
+pub(super) fn retry_max(cluster: &ClusterOptions) -> Duration {
+    let backs_off = cluster.configured.connect_backoff;
+    Duration::from_secs(if backs_off { 30 } else { 1 })
 }
 
 /// Returns `false` if the task was stopped during the sleep.
@@ -271,7 +281,11 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
         if let Some(current) = routes.options() {
             cluster = current;
         }
-        if may_end(&tasks) && attempts.failures >= cluster.attempts_max {
+        let attempts_max = match cluster.configured.connect_retries {
+            0 => DEFAULT_ATTEMPTS,
+            retries => retries.saturating_add(1),
+        };
+        if may_end(&tasks) && attempts.failures >= attempts_max {
             break;
         }
         let probed = probe_all(&routes, &cluster, &target, &mut tasks, &stopped).await;
@@ -283,7 +297,7 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
             Ok(()) => RESOLVE_INTERVAL,
             Err(error) if tasks.is_empty() => {
                 attempts.record_failure(&target.address, &error);
-                attempts.next_delay(cluster.retry_max)
+                attempts.next_delay(retry_max(&cluster))
             }
             // The name may have addresses that never respond.
             Err(error) => {
@@ -302,7 +316,7 @@ async fn keep_dialling(routes: Arc<Routes>, target: Target, mut stopped: watch::
             Ok(()) => attempts = Attempts::for_reconnect(&cluster),
             Err(error) => attempts.record_failure(&target.address, &error),
         }
-        let wait = attempts.next_delay(cluster.retry_max);
+        let wait = attempts.next_delay(retry_max(&cluster));
         if !sleep_unless_stopped(&routes, wait, &mut stopped).await {
             break;
         }
@@ -319,7 +333,11 @@ async fn probe_all(
     tasks: &mut RouteTasks,
     stopped: &watch::Receiver<()>,
 ) -> io::Result<()> {
-    let addresses = timeout(cluster.auth_timeout, (cluster.lookup)(&target.address)).await??;
+    let addresses = timeout(
+        cluster.configured.auth_timeout(),
+        (cluster.lookup)(&target.address),
+    )
+    .await??;
     routes.update_found(target, |found| {
         let known = |address: &SocketAddr| (*address, found.get(address).cloned().flatten());
         *found = addresses.iter().map(known).collect();

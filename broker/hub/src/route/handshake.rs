@@ -34,6 +34,8 @@ use crate::{
     transport::Transport,
 };
 
+/// Pending bytes for a peer before the route is closed.
+const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Longest line a server may send before its route exists.
 const LINE_MAX_BYTES: usize = 1024 * 1024;
 /// Bytes read at once while looking for that line.
@@ -141,7 +143,11 @@ impl Routes {
             let text = "cannot connect to a peer: no cluster is configured";
             return Err(io::Error::other(text));
         };
-        let opened = timeout(cluster.auth_timeout, open(&cluster, address, host)).await??;
+        let opened = timeout(
+            cluster.configured.auth_timeout(),
+            open(&cluster, address, host),
+        )
+        .await??;
         if !self.admit_to_cluster(&opened.info) {
             let theirs = &opened.info.cluster;
             let text = format!("{address} belongs to a different cluster: {theirs:?}");
@@ -252,7 +258,7 @@ impl Routes {
             return Err(io::ErrorKind::NotConnected.into());
         };
         let theirs = &opened.info.compression;
-        let mode = &cluster.compression;
+        let mode = &cluster.configured.compression;
         let is_compressed = mode.agrees_with(theirs);
         let (user, pass) = self.credentials_for(address);
         let server = &self.shared.options().server;
@@ -282,7 +288,7 @@ impl Routes {
             info_line(&mut line, &json);
         }
         let mut io = opened.io;
-        timeout(cluster.auth_timeout, io.write(&line)).await??;
+        timeout(cluster.configured.auth_timeout(), io.write(&line)).await??;
         let (connection, driver) = self.start_route(Candidate {
             io,
             peer: opened.peer,
@@ -305,7 +311,7 @@ impl Routes {
         }
         tokio::spawn(enforce_handshake_timeout(
             connection.clone(),
-            cluster.auth_timeout,
+            cluster.configured.auth_timeout(),
         ));
         Ok((connection, driver))
     }
@@ -353,7 +359,7 @@ impl Routes {
             kind: OriginKind::Route,
             peer,
             socket: None,
-            max_pending: self.options().map_or(0, |cluster| cluster.max_pending),
+            max_pending: PENDING_BYTES_MAX,
             tls: encrypted,
             nonce: Box::default(),
         };
@@ -369,7 +375,8 @@ impl Routes {
         let json = first_line.strip_prefix(b"CONNECT ")?.trim_ascii();
         let theirs = ConnectOptions::parse(json).ok()?.compress_mode;
         let cluster = self.options()?;
-        (!theirs.is_empty()).then(|| CurrentLevel::new(cluster.compression.level(&theirs, None)))
+        (!theirs.is_empty())
+            .then(|| CurrentLevel::new(cluster.configured.compression.level(&theirs, None)))
     }
 
     /// The compression level for a connection to nats-server, from the INFO at the start of `early`. That INFO is
@@ -382,9 +389,11 @@ impl Routes {
         let theirs = nats_server::compression_in(&early[..line_len])?;
         let cluster = self
             .options()
-            .filter(|cluster| cluster.compression.agrees_with(&theirs))?;
+            .filter(|cluster| cluster.configured.compression.agrees_with(&theirs))?;
         early.drain(..line_len);
-        Some(CurrentLevel::new(cluster.compression.level(&theirs, None)))
+        Some(CurrentLevel::new(
+            cluster.configured.compression.level(&theirs, None),
+        ))
     }
 }
 
@@ -392,7 +401,7 @@ impl Routes {
 async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
     let limit = routes
         .options()
-        .map_or(Duration::ZERO, |cluster| cluster.auth_timeout);
+        .map_or(Duration::ZERO, |cluster| cluster.configured.auth_timeout());
     let deadline = Instant::now() + limit;
     match read_first_line(&routes, stream, limit).await {
         Ok((io, buffer, line_len)) if buffer.starts_with(peer::VERB) => {

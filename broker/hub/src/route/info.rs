@@ -214,8 +214,8 @@ impl Routes {
             info.auth_required = cluster.user.is_some();
             info.tls_required = cluster.tls.is_some();
             (info.import, info.export) = permissions(&cluster);
-            info.compression = cluster.compression.name().to_owned();
-            let advertise = cluster.advertise.as_deref();
+            info.compression = cluster.configured.compression.name().to_owned();
+            let advertise = cluster.configured.advertise.as_deref();
             extension.address = advertise.map_or(String::new(), |address| with_port(address, port));
         }
         info.port = port;

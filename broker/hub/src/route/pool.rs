@@ -7,8 +7,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-
-use crate::options::ClusterOptions;
+use settings::options::{Cluster, RoutePool};
 
 /// Most connections between two servers that accounts are spread over.
 const SIZE_MAX: u32 = 256;
@@ -47,12 +46,12 @@ pub(super) struct Assignment {
 }
 
 impl Pool {
-    pub fn wanted(cluster: &ClusterOptions, system: &str) -> Pool {
-        if cluster.pool_size == 0 {
+    pub fn wanted(cluster: &Cluster, system: &str) -> Pool {
+        let RoutePool::Connections(size) = cluster.pool else {
             return Pool::default();
-        }
+        };
         Pool {
-            size: cluster.pool_size,
+            size,
             system: system.to_owned(),
             accounts: cluster.accounts.iter().cloned().collect(),
         }
@@ -144,10 +143,13 @@ mod tests {
 
     fn wanted(pool_size: u32, accounts: &[&str]) -> Pool {
         let accounts = accounts.iter().map(|account| account.to_string());
-        let cluster = ClusterOptions {
-            pool_size,
+        let cluster = Cluster {
+            pool: match pool_size {
+                0 => RoutePool::Disabled,
+                size => RoutePool::Connections(size),
+            },
             accounts: accounts.collect(),
-            ..ClusterOptions::default()
+            ..Cluster::default()
         };
         Pool::wanted(&cluster, "$SYS")
     }

@@ -193,7 +193,7 @@ impl Routes {
                 if let Some(level) = &route.level {
                     let round_trip = routing::snapshot::rtt(&route.connection);
                     let theirs = &peer.info.compression;
-                    level.set(cluster.compression.level(theirs, round_trip));
+                    level.set(cluster.configured.compression.level(theirs, round_trip));
                 }
             }
         }
@@ -206,7 +206,10 @@ impl Routes {
             return;
         };
         for peer in self.table.lock().peers.values() {
-            let is_wanted = cluster.compression.agrees_with(&peer.info.compression);
+            let is_wanted = cluster
+                .configured
+                .compression
+                .agrees_with(&peer.info.compression);
             for route in peer.routes() {
                 let stays = route.assignment.is_first() && route.assignment.is_pooled();
                 if !stays && route.level.is_some() != is_wanted {

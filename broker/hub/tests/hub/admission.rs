@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
     routes::meshed,
-    support::{Client, DEADLINE, Server, Users, cluster, eventually, options},
+    support::{Client, DEADLINE, Server, Users, cluster, cluster_with, eventually, options},
 };
 
 /// `secret`.
@@ -109,10 +109,9 @@ async fn who_would_not_be_let_in_any_more_has_to_go() {
 #[tokio::test]
 async fn a_silent_route_is_sent_the_timeout_error() {
     let mut options = options("NA");
-    options.cluster = Some(ClusterOptions {
-        auth_timeout: std::time::Duration::from_millis(100),
-        ..cluster()
-    });
+    options.cluster = Some(cluster_with(|it| {
+        it.authorization.timeout = Some(std::time::Duration::from_millis(100))
+    }));
     let server = Server::with(options, Users::default()).await;
     let stream = tokio::net::TcpStream::connect(server.routes.unwrap())
         .await

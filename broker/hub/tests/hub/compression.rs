@@ -7,18 +7,17 @@ use parking_lot::Mutex;
 
 use crate::{
     routes::{interest, meshed},
-    support::{Server, Users, cluster, eventually, options},
+    support::{Server, Users, cluster_with, eventually, options},
     way::Way,
 };
 
 fn compressed(compression: Compression) -> ClusterOptions {
-    ClusterOptions {
-        compression,
+    cluster_with(|it| {
+        it.compression = compression;
         // Often, to know the round trip, and patient, since answers wait behind messages.
-        ping_interval: Some(Duration::from_millis(300)),
-        ping_max: Some(100),
-        ..cluster()
-    }
+        it.timeouts.ping_interval = Some(Duration::from_millis(300));
+        it.timeouts.max_pings_out = Some(100);
+    })
 }
 
 async fn member(id: &str, compression: Compression) -> Server {

@@ -4,18 +4,21 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use hub::{ClusterOptions, Delivery, Publish, RouteSnapshot};
 use parking_lot::Mutex;
+use settings::options::RoutePool;
 
 use crate::{
     routes::meshed,
-    support::{Server, Users, cluster, eventually, options},
+    support::{Server, Users, cluster_with, eventually, options},
 };
 
 fn pool(pool_size: u32, accounts: &[&str]) -> ClusterOptions {
-    ClusterOptions {
-        pool_size,
-        accounts: accounts.iter().map(|account| account.to_string()).collect(),
-        ..cluster()
-    }
+    cluster_with(|it| {
+        it.pool = match pool_size {
+            0 => RoutePool::Disabled,
+            size => RoutePool::Connections(size),
+        };
+        it.accounts = accounts.iter().map(|account| account.to_string()).collect();
+    })
 }
 
 async fn pair(ours: ClusterOptions, theirs: ClusterOptions) -> (Server, Server) {

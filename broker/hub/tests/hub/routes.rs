@@ -18,7 +18,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::support::{DEADLINE, Server, Users, cluster, eventually, options};
+use crate::support::{DEADLINE, Server, Users, cluster, cluster_with, eventually, options};
 
 pub async fn meshed(servers: &[&Server]) {
     for server in servers {
@@ -497,11 +497,10 @@ pub fn introduction(id: &str, name: &str) -> String {
 async fn a_server_that_does_not_read_is_given_up_and_slows_nobody() {
     const MESSAGES: usize = 600;
     let mut options = options("NA");
-    options.cluster = Some(hub::ClusterOptions {
+    options.cluster = Some(cluster_with(|it| {
         // Long enough for the other one, however slow the machine is.
-        write_deadline: Some(Duration::from_secs(2)),
-        ..cluster()
-    });
+        it.timeouts.write_deadline = Some(Duration::from_secs(2));
+    }));
     let a = Server::with(options, Users::default()).await;
     let b = Server::member("NB", &[&a]).await;
     meshed(&[&a, &b]).await;
@@ -636,10 +635,9 @@ async fn streams_of_peers_end_when_they_are_not_served_any_more() {
 #[tokio::test]
 async fn a_connection_that_never_introduces_itself_is_dropped() {
     let mut options = options("NA");
-    options.cluster = Some(hub::ClusterOptions {
-        auth_timeout: Duration::from_millis(50),
-        ..cluster()
-    });
+    options.cluster = Some(cluster_with(|it| {
+        it.authorization.timeout = Some(Duration::from_millis(50))
+    }));
     let a = Server::with(options, Users::default()).await;
     for words in ["", "PING\r\n"] {
         let stream = tokio::net::TcpStream::connect(a.routes.unwrap())

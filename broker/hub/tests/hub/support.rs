@@ -147,12 +147,18 @@ pub fn options(id: &str) -> Options {
 }
 
 pub fn cluster() -> ClusterOptions {
-    ClusterOptions {
+    cluster_with(|_| ())
+}
+
+pub fn cluster_with(change: impl FnOnce(&mut settings::options::Cluster)) -> ClusterOptions {
+    let mut cluster = ClusterOptions {
         name: "test".to_owned(),
         host: "127.0.0.1".to_owned(),
-        auth_timeout: DEADLINE,
         ..ClusterOptions::default()
-    }
+    };
+    cluster.configured.authorization.timeout = Some(DEADLINE);
+    change(&mut cluster.configured);
+    cluster
 }
 
 /// Waits until `condition` holds.

@@ -40,13 +40,11 @@ pub const GROUPS: usize = 3;
 
 impl Way {
     /// A way and the server behind it, which tells nobody any other address.
-    pub async fn to_server(id: &str, cluster: ClusterOptions) -> (Way, Server) {
+    pub async fn to_server(id: &str, mut cluster: ClusterOptions) -> (Way, Server) {
         let way = Way::open().await;
         let mut options = options(id);
-        options.cluster = Some(ClusterOptions {
-            advertise: Some(way.address.to_string()),
-            ..cluster
-        });
+        cluster.configured.advertise = Some(way.address.to_string());
+        options.cluster = Some(cluster);
         let server = Server::with(options, Users::default()).await;
         way.shared.target.send_replace(server.routes);
         (way, server)

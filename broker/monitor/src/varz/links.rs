@@ -97,16 +97,13 @@ pub(super) fn leaf(sources: &Sources) -> LeafVarz {
             tls_cert_not_after: facts.certificate_ends.leafnode.map(text::timestamp),
         }
     });
+    let timeouts = options.configured.timeouts;
     LeafVarz {
         listener,
         remotes: options.remotes.iter().map(leaf_remote).collect(),
         tls_ocsp_peer_verify: facts.leaf_ocsp_peer_verify,
-        write_deadline: options
-            .configured
-            .timeouts
-            .write_deadline
-            .map_or(0, text::nanos),
-        write_timeout: facts.leaf_write_timeout,
+        write_deadline: timeouts.write_deadline.map_or(0, text::nanos),
+        write_timeout: timeouts.write_timeout.name(),
     }
 }
 
@@ -133,6 +130,7 @@ pub(super) fn gateway(sources: &Sources) -> GatewayVarz {
     let tls = options.tls.as_ref();
     let tls_timeout = tls.map_or(DEFAULT_TLS_TIMEOUT, |tls| tls.timeout);
     let remote = |remote| gateway_remote(remote, &known);
+    let timeouts = options.configured.timeouts;
     GatewayVarz {
         name: options.name.clone(),
         listener: Some(ListenerVarz {
@@ -148,12 +146,8 @@ pub(super) fn gateway(sources: &Sources) -> GatewayVarz {
         connect_retries: u64::from(options.configured.connect_retries),
         gateways: options.remotes.iter().map(remote).collect(),
         reject_unknown: options.configured.reject_unknown,
-        write_deadline: options
-            .configured
-            .timeouts
-            .write_deadline
-            .map_or(0, text::nanos),
-        write_timeout: facts.gateway_write_timeout,
+        write_deadline: timeouts.write_deadline.map_or(0, text::nanos),
+        write_timeout: timeouts.write_timeout.name(),
     }
 }
 

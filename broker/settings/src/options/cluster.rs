@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Compression, Permissions, Port, Tls, WriteTimeout};
+use super::{Compression, LinkTimeouts, Permissions, Port, Tls};
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Cluster {
@@ -21,13 +21,18 @@ pub struct Cluster {
     /// Wait longer after each failed attempt.
     pub connect_backoff: bool,
     pub pool: RoutePool,
-    /// Accounts with a route of their own.
+    /// Accounts with a route of their own, if there is a pool. The system account always has one.
     pub accounts: Vec<String>,
     pub compression: Compression,
-    pub ping_interval: Option<Duration>,
-    pub max_pings_out: Option<u32>,
-    pub write_deadline: Option<Duration>,
-    pub write_timeout: WriteTimeout,
+    /// Without ping options, a dead path is detected within seconds.
+    pub timeouts: LinkTimeouts,
+}
+
+impl Cluster {
+    /// How long a peer has to authenticate.
+    pub fn auth_timeout(&self) -> Duration {
+        self.authorization.timeout.unwrap_or(Duration::from_secs(5))
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -39,15 +44,10 @@ pub struct ClusterAuthorization {
 }
 
 /// Connections to each of the other servers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, smart_default::SmartDefault)]
 pub enum RoutePool {
     /// One connection, as servers before pooling had it.
     Disabled,
-    Connections(u32),
-}
-
-impl Default for RoutePool {
-    fn default() -> Self {
-        RoutePool::Connections(3)
-    }
+    #[default]
+    Connections(#[default(3)] u32),
 }

@@ -64,7 +64,18 @@ pub enum WriteTimeout {
     Retry,
 }
 
-/// How long a leafnode or gateway link may be silent or stuck. What is absent is as for clients.
+impl WriteTimeout {
+    /// As monitoring shows it; empty for the default.
+    pub fn name(self) -> &'static str {
+        match self {
+            WriteTimeout::Default => "",
+            WriteTimeout::Close => "close",
+            WriteTimeout::Retry => "retry",
+        }
+    }
+}
+
+/// How long a link to another server may be silent or stuck. What is absent is as for clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkTimeouts {
     pub ping_interval: Option<Duration>,

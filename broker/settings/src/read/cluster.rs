@@ -90,22 +90,9 @@ impl Reader<'_> {
                         "Cluster 'ping_interval' will reset to 30s which is the max for routes";
                     self.warning(&entry.position, reason);
                 }
-                set(
-                    &mut cluster.ping_interval,
-                    interval.map(|i| Some(i.min(PING_INTERVAL_MAX))),
-                );
+                cluster.timeouts.ping_interval = interval.map(|it| it.min(PING_INTERVAL_MAX));
             }
-            "ping_max" => set(
-                &mut cluster.max_pings_out,
-                self.nonzero::<u32>(entry).map(Some),
-            ),
-            "write_deadline" => {
-                set(
-                    &mut cluster.write_deadline,
-                    self.nonzero_duration(entry).map(Some),
-                );
-            }
-            "write_timeout" => set(&mut cluster.write_timeout, self.write_timeout(entry)),
+            _ if self.link_timeouts(key, entry, &mut cluster.timeouts) => {}
             _ => return false,
         }
         true

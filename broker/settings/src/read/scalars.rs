@@ -285,7 +285,7 @@ impl Reader<'_> {
             .collect()
     }
 
-    /// The keys that `leafnodes` and `gateway` share; false for any other.
+    /// The keys that `cluster`, `leafnodes` and `gateway` share; false for any other.
     pub fn link_timeouts(&mut self, key: &str, entry: &Entry, timeouts: &mut LinkTimeouts) -> bool {
         match key {
             "ping_interval" => timeouts.ping_interval = self.nonzero_duration(entry),

@@ -186,7 +186,7 @@ fn all_errors_are_reported_with_their_places() {
 fn variables_may_have_any_name() {
     let options = ok("SIZE: 5\nmax_payload: $SIZE\ncluster { SIZE: 7, ping_max: $SIZE }");
     assert_eq!(options.limits.max_payload, 5);
-    assert_eq!(options.cluster.max_pings_out, Some(7));
+    assert_eq!(options.cluster.timeouts.max_pings_out, Some(7));
     check_errors(
         "SIZE: 5\ncluster { SIZE: 7, ping_max: $SIZE }",
         &["1:1: unknown field \"SIZE\""],
@@ -334,7 +334,7 @@ fn clusters_are_read() {
     assert_eq!(cluster.routes, ["nats://a:1", "nats://b:2"]);
     assert_eq!(cluster.pool, RoutePool::Disabled);
     assert_eq!(cluster.compression, Compression::Always(Level::Fast));
-    assert_eq!(cluster.write_timeout, WriteTimeout::Close);
+    assert_eq!(cluster.timeouts.write_timeout, WriteTimeout::Close);
     let permissions = cluster.authorization.permissions.unwrap();
     assert_eq!(permissions.publish.allow, Some(vec!["a.>".to_owned()]));
     assert_eq!(permissions.subscribe.allow, Some(vec!["b.>".to_owned()]));

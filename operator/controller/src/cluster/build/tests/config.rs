@@ -78,7 +78,7 @@ fn overrides_are_written_into_their_blocks() {
     let limits = &options.jetstream.limits;
     assert_eq!(limits.default_max_consumers, Some(100));
     assert_eq!(limits.max_ha_assets, Some(500));
-    assert_eq!(options.cluster.ping_interval, Some(seconds(30)));
+    assert_eq!(options.cluster.timeouts.ping_interval, Some(seconds(30)));
     assert_eq!(options.cluster.name.as_deref(), Some("shop"));
 }
 
