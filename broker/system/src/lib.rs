@@ -337,10 +337,9 @@ impl Shared {
     /// Whether the system account may reach servers beyond this server's routes.
     fn may_have_links(&self) -> bool {
         let leafnodes = self.hub.leaves.options();
-        let mut remotes = leafnodes.remotes.iter();
         self.hub.gateways.options().is_some()
             || leafnodes.listener.is_some()
-            || remotes.any(|remote| remote.settings.account == self.system.name())
+            || leafnodes.has_remote_for(self.system.name())
     }
 
     fn publish(&self, account: &Arc<Account>, subject: &[u8], payload: &[u8]) {

@@ -142,7 +142,7 @@ impl LeafSession {
             return Ok(());
         };
         let (remote, config) = (remote.clone(), remote.config.load_full());
-        let settings = &config.settings;
+        let settings = &config.settings.configured;
         let denied =
             |subjects: &[String]| with_hub_account(subjects.iter(), &granted.remote_account);
         let peer = Peer {

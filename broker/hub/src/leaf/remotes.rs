@@ -49,7 +49,7 @@ impl Remote {
         let (config, state) = (self.config.load(), self.state.lock());
         let urls = config.settings.urls.iter();
         LeafRemoteStatus {
-            account: config.settings.account.clone(),
+            account: config.settings.configured.account.clone(),
             addresses: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
             is_connected: state.is_connected,
             error: state.error.clone(),
@@ -78,7 +78,7 @@ impl Remote {
             Some(_) => &info.ws_connect_urls[..],
             None => info.leafnode_urls.as_deref().unwrap_or_default(),
         };
-        if config.settings.ignore_discovered_servers || addresses.is_empty() {
+        if config.settings.configured.ignore_discovered_servers || addresses.is_empty() {
             return;
         }
         let is_new = |(host, port): &(String, u16)| {
@@ -106,7 +106,7 @@ impl Remote {
             config.settings.urls.clone(),
             self.state.lock().discovered.clone(),
         );
-        if !config.settings.no_randomize {
+        if !config.settings.configured.no_randomize {
             urls.shuffle(&mut rand::rng());
             discovered.shuffle(&mut rand::rng());
         }

@@ -29,14 +29,17 @@ pub(super) async fn solicit(
     url: &LeafUrl,
     tls_name: &str,
 ) -> io::Result<Solicited> {
-    let settings = &remote.settings;
+    let (settings, configured) = (&remote.settings, &remote.settings.configured);
     if !leaves
         .shared
         .authenticator()
-        .load_account(&settings.account)
+        .load_account(&configured.account)
         .await
     {
-        return Err(refused(format!("account {:?} not found", settings.account)));
+        return Err(refused(format!(
+            "account {:?} not found",
+            configured.account
+        )));
     }
     let mut handshake = match &settings.proxy {
         Some(proxy) => {
@@ -59,17 +62,21 @@ pub(super) async fn solicit(
         let request = Request {
             host: &host_and_port(&url.host, url.port),
             path: &format!("{}/leafnode", path.trim_end_matches('/')),
-            compression: settings.websocket_compression,
-            no_masking: settings.websocket_no_masking,
+            compression: configured.websocket_compression,
+            no_masking: configured.websocket_no_masking,
         };
         let upgrade = handshake.upgrade_to_websocket(&request, leaves.shared.limits().max_payload);
-        handshake = with_timeout(settings.first_info_timeout, "WebSocket handshake", upgrade)
-            .await
-            .map_err(failed)?;
+        handshake = with_timeout(
+            configured.first_info_timeout,
+            "WebSocket handshake",
+            upgrade,
+        )
+        .await
+        .map_err(failed)?;
     } else if settings.tls_first {
         handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
-    let mut info = handshake.read_info(settings.first_info_timeout).await?;
+    let mut info = handshake.read_info(configured.first_info_timeout).await?;
     if info.client_id == 0 || info.leafnode_urls.is_none() && !info.info_on_connect {
         return Err(refused("attempted to connect to wrong port"));
     }
@@ -84,7 +91,7 @@ pub(super) async fn solicit(
         }
         handshake = handshake.connect_tls(tls()?, tls_name).await?;
     }
-    let compression = Negotiated::new(&settings.compression, &info.compression, &handshake);
+    let compression = Negotiated::new(&configured.compression, &info.compression, &handshake);
     if let Some(level) = &compression.level {
         let own = ServerInfo {
             compression: compression.announced().to_owned(),
@@ -93,7 +100,7 @@ pub(super) async fn solicit(
         handshake.write_info(&own).await?;
         handshake = handshake.compress(level.clone());
         info = handshake
-            .read_info(settings.first_info_timeout + super::session::ESTABLISH_TIMEOUT)
+            .read_info(configured.first_info_timeout + super::session::ESTABLISH_TIMEOUT)
             .await?;
     }
     let credentials = match remote.signer.clone() {
@@ -127,11 +134,8 @@ fn connect(
     credentials: SignedCredentials,
     compression: &Negotiated,
 ) -> ConnectOptions {
-    let (settings, server, jetstream) = (
-        &remote.settings,
-        &leaves.shared.options().server,
-        leaves.shared.jetstream(),
-    );
+    let (settings, configured) = (&remote.settings, &remote.settings.configured);
+    let (server, jetstream) = (&leaves.shared.options().server, leaves.shared.jetstream());
     // A discovered address has no user of its own.
     let user = url
         .user
@@ -158,15 +162,15 @@ fn connect(
         headers: !leaves.shared.limits().no_header_support,
         server_id: server.server_id.clone(),
         cluster: leaves.cluster_name(),
-        remote_account: settings.account.clone(),
+        remote_account: configured.account.clone(),
         domain: jetstream.domain.clone(),
-        is_hub: settings.is_hub,
+        is_hub: configured.is_hub,
         jetstream: jetstream.is_on,
-        deny_pub: settings.deny_imports.clone(),
-        isolate: settings.request_isolation,
+        deny_pub: configured.deny_imports.clone(),
+        isolate: configured.request_isolation,
         compress_mode: compression.name().to_owned(),
         weir_link: link::VERSION,
-        weir_sends_api: (leaves.options().hub_jetstream_accounts).contains(&settings.account),
+        weir_sends_api: (leaves.options().hub_jetstream_accounts).contains(&configured.account),
         ..ConnectOptions::default()
     }
 }

@@ -53,10 +53,8 @@ pub(crate) fn leaf_filter(
     let shares_domain = is_in_system && own.domain == remote.domain;
     // Only the side that dials knows whether another of its links carries the system account. If none does, its own
     // filter keeps the two systems apart.
-    let mut remotes = leafnodes.remotes.iter();
     let may_extend = !is_solicited
-        || !leafnodes.never_extends
-            && remotes.any(|remote| remote.settings.account == shared.router.system_account());
+        || !leafnodes.never_extends && leafnodes.has_remote_for(shared.router.system_account());
     let mut open = leafnodes.open_jetstream_accounts.iter();
     let is_open = open.any(|open| open == account);
     if shares_domain && may_extend && !is_open && !remote_sends_api && remote.weir_link > 0 {

@@ -6,7 +6,7 @@ use settings::options::Leafnodes;
 use smart_default::SmartDefault;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::{Admission, Compression, TlsOptions};
+use super::{Admission, TlsOptions};
 
 #[derive(Clone, SmartDefault)]
 pub struct LeafOptions {
@@ -27,6 +27,13 @@ pub struct LeafOptions {
     pub connect_error_reports: u64,
     #[default(1)]
     pub reconnect_error_reports: u64,
+}
+
+impl LeafOptions {
+    pub fn has_remote_for(&self, account: &str) -> bool {
+        let mut remotes = self.remotes.iter();
+        remotes.any(|remote| remote.settings.configured.account == account)
+    }
 }
 
 #[derive(Clone, Default)]
@@ -50,57 +57,16 @@ pub struct LeafRemote {
     pub migrate_after: Option<Duration>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RemoteSettings {
-    /// The local account that the link is bound to.
-    pub account: String,
+    /// Without the options that are resolved below or in [`LeafRemote`].
+    pub configured: settings::options::LeafRemote,
     /// All are WebSocket URLs, or none.
     pub urls: Vec<LeafUrl>,
-    /// Distinguishes remotes that differ only in their signer, such as the path of the credentials file.
-    pub identity: String,
-    pub no_randomize: bool,
-    pub ignore_discovered_servers: bool,
-    /// This server is the hub, although it dials.
-    pub is_hub: bool,
-    pub deny_imports: Vec<String>,
-    pub deny_exports: Vec<String>,
-    /// The interest of this server's other leafnodes is not sent to the remote.
-    pub isolate: bool,
-    /// Asks the remote not to send the interest of its other leafnodes either.
-    pub request_isolation: bool,
-    pub compression: Compression,
-    pub websocket_compression: bool,
-    pub websocket_no_masking: bool,
     pub requires_tls: bool,
     pub tls_first: bool,
     pub proxy: Option<HttpProxy>,
     pub dial_timeout: Duration,
-    pub first_info_timeout: Duration,
-}
-
-impl RemoteSettings {
-    pub fn new(account: &str, urls: Vec<LeafUrl>) -> RemoteSettings {
-        RemoteSettings {
-            account: account.to_owned(),
-            urls,
-            identity: String::new(),
-            no_randomize: false,
-            ignore_discovered_servers: false,
-            is_hub: false,
-            deny_imports: Vec::new(),
-            deny_exports: Vec::new(),
-            isolate: false,
-            request_isolation: false,
-            compression: Compression::Off,
-            websocket_compression: false,
-            websocket_no_masking: false,
-            requires_tls: false,
-            tls_first: false,
-            proxy: None,
-            dial_timeout: Duration::from_secs(1),
-            first_info_timeout: Duration::from_secs(1),
-        }
-    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

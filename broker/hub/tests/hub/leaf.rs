@@ -57,7 +57,7 @@ async fn messages_cross_in_both_directions_at_every_compression() {
         let mut settings = hub
             .accept_leaves(|options| options.configured.compression = Compression::Accept)
             .await;
-        settings.compression = mode.clone();
+        settings.configured.compression = mode.clone();
         let (up, down) = (hub.hear("up", None), edge.hear("down", None));
         edge.solicit(&[&settings]);
         edge.learns("up").await;

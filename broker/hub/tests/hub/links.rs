@@ -104,8 +104,14 @@ impl Server {
         let hub = self.hub.clone();
         tokio::spawn(async move { hub.leaves.serve(listener).await });
         RemoteSettings {
-            first_info_timeout: crate::support::DEADLINE,
-            ..RemoteSettings::new("$G", vec![url])
+            configured: settings::options::LeafRemote {
+                first_info_timeout: crate::support::DEADLINE,
+                compression: hub::Compression::Off,
+                ..Default::default()
+            },
+            urls: vec![url],
+            dial_timeout: crate::support::DEADLINE,
+            ..RemoteSettings::default()
         }
     }
 

@@ -108,16 +108,16 @@ pub(super) fn leaf(sources: &Sources) -> LeafVarz {
 }
 
 fn leaf_remote(remote: &LeafRemote) -> LeafRemoteVarz {
-    let settings = &remote.settings;
-    let denies = !settings.deny_exports.is_empty() || !settings.deny_imports.is_empty();
+    let (settings, configured) = (&remote.settings, &remote.settings.configured);
+    let denies = !configured.deny_exports.is_empty() || !configured.deny_imports.is_empty();
     let urls = settings.urls.iter();
     LeafRemoteVarz {
-        local_account: settings.account.clone(),
+        local_account: configured.account.clone(),
         tls_timeout: tls_timeout(remote.tls.as_ref().filter(|_| settings.requires_tls)),
         urls: urls.map(|url| host_and_port(&url.host, url.port)).collect(),
         deny: denies.then(|| DenyRules {
-            exports: settings.deny_exports.clone(),
-            imports: settings.deny_imports.clone(),
+            exports: configured.deny_exports.clone(),
+            imports: configured.deny_imports.clone(),
         }),
     }
 }

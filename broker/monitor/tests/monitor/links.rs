@@ -73,8 +73,14 @@ async fn spoke(name: &str, port: u16) -> Server {
         user: Some(("edge".to_owned(), Some(PASSWORD.to_owned()))),
         websocket_path: None,
     };
-    let mut settings = RemoteSettings::new("A", vec![url]);
-    settings.deny_exports = vec!["private.>".to_owned()];
+    let mut settings = RemoteSettings {
+        urls: vec![url],
+        dial_timeout: std::time::Duration::from_secs(1),
+        ..RemoteSettings::default()
+    };
+    settings.configured.account = "A".to_owned();
+    settings.configured.compression = hub::Compression::Off;
+    settings.configured.deny_exports = vec!["private.>".to_owned()];
     server.hub.leaves.set_options(LeafOptions {
         remotes: vec![LeafRemote {
             settings,

@@ -38,14 +38,9 @@ pub fn of(leafnodes: &Leafnodes, ocsp_registry: &Arc<Registry>) -> anyhow::Resul
         let proxy = configured.proxy.as_ref();
         let proxy = proxy.filter(|proxy| scheme_of(&proxy.url) == "https");
         let proxy_tls = proxy.map(|proxy| client_tls(proxy.tls.as_ref()));
-        let (identity, signer) = configured
-            .credentials
-            .as_ref()
-            .map(signer)
-            .transpose()?
-            .unzip();
+        let signer = configured.credentials.as_ref().map(signer).transpose()?;
         anyhow::Ok(LeafRemote {
-            settings: terms(configured, leafnodes, identity.unwrap_or_default())?,
+            settings: resolve(configured, leafnodes)?,
             tls: Some(client_tls(configured.tls.as_ref()).context("tls")?),
             proxy_tls: proxy_tls.transpose().context("proxy tls")?,
             signer,
@@ -58,11 +53,7 @@ pub fn of(leafnodes: &Leafnodes, ocsp_registry: &Arc<Registry>) -> anyhow::Resul
         .collect()
 }
 
-fn terms(
-    remote: &options::LeafRemote,
-    leafnodes: &Leafnodes,
-    identity: String,
-) -> anyhow::Result<RemoteSettings> {
+fn resolve(remote: &options::LeafRemote, leafnodes: &Leafnodes) -> anyhow::Result<RemoteSettings> {
     let asks_for_tls = |url: &String| matches!(scheme_of(url).as_str(), "tls" | "wss");
     let tls = remote.tls.as_ref();
     let dial_timeout = remote.dial_timeout.unwrap_or(leafnodes.dial_timeout);
@@ -76,29 +67,22 @@ fn terms(
             timeout: configured.timeout.unwrap_or(dial_timeout),
         })
     });
+    let urls = remote.urls.iter().map(|text| url(text));
     Ok(RemoteSettings {
-        account: remote.account.clone(),
-        urls: remote
-            .urls
-            .iter()
-            .map(|text| url(text))
-            .collect::<Result<_, _>>()?,
-        identity,
-        no_randomize: remote.no_randomize,
-        ignore_discovered_servers: remote.ignore_discovered_servers,
-        is_hub: remote.is_hub,
-        deny_imports: remote.deny_imports.clone(),
-        deny_exports: remote.deny_exports.clone(),
-        isolate: remote.isolate,
-        request_isolation: remote.request_isolation,
-        compression: remote.compression.clone(),
-        websocket_compression: remote.websocket_compression,
-        websocket_no_masking: remote.websocket_no_masking,
+        // A reload compares these only as they are resolved, so that new certificates do not end the link.
+        configured: options::LeafRemote {
+            urls: Vec::new(),
+            tls: None,
+            proxy: None,
+            dial_timeout: None,
+            jetstream_cluster_migrate: None,
+            ..remote.clone()
+        },
+        urls: urls.collect::<Result<_, _>>()?,
         requires_tls: tls.is_some() || remote.urls.iter().any(asks_for_tls),
         tls_first: tls.is_some_and(|tls| tls.handshake_first != HandshakeFirst::No),
         proxy: proxy.transpose()?,
         dial_timeout,
-        first_info_timeout: remote.first_info_timeout,
     })
 }
 
@@ -112,32 +96,25 @@ fn url(text: &str) -> anyhow::Result<LeafUrl> {
     })
 }
 
-/// A non-secret name for the credentials, and their signer.
-fn signer(credentials: &RemoteCredentials) -> anyhow::Result<(String, Signer)> {
+fn signer(credentials: &RemoteCredentials) -> anyhow::Result<Signer> {
     Ok(match credentials.clone() {
-        RemoteCredentials::File(file) => (
-            file.display().to_string(),
-            Arc::new(move |nonce| {
-                let creds = read_credentials(&file)?;
-                Ok(SignedCredentials {
-                    sig: sign(&creds.key, nonce),
-                    jwt: creds.jwt,
-                    ..SignedCredentials::default()
-                })
-            }),
-        ),
+        RemoteCredentials::File(file) => Arc::new(move |nonce| {
+            let creds = read_credentials(&file)?;
+            Ok(SignedCredentials {
+                sig: sign(&creds.key, nonce),
+                jwt: creds.jwt,
+                ..SignedCredentials::default()
+            })
+        }),
         RemoteCredentials::Seed(seed) => {
             let key = KeyPair::from_seed(&seed).context("nkey")?;
-            (
-                key.public_key(),
-                Arc::new(move |nonce| {
-                    Ok(SignedCredentials {
-                        sig: sign(&key, nonce),
-                        nkey: key.public_key(),
-                        ..SignedCredentials::default()
-                    })
-                }),
-            )
+            Arc::new(move |nonce| {
+                Ok(SignedCredentials {
+                    sig: sign(&key, nonce),
+                    nkey: key.public_key(),
+                    ..SignedCredentials::default()
+                })
+            })
         }
     })
 }

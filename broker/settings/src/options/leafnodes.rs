@@ -93,7 +93,9 @@ pub struct LeafRemote {
     pub is_hub: bool,
     pub deny_imports: Vec<String>,
     pub deny_exports: Vec<String>,
+    /// The interest of this server's other leafnodes is not sent to the remote.
     pub isolate: bool,
+    /// Asks the remote not to send the interest of its other leafnodes either.
     pub request_isolation: bool,
     #[default(Compression::auto())]
     pub compression: Compression,
