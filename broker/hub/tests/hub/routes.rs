@@ -325,14 +325,27 @@ async fn strangers_are_refused() {
         ..cluster()
     });
     let a = Server::with(with_password, Users::default()).await;
-    let b = Server::member("NB", &[&a]).await;
-    let mut elsewhere = options("NC");
-    elsewhere.cluster = Some(hub::ClusterOptions {
-        name: "elsewhere".to_owned(),
-        ..cluster()
-    });
-    let c = Server::with(elsewhere, Users::default()).await;
-    c.join(&[&a]);
+    // Each stranger is wrong in one respect only.
+    for (pass, cluster, is_authorized) in [
+        ("", "test", false),
+        ("guess", "test", false),
+        ("secret", "elsewhere", true),
+    ] {
+        let stream = tokio::net::TcpStream::connect(a.routes.unwrap()).await;
+        let mut stranger = crate::support::Client::new(stream.unwrap());
+        stranger.info().await;
+        let connect = serde_json::json!({"user": "route", "pass": pass});
+        let info = serde_json::json!({"server_id": "NB", "server_name": "b", "cluster": cluster});
+        stranger
+            .send(&format!("CONNECT {connect}\r\nPING\r\nINFO {info}\r\n"))
+            .await;
+        let expected = match is_authorized {
+            true => "PONG\r\n",
+            false => "-ERR 'Authorization Violation'\r\n",
+        };
+        assert_eq!(stranger.rest().await, expected);
+        assert!(a.hub.routes.peers().is_empty());
+    }
     let mut trusted = a.route_url();
     trusted.user = Some(("route".to_owned(), "secret".to_owned()));
     let d = Server::member("ND", &[]).await;
@@ -342,8 +355,6 @@ async fn strangers_are_refused() {
     })
     .await;
     assert_eq!(a.hub.routes.peers()[0].server_id, "ND");
-    assert!(b.hub.routes.peers().is_empty());
-    assert!(c.hub.routes.peers().is_empty());
 }
 
 #[tokio::test]
