@@ -1,27 +1,11 @@
 //! Subject mappings of an account: they rewrite the subject that a client publishes to.
 
 use arc_swap::ArcSwapOption;
+pub use settings::options::{Destination, Mapping};
 use subject::{FilterIndex, Transform, TransformError};
 
 /// The weights of one mapping are percent.
 const WHOLE: u32 = 100;
-
-/// One mapping as configured.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mapping {
-    pub source: String,
-    pub destinations: Vec<Destination>,
-}
-
-/// The destination of a share of the messages. Any share that the weights leave over keeps its subject, or is
-/// dropped if the source itself is one of the destinations.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Destination {
-    pub subject: String,
-    pub weight_percent: u8,
-    /// Applies only on servers of this cluster, in place of the destinations without a cluster.
-    pub cluster: Option<String>,
-}
 
 /// An invalid mapping.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -5,19 +5,13 @@ pub(crate) mod definitions;
 use std::time::Duration;
 
 use identity::jwt::{ActivationClaims, Revocations};
+pub use settings::options::{Latency, ResponseKind, Sampling, ShareKind};
 
 /// The exports and imports of one account.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sharing {
     pub exports: Vec<Export>,
     pub imports: Vec<Import>,
-}
-
-/// Whether messages flow from the exporter, or requests to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ShareKind {
-    Stream,
-    Service,
 }
 
 /// Subjects other accounts may use.
@@ -46,31 +40,6 @@ pub enum Access {
         signers: Vec<String>,
         revocations: Revocations,
     },
-}
-
-/// How many messages answer one request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ResponseKind {
-    #[default]
-    Singleton,
-    /// Any number; an empty message is the last.
-    Stream,
-    /// One response in parts; an empty message is the last.
-    Chunked,
-}
-
-/// Which requests are measured, and where the result is published in the exporting account.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Latency {
-    pub sampling: Sampling,
-    pub subject: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sampling {
-    Percent(u8),
-    /// Requests whose headers ask for a trace.
-    Headers,
 }
 
 /// Subjects of another account that an account uses.

@@ -16,7 +16,7 @@ use crate::{
         connection::Connection,
         delivery::OriginKind,
         message::Message,
-        trace::request::{MessageTrace, ORIGIN_ACCOUNT, Request},
+        trace::request::{MessageTrace, ORIGIN_ACCOUNT, Request, samples},
     },
     protocol_log,
     router::Router,
@@ -91,7 +91,7 @@ impl Arrival<'_> {
                 let Some(setting) = account.message_trace.load_full() else {
                     return TraceDecision::NotTraced;
                 };
-                if self.connection.kind == OriginKind::Client && !setting.samples() {
+                if self.connection.kind == OriginKind::Client && !samples(&setting) {
                     return TraceDecision::Disabled(disabled(block));
                 }
                 setting.destination.clone().into_bytes()

@@ -18,8 +18,8 @@ use crate::{sharing, system_account};
 /// Creates the configured accounts with their limits, imports, exports and mappings.
 pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     let domain = Domain::of(options);
-    let map = |account: &str, sharing: &Sharing, configured: &[options::Mapping]| {
-        let mappings = domain.add_to(account, sharing, mappings(configured));
+    let map = |account: &str, sharing: &Sharing, configured: &[Mapping]| {
+        let mappings = domain.add_to(account, sharing, configured.to_vec());
         hub.router
             .set_mappings(account, &domain.add_default_to(account, mappings))
     };
@@ -48,26 +48,10 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         let sharing = sharing::configured(account);
         map(&account.name, &sharing, &account.mappings)?;
         hub.router.set_sharing(&account.name, sharing);
-        let trace = account.message_trace.as_ref().map(|trace| MessageTrace {
-            destination: trace.destination.clone(),
-            sampling_percent: trace.sampling_percent,
-        });
+        let trace = account.message_trace.clone();
         hub.router.set_message_trace(&account.name, trace);
     }
     Ok(())
-}
-
-fn mappings(configured: &[options::Mapping]) -> Vec<Mapping> {
-    let destination = |destination: &options::MapDestination| Destination {
-        subject: destination.subject.clone(),
-        weight_percent: destination.weight_percent,
-        cluster: destination.cluster.clone(),
-    };
-    let mapping = |mapping: &options::Mapping| Mapping {
-        source: mapping.source.clone(),
-        destinations: mapping.destinations.iter().map(destination).collect(),
-    };
-    configured.iter().map(mapping).collect()
 }
 
 /// The mappings in an account's claims.

@@ -31,24 +31,14 @@ fn configured_export(export: &options::Export) -> Export {
         _ => Access::Public,
     };
     Export {
-        kind: configured_kind(export.kind),
+        kind: export.kind,
         subject: export.subject.clone(),
         access,
-        responses: match export.response_type {
-            options::ResponseType::Single => ResponseKind::Singleton,
-            options::ResponseType::Stream => ResponseKind::Stream,
-            options::ResponseType::Chunked => ResponseKind::Chunked,
-        },
+        responses: export.response_type,
         response_threshold: export
             .response_threshold
             .unwrap_or(Export::RESPONSE_THRESHOLD),
-        latency: export.latency.as_ref().map(|latency| Latency {
-            sampling: match latency.sampling {
-                options::Sampling::Percent(percent) => Sampling::Percent(percent),
-                options::Sampling::Headers => Sampling::Headers,
-            },
-            subject: latency.subject.clone(),
-        }),
+        latency: export.latency.clone(),
         allow_trace: export.allow_trace,
     }
 }
@@ -59,20 +49,13 @@ fn configured_import(import: &options::Import) -> Import {
         (None, to) => to.clone(),
     };
     Import {
-        kind: configured_kind(import.kind),
+        kind: import.kind,
         account: import.account.clone(),
         local: local.filter(|local| *local != import.subject),
         subject: import.subject.clone(),
         share: import.share,
         allow_trace: import.allow_trace,
         activation: None,
-    }
-}
-
-fn configured_kind(kind: options::InterestKind) -> ShareKind {
-    match kind {
-        options::InterestKind::Stream => ShareKind::Stream,
-        options::InterestKind::Service => ShareKind::Service,
     }
 }
 

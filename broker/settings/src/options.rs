@@ -26,8 +26,8 @@ use smart_default::SmartDefault;
 use crate::{Position, Problem};
 
 pub use accounts::{
-    Account, AccountJetStream, AccountLimits, ClusterTraffic, Export, Import, InterestKind,
-    Latency, MapDestination, Mapping, MessageTrace, ResponseType, Sampling,
+    Account, AccountJetStream, AccountLimits, ClusterTraffic, Destination, Export, Import, Latency,
+    Mapping, MessageTrace, ResponseKind, Sampling, ShareKind,
 };
 pub use authorization::{
     AuthCallout, Authorization, ConnectionType, Credentials, ListenerAuthorization, Login,

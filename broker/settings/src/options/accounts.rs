@@ -54,19 +54,20 @@ pub enum ClusterTraffic {
     Owner,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum InterestKind {
+/// Whether messages flow from the exporter, or requests to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareKind {
     Stream,
     Service,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Export {
-    pub kind: InterestKind,
+    pub kind: ShareKind,
     pub subject: String,
     /// Accounts that may import; any if absent.
     pub accounts: Option<Vec<String>>,
-    pub response_type: ResponseType,
+    pub response_type: ResponseKind,
     /// How long a service may take to answer; two minutes if absent.
     pub response_threshold: Option<Duration>,
     pub latency: Option<Latency>,
@@ -75,31 +76,34 @@ pub struct Export {
     pub allow_trace: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum ResponseType {
+/// How many messages answer one request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ResponseKind {
     #[default]
-    Single,
+    Singleton,
+    /// Any number; an empty message is the last.
     Stream,
+    /// One response in parts; an empty message is the last.
     Chunked,
 }
 
-/// Where the latency of a service is reported.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Which requests are measured, and where the result is published in the exporting account.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Latency {
     pub sampling: Sampling,
     pub subject: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sampling {
     Percent(u8),
-    /// Requests that carry a trace header.
+    /// Requests whose headers ask for a trace.
     Headers,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Import {
-    pub kind: InterestKind,
+    pub kind: ShareKind,
     pub account: String,
     pub subject: String,
     pub prefix: Option<String>,
@@ -109,22 +113,28 @@ pub struct Import {
     pub allow_trace: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// One mapping as configured.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mapping {
     pub source: String,
-    pub destinations: Vec<MapDestination>,
+    pub destinations: Vec<Destination>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MapDestination {
+/// The destination of a share of the messages. Any share that the weights leave over keeps its subject, or is
+/// dropped if the source itself is one of the destinations.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Destination {
     pub subject: String,
     pub weight_percent: u8,
+    /// Applies only on servers of this cluster, in place of the destinations without a cluster.
     pub cluster: Option<String>,
 }
 
-/// Where traces of messages that ask for one are sent.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// An account's settings for tracing messages that carry a `traceparent` header.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageTrace {
+    /// The subject that reports go to.
     pub destination: String,
+    /// The percentage of such messages that is traced; 0 means all, as in claims.
     pub sampling_percent: u8,
 }

@@ -4,7 +4,7 @@ use ::subject::{Renaming, Transform};
 
 use super::sharing::{Item, Shared};
 use super::{Reader, set, subject};
-use crate::options::{Account, Export, Import, InterestKind, Latency, ResponseType, Sampling};
+use crate::options::{Account, Export, Import, Latency, ResponseKind, Sampling, ShareKind};
 use crate::placeholders::Scope;
 use crate::value::{Entry, Map, Node, Value};
 
@@ -50,7 +50,7 @@ impl Reader<'_> {
             kind: found.kind,
             subject,
             accounts: None,
-            response_type: ResponseType::Single,
+            response_type: ResponseKind::Singleton,
             response_threshold: None,
             latency: None,
             account_token_position: None,
@@ -115,7 +115,7 @@ impl Reader<'_> {
                 "to" => set(&mut import.to, self.text(entry)),
                 "share" => set(&mut import.share, self.boolean(entry)),
                 "allow_trace" => {
-                    if import.kind == InterestKind::Service {
+                    if import.kind == ShareKind::Service {
                         let reason = "Detected allow_trace directive on a non-stream";
                         self.problem(&entry.position, reason);
                     }
@@ -138,7 +138,7 @@ impl Reader<'_> {
                 "stream import prefix can not contain wildcard tokens, empty tokens or whitespace";
             self.problem(&node.position, reason);
         }
-        if import.kind == InterestKind::Stream && import.prefix.is_some() && import.to.is_some() {
+        if import.kind == ShareKind::Stream && import.prefix.is_some() && import.to.is_some() {
             let reason = "Stream import can not have a 'prefix' and a 'to' property";
             self.problem(&node.position, reason);
         }
@@ -163,9 +163,9 @@ impl Reader<'_> {
             self.problem(&second.position, reason);
         }
         let kind = if entry.key.eq_ignore_ascii_case("stream") {
-            InterestKind::Stream
+            ShareKind::Stream
         } else {
-            InterestKind::Service
+            ShareKind::Service
         };
         Some(Found { kind, entry })
     }
@@ -195,12 +195,12 @@ impl Reader<'_> {
         }
     }
 
-    fn response_type(&mut self, entry: &Entry) -> Option<ResponseType> {
+    fn response_type(&mut self, entry: &Entry) -> Option<ResponseKind> {
         let name = self.string(entry)?;
         match name.to_ascii_lowercase().as_str() {
-            "single" | "singleton" => Some(ResponseType::Single),
-            "stream" => Some(ResponseType::Stream),
-            "chunk" | "chunked" => Some(ResponseType::Chunked),
+            "single" | "singleton" => Some(ResponseKind::Singleton),
+            "stream" => Some(ResponseKind::Stream),
+            "chunk" | "chunked" => Some(ResponseKind::Chunked),
             _ => {
                 let reason = format!("Unknown response type: {name:?}");
                 self.problem(&entry.value.position, reason);
@@ -267,7 +267,7 @@ impl Reader<'_> {
 /// of the other account.
 fn duplicate(import: &Import, earlier: &[Import]) -> Option<String> {
     let name = |import: &Import| match (import.kind, &import.to) {
-        (InterestKind::Service, Some(to)) => to.clone(),
+        (ShareKind::Service, Some(to)) => to.clone(),
         _ => import.subject.clone(),
     };
     let is_same = |earlier: &Import| {
@@ -276,8 +276,8 @@ fn duplicate(import: &Import, earlier: &[Import]) -> Option<String> {
             && name(earlier) == name(import)
     };
     earlier.iter().any(is_same).then(|| match import.kind {
-        InterestKind::Service => format!("Duplicate service import subject {:?}", name(import)),
-        InterestKind::Stream => format!("stream import of {:?} already exists", import.subject),
+        ShareKind::Service => format!("Duplicate service import subject {:?}", name(import)),
+        ShareKind::Stream => format!("stream import of {:?} already exists", import.subject),
     })
 }
 
@@ -302,13 +302,13 @@ fn check_name(subject: &str, to: &str) -> Result<(), String> {
 }
 
 struct Found<'n> {
-    kind: InterestKind,
+    kind: ShareKind,
     entry: &'n Entry,
 }
 
 impl Found<'_> {
     fn service_only(&mut self, reader: &mut Reader<'_>, entry: &Entry) {
-        if self.kind == InterestKind::Stream {
+        if self.kind == ShareKind::Stream {
             let reason = format!("Detected {} directive on non-service", entry.key);
             reader.problem(&entry.position, reason);
         }

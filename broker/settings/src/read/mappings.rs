@@ -6,7 +6,7 @@ use ::subject::Transform;
 
 use super::{Reader, set, subject};
 use crate::Position;
-use crate::options::{MapDestination, Mapping};
+use crate::options::{Destination, Mapping};
 use crate::placeholders::{self, Scope};
 use crate::value::{Entry, Map, Node, Value};
 
@@ -38,8 +38,8 @@ impl Reader<'_> {
                 format!("Subject {source:?} is not a valid subject"),
             );
         }
-        let mut destinations: Vec<MapDestination> = match &entry.value.value {
-            Value::String(subject) => vec![MapDestination {
+        let mut destinations: Vec<Destination> = match &entry.value.value {
+            Value::String(subject) => vec![Destination {
                 subject: subject.clone(),
                 weight_percent: 100,
                 cluster: None,
@@ -66,7 +66,7 @@ impl Reader<'_> {
         }
     }
 
-    fn weighted_destination(&mut self, node: &Node) -> Option<MapDestination> {
+    fn weighted_destination(&mut self, node: &Node) -> Option<Destination> {
         let map: &Map = self.map_node("mapping destination", node)?;
         let problem_count = self.problems.len();
         let mut subject: Option<String> = None;
@@ -84,14 +84,14 @@ impl Reader<'_> {
             let reason = "mapping destination needs a destination and a weight";
             self.problem(&node.position, reason);
         }
-        Some(MapDestination {
+        Some(Destination {
             subject: subject?,
             weight_percent: weight_percent?,
             cluster,
         })
     }
 
-    fn check_destinations(&mut self, entry: &Entry, source: &str, destinations: &[MapDestination]) {
+    fn check_destinations(&mut self, entry: &Entry, source: &str, destinations: &[Destination]) {
         let mut weights: BTreeMap<Option<&str>, u32> = BTreeMap::new();
         let mut subjects = BTreeSet::new();
         for destination in destinations {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Reader, subject};
 use crate::Position;
-use crate::options::{Account, Export, Import, InterestKind, Options, ResponseType};
+use crate::options::{Account, Export, Import, Options, ResponseKind, ShareKind};
 
 /// An export or import and where it was written.
 pub struct Shared {
@@ -39,10 +39,10 @@ pub fn check(reader: &mut Reader<'_>, options: &Options) {
     }
 }
 
-fn kind_name(kind: InterestKind) -> &'static str {
+fn kind_name(kind: ShareKind) -> &'static str {
     match kind {
-        InterestKind::Stream => "stream",
-        InterestKind::Service => "service",
+        ShareKind::Stream => "stream",
+        ShareKind::Service => "service",
     }
 }
 
@@ -61,7 +61,7 @@ fn check_export(export: &Export, options: &Options) -> Result<(), String> {
         return Ok(());
     } else if options.no_system_account {
         "system account not setup"
-    } else if export.response_type != ResponseType::Single {
+    } else if export.response_type != ResponseKind::Singleton {
         "bad service response type, it has to be singleton"
     } else {
         return Ok(());
@@ -97,7 +97,7 @@ fn check_import<'o>(
     }
     let local = local_subject(import);
     let mut names = vec![local.as_str()];
-    if import.kind == InterestKind::Stream {
+    if import.kind == ShareKind::Stream {
         names.push(&import.subject);
     }
     let search = Search {
@@ -124,7 +124,7 @@ fn check_import<'o>(
 /// each import is judged by those before it. What it accepts has to start here, too; messages that go in a circle after all
 /// are stopped on their way.
 struct Search<'s, 'o> {
-    kind: InterestKind,
+    kind: ShareKind,
     options: &'o Options,
     imported: &'s Imported<'o>,
 }
@@ -135,7 +135,7 @@ impl<'o> Search<'_, 'o> {
     fn is_cycle(&self, exporter: &'o Account, name: &str, visited: &mut BTreeSet<&'o str>) -> bool {
         let exports =
             |export: &Export| export.kind == self.kind && subject::covers(&export.subject, name);
-        if self.kind == InterestKind::Stream && !exporter.exports.iter().any(exports) {
+        if self.kind == ShareKind::Stream && !exporter.exports.iter().any(exports) {
             return false;
         }
         visited.insert(&exporter.name);
@@ -144,8 +144,8 @@ impl<'o> Search<'_, 'o> {
         let found = imports.any(|import| {
             let local = local_subject(import);
             let met = match self.kind {
-                InterestKind::Stream => &local,
-                InterestKind::Service => &import.subject,
+                ShareKind::Stream => &local,
+                ShareKind::Service => &import.subject,
             };
             if import.kind != self.kind || !subject::overlap(met, name) {
                 return false;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use settings::options::MessageTrace;
 use wire::headers;
 
 use super::DISABLED;
@@ -19,21 +20,10 @@ pub(crate) const ORIGIN_ACCOUNT: &str = "Nats-Trace-Origin-Account";
 /// The W3C Trace Context header, matched case-insensitively.
 const TRACEPARENT: &str = "traceparent";
 
-/// An account's settings for tracing messages that carry a `traceparent` header.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MessageTrace {
-    /// The subject that reports go to.
-    pub destination: String,
-    /// The percentage of such messages that is traced; 0 means all, as in claims.
-    pub sampling_percent: u8,
-}
-
-impl MessageTrace {
-    pub(crate) fn samples(&self) -> bool {
-        match self.sampling_percent {
-            percent @ 1..100 => rand::random_range(0..100) < percent,
-            _ => true,
-        }
+pub(crate) fn samples(setting: &MessageTrace) -> bool {
+    match setting.sampling_percent {
+        percent @ 1..100 => rand::random_range(0..100) < percent,
+        _ => true,
     }
 }
 

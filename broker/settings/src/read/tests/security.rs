@@ -115,7 +115,7 @@ fn accounts_share_what_they_export() {
         a.exports[1].accounts.as_deref(),
         Some(&["B".to_owned()][..])
     );
-    assert_eq!(b.imports[0].kind, InterestKind::Service);
+    assert_eq!(b.imports[0].kind, ShareKind::Service);
     assert_eq!(b.imports[0].to.as_deref(), Some("x"));
     assert!(b.imports[0].share);
     assert_eq!(b.imports[1].prefix.as_deref(), Some("p"));
