@@ -8,7 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 pub use help::{help, help_tls};
-use table::{Setter, TABLE};
+use table::{SECTIONS, Setter};
 
 /// What the command line asks for.
 #[derive(Debug, Clone, PartialEq)]
@@ -158,10 +158,8 @@ fn set_flag(
     if name.is_empty() || name.starts_with('-') {
         return Err(FlagError(format!("bad flag syntax: {arg}")));
     }
-    let Some(definition) = TABLE
-        .iter()
-        .find(|definition| definition.names.contains(&name))
-    else {
+    let mut definitions = SECTIONS.iter().flat_map(|(_, definitions)| *definitions);
+    let Some(definition) = definitions.find(|it| it.names.contains(&name)) else {
         return Err(FlagError(format!("flag provided but not defined: -{name}")));
     };
     let invalid = |value: &str| FlagError(format!("invalid value {value:?} for flag -{name}"));

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::table::{Definition, Section, TABLE};
+use super::table::{Definition, SECTIONS};
 
 /// Where the explanations start.
 const COLUMN: usize = 34;
@@ -10,19 +10,12 @@ const COLUMN: usize = 34;
 /// The text of `--help`. `program` is the name it was started by.
 pub fn help(program: &str) -> String {
     let mut text = format!("Usage: {program} [FLAGS]\n");
-    for section in Section::ALL {
+    for (title, definitions) in SECTIONS {
         // Writing to a string does not fail.
-        let _ = write!(text, "\n{}:\n", section.title());
-        for definition in TABLE
-            .iter()
-            .filter(|definition| definition.section == section)
-        {
-            let _ = writeln!(
-                text,
-                "  {:COLUMN$}  {}",
-                spelling(definition),
-                definition.help
-            );
+        let _ = write!(text, "\n{title}:\n");
+        for definition in *definitions {
+            let (names, help) = (spelling(definition), definition.help);
+            let _ = writeln!(text, "  {names:COLUMN$}  {help}");
         }
     }
     text

@@ -65,7 +65,10 @@ fn flags_have_one_dash_or_two() {
 #[test]
 fn every_name_is_understood() {
     let mut names = 0;
-    for definition in super::TABLE {
+    for definition in super::SECTIONS
+        .iter()
+        .flat_map(|(_, definitions)| *definitions)
+    {
         for name in definition.names {
             names += 1;
             let value = match definition.setter {
@@ -309,7 +312,11 @@ fn contradictions_do_not_start() {
 #[test]
 fn help_lists_every_flag() {
     let help = help("weir-server");
-    for name in super::TABLE.iter().flat_map(|definition| definition.names) {
+    for name in super::SECTIONS
+        .iter()
+        .flat_map(|(_, definitions)| *definitions)
+        .flat_map(|definition| definition.names)
+    {
         assert!(
             help.contains(&format!("-{name}")),
             "{name} is missing:\n{help}"
