@@ -129,6 +129,18 @@ impl<'a> Reader<'a> {
         );
     }
 
+    /// Reports a value that cannot be used. Returns `None`.
+    fn invalid<T>(&mut self, entry: &Entry, reason: impl Into<String>) -> Option<T> {
+        self.problem(&entry.value.position, reason);
+        None
+    }
+
+    /// Reports a value of another kind than expected. Returns `None`.
+    fn expected<T>(&mut self, entry: &Entry, expected: &str) -> Option<T> {
+        self.wrong_kind(&entry.key, &entry.value, expected);
+        None
+    }
+
     fn map<'n>(&mut self, entry: &'n Entry) -> Option<&'n Map> {
         self.map_node(&entry.key, &entry.value)
     }
@@ -146,10 +158,7 @@ impl<'a> Reader<'a> {
     fn array<'n>(&mut self, entry: &'n Entry) -> Option<&'n [Node]> {
         match &entry.value.value {
             Value::Array(nodes) => Some(nodes),
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "an array");
-                None
-            }
+            _ => self.expected(entry, "an array"),
         }
     }
 

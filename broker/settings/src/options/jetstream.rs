@@ -66,9 +66,7 @@ impl JetStream {
     pub fn never_extends(&self) -> bool {
         self.extension_hint.as_deref() == Some("no_extend")
     }
-}
 
-impl JetStream {
     /// The folder the data lies in.
     pub fn data_dir(&self, temporary_dir: &Path) -> PathBuf {
         match &self.store_dir {
@@ -111,13 +109,15 @@ pub struct Rebuild {
 }
 
 /// Object storage for old segments of streams.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, SmartDefault)]
 pub struct Archive {
     /// An `s3://`, `gs://`, `az://` or `file://` URL.
     pub url: String,
     /// Age of the newest message of a segment that is archived.
+    #[default(Duration::from_secs(24 * 3600))]
     pub after: Duration,
     /// How much of what was brought back to be read stays on the disk.
+    #[default(1 << 30)]
     pub max_cache_bytes: u64,
     /// The values that approve a takeover of the archive, or the loss of objects.
     pub approvals: Vec<String>,

@@ -1,6 +1,6 @@
 //! `accounts`.
 
-use super::{Reader, mappings, set, top, users};
+use super::{Reader, mappings, set, users};
 use crate::nkey;
 use crate::options::{
     Account, AccountJetStream, AccountLimits, ClusterTraffic, MessageTrace, Options,
@@ -55,17 +55,14 @@ impl Reader<'_> {
             match entry.key.to_ascii_lowercase().as_str() {
                 "nkey" => {
                     let key = self.key(entry, nkey::Kind::Account, "nkey for an account");
-                    set(&mut account.nkey, key.map(Some));
+                    set(&mut account.nkey, key);
                 }
                 "imports" => self.imports(entry, &mut account),
                 "exports" => self.exports(entry, &mut account),
                 "jetstream" => set(&mut account.jetstream, self.account_jetstream(entry)),
                 "users" => set(&mut account.users, users::read(self, entry)),
                 "default_permissions" => {
-                    set(
-                        &mut account.default_permissions,
-                        self.permissions(entry).map(Some),
-                    );
+                    set(&mut account.default_permissions, self.permissions(entry))
                 }
                 "mappings" | "maps" => set(
                     &mut account.mappings,
@@ -74,7 +71,7 @@ impl Reader<'_> {
                 "limits" => set(&mut account.limits, self.account_limits(entry)),
                 "rate_limits" => set(&mut account.rate_limits, self.rate_limits(entry)),
                 "msg_trace" | "trace_dest" => {
-                    set(&mut account.message_trace, self.message_trace(entry));
+                    set(&mut account.message_trace, self.message_trace(entry))
                 }
                 _ => self.unknown(entry),
             }
@@ -83,9 +80,8 @@ impl Reader<'_> {
     }
 
     fn account_limits(&mut self, entry: &Entry) -> Option<AccountLimits> {
-        let map = self.map(entry)?;
         let mut limits = AccountLimits::default();
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             let field = match entry.key.to_ascii_lowercase().as_str() {
                 "max_connections" | "max_conn" => &mut limits.max_connections,
                 "max_subscriptions" | "max_subs" => &mut limits.max_subscriptions,
@@ -103,9 +99,8 @@ impl Reader<'_> {
     }
 
     pub fn rate_limits(&mut self, entry: &Entry) -> Option<budget::Rates> {
-        let map = self.map(entry)?;
         let mut rates = budget::Rates::default();
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             let rate = match entry.key.to_ascii_lowercase().as_str() {
                 "messages" => &mut rates.messages,
                 "bytes" => &mut rates.bytes,
@@ -122,15 +117,7 @@ impl Reader<'_> {
 
     fn account_jetstream(&mut self, entry: &Entry) -> Option<Option<AccountJetStream>> {
         let Value::Map(map) = &entry.value.value else {
-            let enabled = top::switch(&entry.value.value);
-            if enabled.is_none() {
-                self.wrong_kind(
-                    &entry.key,
-                    &entry.value,
-                    "true, false, enabled, disabled or a block",
-                );
-            }
-            return Some(enabled?.then(AccountJetStream::default));
+            return Some(self.switch(entry)?.then(AccountJetStream::default));
         };
         let mut jetstream = AccountJetStream::default();
         for entry in &map.entries {
@@ -170,11 +157,7 @@ impl Reader<'_> {
         match self.string(entry)?.as_str() {
             "system" | "" => Some(ClusterTraffic::System),
             "owner" => Some(ClusterTraffic::Owner),
-            _ => {
-                let reason = "\"cluster_traffic\" must be 'system' or 'owner'";
-                self.problem(&entry.value.position, reason);
-                None
-            }
+            _ => self.invalid(entry, "\"cluster_traffic\" must be 'system' or 'owner'"),
         }
     }
 
@@ -193,27 +176,20 @@ impl Reader<'_> {
             }
             _ => destination = self.trace_destination(entry),
         }
-        match destination {
-            Some(destination) => Some(Some(MessageTrace {
-                destination,
-                sampling_percent: sampling_percent.unwrap_or(100),
-            })),
-            None => {
-                if sampling_percent.is_some() {
-                    let reason = "trace sampling is ignored since no destination was set";
-                    self.warning(&entry.position, reason);
-                }
-                Some(None)
-            }
+        if destination.is_none() && sampling_percent.is_some() {
+            let reason = "trace sampling is ignored since no destination was set";
+            self.warning(&entry.position, reason);
         }
+        Some(destination.map(|destination| MessageTrace {
+            destination,
+            sampling_percent: sampling_percent.unwrap_or(100),
+        }))
     }
 
     fn trace_destination(&mut self, entry: &Entry) -> Option<String> {
         let subject = self.string(entry)?;
         if !super::subject::is_literal(&subject) {
-            let reason = format!("trace destination {subject:?} is not valid");
-            self.problem(&entry.value.position, reason);
-            return None;
+            return self.invalid(entry, format!("trace destination {subject:?} is not valid"));
         }
         Some(subject)
     }

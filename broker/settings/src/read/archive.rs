@@ -1,28 +1,13 @@
 //! `archive`, within `jetstream`.
 
-use std::time::Duration;
-
 use super::{Reader, set};
 use crate::options::Archive;
 use crate::value::Entry;
 
-const AFTER_DEFAULT: Duration = Duration::from_secs(24 * 3600);
-const MAX_CACHE_BYTES_DEFAULT: u64 = 1 << 30;
-
 impl Reader<'_> {
     pub fn archive(&mut self, entry: &Entry) -> Option<Archive> {
         let map = self.map(entry)?;
-        let mut archive = Archive {
-            url: String::new(),
-            after: AFTER_DEFAULT,
-            max_cache_bytes: MAX_CACHE_BYTES_DEFAULT,
-            approvals: Vec::new(),
-            endpoint: None,
-            region: None,
-            access_key_id: None,
-            secret_access_key: None,
-            ca_file: None,
-        };
+        let mut archive = Archive::default();
         for entry in &map.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "url" => set(&mut archive.url, self.string(entry)),

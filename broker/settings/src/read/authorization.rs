@@ -16,9 +16,7 @@ impl Reader<'_> {
                 "user" | "username" => set(&mut own.user, self.text(entry)),
                 "pass" | "password" => set(&mut own.password, self.text(entry)),
                 "token" => set(&mut own.token, self.text(entry)),
-                "timeout" => {
-                    set(&mut own.timeout, self.seconds(entry).map(Some));
-                }
+                "timeout" => set(&mut own.timeout, self.seconds(entry)),
                 _ => self.unknown(entry),
             }
         }
@@ -35,24 +33,17 @@ impl Reader<'_> {
                 "user" | "username" => set(&mut authorization.user, self.text(entry)),
                 "pass" | "password" => set(&mut authorization.password, self.text(entry)),
                 "token" => set(&mut authorization.token, self.text(entry)),
-                "timeout" => {
-                    set(
-                        &mut authorization.timeout,
-                        self.authentication_timeout(entry),
-                    );
-                }
+                "timeout" => set(
+                    &mut authorization.timeout,
+                    self.authentication_timeout(entry),
+                ),
                 "users" => set(&mut authorization.users, users::read(self, entry)),
-                "default_permission" | "default_permissions" | "permissions" => {
-                    set(
-                        &mut authorization.default_permissions,
-                        self.permissions(entry).map(Some),
-                    );
-                }
+                "default_permission" | "default_permissions" | "permissions" => set(
+                    &mut authorization.default_permissions,
+                    self.permissions(entry),
+                ),
                 "auth_callout" | "auth_hook" => {
-                    set(
-                        &mut authorization.auth_callout,
-                        self.auth_callout(entry).map(Some),
-                    );
+                    set(&mut authorization.auth_callout, self.auth_callout(entry))
                 }
                 "proxy_required" => set(&mut authorization.proxy_required, self.boolean(entry)),
                 _ => self.unknown(entry),
@@ -74,11 +65,9 @@ impl Reader<'_> {
                 "auth_users" | "users" => set(&mut callout.auth_users, self.string_array(entry)),
                 "xkey" | "key" => {
                     let xkey = self.key(entry, nkey::Kind::Curve, "xkey");
-                    set(&mut callout.xkey, xkey.map(Some));
+                    set(&mut callout.xkey, xkey);
                 }
-                "allowed_accounts" => {
-                    set(&mut callout.allowed_accounts, self.string_array(entry));
-                }
+                "allowed_accounts" => set(&mut callout.allowed_accounts, self.string_array(entry)),
                 _ => self.unknown(entry),
             }
         }
@@ -98,31 +87,25 @@ impl Reader<'_> {
         let key = self.string(entry)?;
         if !nkey::is_public(&key, kind) {
             let reason = format!("{:?} must be a valid public {what}, got {key:?}", entry.key);
-            self.problem(&entry.value.position, reason);
-            return None;
+            return self.invalid(entry, reason);
         }
         Some(key)
     }
 
     pub fn permissions(&mut self, entry: &Entry) -> Option<Permissions> {
-        let map = self.map(entry)?;
         let mut permissions = Permissions::default();
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
-                "pub" | "publish" | "import" => {
-                    set(
-                        &mut permissions.publish,
-                        self.subject_permission(entry, false),
-                    );
-                }
-                "sub" | "subscribe" | "export" => {
-                    set(
-                        &mut permissions.subscribe,
-                        self.subject_permission(entry, true),
-                    );
-                }
+                "pub" | "publish" | "import" => set(
+                    &mut permissions.publish,
+                    self.subject_permission(entry, false),
+                ),
+                "sub" | "subscribe" | "export" => set(
+                    &mut permissions.subscribe,
+                    self.subject_permission(entry, true),
+                ),
                 "publish_allow_responses" | "allow_responses" => {
-                    set(&mut permissions.responses, self.allow_responses(entry));
+                    set(&mut permissions.responses, self.allow_responses(entry))
                 }
                 _ => self.unknown(entry),
             }
@@ -167,10 +150,7 @@ impl Reader<'_> {
         let map = match &entry.value.value {
             Value::Bool(allow) => return Some(allow.then(ResponsePermission::default)),
             Value::Map(map) => map,
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "true, false or a block");
-                return None;
-            }
+            _ => return self.expected(entry, "true, false or a block"),
         };
         let mut responses = ResponsePermission::default();
         for entry in &map.entries {

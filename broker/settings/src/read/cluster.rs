@@ -40,24 +40,36 @@ impl Reader<'_> {
             let key = entry.key.to_ascii_lowercase();
             match key.as_str() {
                 "name" => set(&mut cluster.name, self.cluster_name(entry, "cluster")),
-                "listen" => {
-                    if let Some(listen) = self.listen(entry) {
-                        cluster.host = listen.host;
-                        cluster.port = listen.port;
-                    }
-                }
+                "listen" => self.address(entry, &mut cluster.host, &mut cluster.port),
                 "port" => set(&mut cluster.port, self.port(entry)),
                 "host" | "net" => set(&mut cluster.host, self.text(entry)),
-                "authorization" => {
-                    set(
-                        &mut cluster.authorization,
-                        self.cluster_authorization(entry),
-                    );
-                }
+                "authorization" => set(
+                    &mut cluster.authorization,
+                    self.cluster_authorization(entry),
+                ),
                 "permissions" => permissions = self.route_permissions(entry),
                 "routes" => set(&mut cluster.routes, self.urls(entry, "route")),
-                "tls" => set(&mut cluster.tls, self.tls(entry, Side::Servers).map(Some)),
-                _ if self.cluster_routes(&key, entry, cluster) => {}
+                "tls" => set(&mut cluster.tls, self.tls(entry, Side::Servers)),
+                "cluster_advertise" | "advertise" => set(&mut cluster.advertise, self.text(entry)),
+                "no_advertise" => set(&mut cluster.no_advertise, self.boolean(entry)),
+                "connect_retries" => set(&mut cluster.connect_retries, self.number::<u32>(entry)),
+                "connect_backoff" => set(&mut cluster.connect_backoff, self.boolean(entry)),
+                "pool_size" => set(&mut cluster.pool, self.pool(entry)),
+                "accounts" => set(&mut cluster.accounts, self.strings(entry)),
+                "compression" => set(
+                    &mut cluster.compression,
+                    self.compression(entry, Linked::Routes),
+                ),
+                "ping_interval" => {
+                    let interval = self.duration(entry);
+                    if interval.is_some_and(|interval| interval > PING_INTERVAL_MAX) {
+                        let reason =
+                            "Cluster 'ping_interval' will reset to 30s which is the max for routes";
+                        self.warning(&entry.position, reason);
+                    }
+                    cluster.timeouts.ping_interval = interval.map(|it| it.min(PING_INTERVAL_MAX));
+                }
+                _ if self.link_timeouts(&key, entry, &mut cluster.timeouts) => {}
                 _ => self.unknown(entry),
             }
         }
@@ -69,33 +81,6 @@ impl Reader<'_> {
             let reason = "pool_size cannot be negative if pinned accounts are specified";
             self.problem(&entry.position, reason);
         }
-    }
-
-    fn cluster_routes(&mut self, key: &str, entry: &Entry, cluster: &mut Cluster) -> bool {
-        match key {
-            "cluster_advertise" | "advertise" => set(&mut cluster.advertise, self.text(entry)),
-            "no_advertise" => set(&mut cluster.no_advertise, self.boolean(entry)),
-            "connect_retries" => set(&mut cluster.connect_retries, self.number::<u32>(entry)),
-            "connect_backoff" => set(&mut cluster.connect_backoff, self.boolean(entry)),
-            "pool_size" => set(&mut cluster.pool, self.pool(entry)),
-            "accounts" => set(&mut cluster.accounts, self.strings(entry)),
-            "compression" => set(
-                &mut cluster.compression,
-                self.compression(entry, Linked::Routes),
-            ),
-            "ping_interval" => {
-                let interval = self.duration(entry);
-                if interval.is_some_and(|interval| interval > PING_INTERVAL_MAX) {
-                    let reason =
-                        "Cluster 'ping_interval' will reset to 30s which is the max for routes";
-                    self.warning(&entry.position, reason);
-                }
-                cluster.timeouts.ping_interval = interval.map(|it| it.min(PING_INTERVAL_MAX));
-            }
-            _ if self.link_timeouts(key, entry, &mut cluster.timeouts) => {}
-            _ => return false,
-        }
-        true
     }
 
     pub fn cluster_name(&mut self, entry: &Entry, block: &str) -> Option<Option<String>> {
@@ -111,44 +96,42 @@ impl Reader<'_> {
     }
 
     fn cluster_authorization(&mut self, entry: &Entry) -> Option<ClusterAuthorization> {
-        let map = self.map(entry)?;
         let mut authorization = ClusterAuthorization::default();
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "user" | "username" => set(&mut authorization.user, self.text(entry)),
                 "pass" | "password" => set(&mut authorization.password, self.text(entry)),
-                "timeout" => {
-                    set(
-                        &mut authorization.timeout,
-                        self.authentication_timeout(entry),
-                    );
-                }
+                "timeout" => set(
+                    &mut authorization.timeout,
+                    self.authentication_timeout(entry),
+                ),
                 "default_permission" | "default_permissions" | "permissions" => {
                     let reason = "setting \"permissions\" within cluster authorization block is \
                                   deprecated, put it into the cluster block";
                     self.warning(&entry.position, reason);
                     authorization.permissions = self.route_permissions(entry);
                 }
-                "users" => {
-                    let reason = "Cluster authorization does not allow multiple users";
-                    self.problem(&entry.position, reason);
-                }
-                "token" => {
-                    let reason = "Cluster authorization does not support tokens";
-                    self.problem(&entry.position, reason);
-                }
-                "auth_callout" | "auth_hook" => {
-                    let reason = "Cluster authorization does not support callouts";
-                    self.problem(&entry.position, reason);
-                }
-                // Understood everywhere an authorization can stand, without meaning for routes.
-                "proxy_required" => {
-                    self.boolean(entry);
-                }
-                _ => self.unknown(entry),
+                _ => self.client_authorization_key(entry, "Cluster"),
             }
         }
         Some(authorization)
+    }
+
+    /// Any other key in the `authorization` of routes or gateways.
+    pub fn client_authorization_key(&mut self, entry: &Entry, block: &str) {
+        let refusal = match entry.key.to_ascii_lowercase().as_str() {
+            "users" => "allow multiple users",
+            "token" => "support tokens",
+            "auth_callout" | "auth_hook" => "support callouts",
+            // Valid in every authorization block, and without meaning between servers.
+            "proxy_required" => {
+                self.boolean(entry);
+                return;
+            }
+            _ => return self.unknown(entry),
+        };
+        let reason = format!("{block} authorization does not {refusal}");
+        self.problem(&entry.position, reason);
     }
 
     /// What may pass a route. There are no queues here and no answers to wait for.
@@ -222,10 +205,7 @@ impl Reader<'_> {
                 mode_entry = mode?;
             }
             Value::String(_) => {}
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "a string, true, false or a block");
-                return None;
-            }
+            _ => return self.expected(entry, "a string, true, false or a block"),
         }
         let mode = self.string(mode_entry)?;
         let auto = match thresholds.is_empty() {
@@ -271,7 +251,6 @@ impl Reader<'_> {
         } else {
             return Some(thresholds);
         };
-        self.problem(&entry.value.position, reason);
-        None
+        self.invalid(entry, reason)
     }
 }

@@ -58,28 +58,23 @@ impl Reader<'_> {
         };
         for entry in map.entries.iter().filter(|entry| !is_kind(entry)) {
             match entry.key.to_ascii_lowercase().as_str() {
-                "accounts" => set(&mut export.accounts, self.string_array(entry).map(Some)),
+                "accounts" => set(&mut export.accounts, self.string_array(entry)),
                 "response" | "response_type" => {
                     found.service_only(self, entry);
                     set(&mut export.response_type, self.response_type(entry));
                 }
                 "threshold" | "response_threshold" | "response_max_time" | "response_time" => {
                     found.service_only(self, entry);
-                    set(
-                        &mut export.response_threshold,
-                        self.duration_string(entry).map(Some),
-                    );
+                    set(&mut export.response_threshold, self.duration_string(entry));
                 }
                 "latency" => {
                     found.service_only(self, entry);
-                    set(&mut export.latency, self.latency(entry).map(Some));
+                    set(&mut export.latency, self.latency(entry));
                 }
-                "account_token_position" => {
-                    set(
-                        &mut export.account_token_position,
-                        self.token_position(&export.subject, entry),
-                    );
-                }
+                "account_token_position" => set(
+                    &mut export.account_token_position,
+                    self.token_position(&export.subject, entry),
+                ),
                 "allow_trace" => {
                     found.service_only(self, entry);
                     set(&mut export.allow_trace, self.boolean(entry));
@@ -171,11 +166,10 @@ impl Reader<'_> {
     }
 
     fn import_source(&mut self, entry: &Entry) -> Option<(String, String)> {
-        let map = self.map(entry)?;
         let mut account: Option<String> = None;
         let mut subject: Option<String> = None;
         let problem_count = self.problems.len();
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "account" => set(&mut account, self.text(entry)),
                 "subject" => set(&mut subject, self.text(entry)),
@@ -201,11 +195,7 @@ impl Reader<'_> {
             "single" | "singleton" => Some(ResponseKind::Singleton),
             "stream" => Some(ResponseKind::Stream),
             "chunk" | "chunked" => Some(ResponseKind::Chunked),
-            _ => {
-                let reason = format!("Unknown response type: {name:?}");
-                self.problem(&entry.value.position, reason);
-                None
-            }
+            _ => self.invalid(entry, format!("Unknown response type: {name:?}")),
         }
     }
 

@@ -17,16 +17,11 @@ impl Reader<'_> {
             let key = entry.key.to_ascii_lowercase();
             match key.as_str() {
                 "name" => set(&mut gateway.name, self.cluster_name(entry, "gateway")),
-                "listen" => {
-                    if let Some(listen) = self.listen(entry) {
-                        gateway.host = listen.host;
-                        gateway.port = listen.port;
-                    }
-                }
+                "listen" => self.address(entry, &mut gateway.host, &mut gateway.port),
                 "port" => set(&mut gateway.port, self.port(entry)),
                 "host" | "net" => set(&mut gateway.host, self.text(entry)),
                 "authorization" => self.gateway_authorization(entry, gateway),
-                "tls" => set(&mut gateway.tls, self.tls(entry, Side::Servers).map(Some)),
+                "tls" => set(&mut gateway.tls, self.tls(entry, Side::Servers)),
                 "advertise" => set(&mut gateway.advertise, self.text(entry)),
                 "connect_retries" => {
                     let retries = self.limit(entry).map(Option::unwrap_or_default);
@@ -39,7 +34,7 @@ impl Reader<'_> {
                     gateway.remotes = nodes.filter_map(|node| self.gateway_remote(node)).collect();
                 }
                 "reject_unknown" | "reject_unknown_cluster" => {
-                    set(&mut gateway.reject_unknown, self.boolean(entry));
+                    set(&mut gateway.reject_unknown, self.boolean(entry))
                 }
                 _ if self.link_timeouts(&key, entry, &mut gateway.timeouts) => {}
                 _ => self.unknown(entry),
@@ -62,24 +57,10 @@ impl Reader<'_> {
                     let timeout = self.authentication_timeout(entry);
                     set(&mut gateway.auth_timeout, timeout);
                 }
-                "users" => {
-                    let reason = "Gateway authorization does not allow multiple users";
-                    self.problem(&entry.position, reason);
-                }
-                "token" => {
-                    let reason = "Gateway authorization does not support tokens";
-                    self.problem(&entry.position, reason);
-                }
-                "auth_callout" | "auth_hook" => {
-                    let reason = "Gateway authorization does not support callouts";
-                    self.problem(&entry.position, reason);
-                }
-                // Valid in every authorization block, and without meaning for gateways.
-                "proxy_required" => drop(self.boolean(entry)),
                 "default_permission" | "default_permissions" | "permissions" => {
                     gateway.has_permissions = self.permissions(entry).is_some();
                 }
-                _ => self.unknown(entry),
+                _ => self.client_authorization_key(entry, "Gateway"),
             }
         }
     }
@@ -93,7 +74,7 @@ impl Reader<'_> {
                 "urls" => remote
                     .urls
                     .extend(self.urls(entry, "gateway").unwrap_or_default()),
-                "tls" => set(&mut remote.tls, self.tls(entry, Side::Servers).map(Some)),
+                "tls" => set(&mut remote.tls, self.tls(entry, Side::Servers)),
                 _ => self.unknown(entry),
             }
         }

@@ -47,89 +47,71 @@ impl Reader<'_> {
     fn leaf_remote(&mut self, node: &Node) -> Option<LeafRemote> {
         let mut remote = LeafRemote::default();
         for entry in &self.map_node("remotes", node)?.entries {
-            let key = entry.key.to_ascii_lowercase();
-            if !self.remote_dialling(&key, entry, &mut remote)
-                && !self.remote_link(&key, entry, &mut remote)
-            {
-                self.unknown(entry);
+            match entry.key.to_ascii_lowercase().as_str() {
+                // How the hub is reached.
+                "url" | "urls" => match entry.value.value {
+                    Value::Array(_) => set(&mut remote.urls, self.urls(entry, "leafnode")),
+                    _ => remote.urls.extend(self.url(&entry.value, "leafnode")),
+                },
+                "no_randomize" | "dont_randomize" => {
+                    set(&mut remote.no_randomize, self.boolean(entry))
+                }
+                "ignore_discovered_servers" => {
+                    set(&mut remote.ignore_discovered_servers, self.boolean(entry))
+                }
+                "creds" | "credentials" => {
+                    let file = self.credentials_file(entry).map(RemoteCredentials::File);
+                    self.remote_credentials(entry, &mut remote, file);
+                }
+                "nkey" | "seed" => {
+                    let seed = self.user_seed(entry).map(RemoteCredentials::Seed);
+                    self.remote_credentials(entry, &mut remote, seed);
+                }
+                "tls" => set(&mut remote.tls, self.tls(entry, Side::Clients)),
+                "proxy" => remote.proxy = self.http_proxy(entry),
+                "ws_compress"
+                | "ws_compression"
+                | "websocket_compress"
+                | "websocket_compression" => {
+                    set(&mut remote.websocket_compression, self.boolean(entry))
+                }
+                "ws_no_masking" | "websocket_no_masking" => {
+                    set(&mut remote.websocket_no_masking, self.boolean(entry))
+                }
+                "first_info_timeout" => {
+                    set(&mut remote.first_info_timeout, self.nonzero_duration(entry))
+                }
+                "dial_timeout" => remote.dial_timeout = self.nonzero_duration(entry),
+                "disabled" => set(&mut remote.disabled, self.boolean(entry)),
+                // What crosses the link.
+                "account" | "local" => set(&mut remote.account, self.text(entry).flatten()),
+                "hub" => set(&mut remote.is_hub, self.boolean(entry)),
+                "deny_imports" | "deny_import" => {
+                    set(&mut remote.deny_imports, self.subjects(entry, false))
+                }
+                "deny_exports" | "deny_export" => {
+                    set(&mut remote.deny_exports, self.subjects(entry, false))
+                }
+                "isolate_leafnode_interest" | "isolate" => {
+                    set(&mut remote.isolate, self.boolean(entry))
+                }
+                "request_isolation" => set(&mut remote.request_isolation, self.boolean(entry)),
+                "compression" => set(
+                    &mut remote.compression,
+                    self.compression(entry, Linked::Leafnodes),
+                ),
+                "jetstream_cluster_migrate" | "js_cluster_migrate" => {
+                    remote.jetstream_cluster_migrate = self.migration_delay(entry);
+                }
+                _ => self.unknown(entry),
             }
         }
-        for subject in remote
-            .deny_imports
-            .iter_mut()
-            .chain(&mut remote.deny_exports)
-        {
-            *subject = self.expanded(
-                subject.clone(),
-                Scope::Remote(&remote.account),
-                &node.position,
-            );
+        let scope = Scope::Remote(&remote.account);
+        let denied = [&mut remote.deny_imports, &mut remote.deny_exports];
+        for subject in denied.into_iter().flatten() {
+            *subject = self.expanded(subject.clone(), scope, &node.position);
         }
         Some(remote)
-    }
-
-    /// How the hub is reached.
-    fn remote_dialling(&mut self, key: &str, entry: &Entry, remote: &mut LeafRemote) -> bool {
-        match key {
-            "url" | "urls" => match entry.value.value {
-                Value::Array(_) => set(&mut remote.urls, self.urls(entry, "leafnode")),
-                _ => remote.urls.extend(self.url(&entry.value, "leafnode")),
-            },
-            "no_randomize" | "dont_randomize" => set(&mut remote.no_randomize, self.boolean(entry)),
-            "ignore_discovered_servers" => {
-                set(&mut remote.ignore_discovered_servers, self.boolean(entry));
-            }
-            "creds" | "credentials" => {
-                let file = self.credentials_file(entry).map(RemoteCredentials::File);
-                self.remote_credentials(entry, remote, file);
-            }
-            "nkey" | "seed" => {
-                let seed = self.user_seed(entry).map(RemoteCredentials::Seed);
-                self.remote_credentials(entry, remote, seed);
-            }
-            "tls" => set(&mut remote.tls, self.tls(entry, Side::Clients).map(Some)),
-            "proxy" => remote.proxy = self.http_proxy(entry),
-            "ws_compress" | "ws_compression" | "websocket_compress" | "websocket_compression" => {
-                set(&mut remote.websocket_compression, self.boolean(entry));
-            }
-            "ws_no_masking" | "websocket_no_masking" => {
-                set(&mut remote.websocket_no_masking, self.boolean(entry));
-            }
-            "first_info_timeout" => {
-                set(&mut remote.first_info_timeout, self.nonzero_duration(entry));
-            }
-            "dial_timeout" => remote.dial_timeout = self.nonzero_duration(entry),
-            "disabled" => set(&mut remote.disabled, self.boolean(entry)),
-            _ => return false,
-        }
-        true
-    }
-
-    /// What crosses the link.
-    fn remote_link(&mut self, key: &str, entry: &Entry, remote: &mut LeafRemote) -> bool {
-        match key {
-            "account" | "local" => set(&mut remote.account, self.text(entry).flatten()),
-            "hub" => set(&mut remote.is_hub, self.boolean(entry)),
-            "deny_imports" | "deny_import" => {
-                set(&mut remote.deny_imports, self.subjects(entry, false));
-            }
-            "deny_exports" | "deny_export" => {
-                set(&mut remote.deny_exports, self.subjects(entry, false));
-            }
-            "isolate_leafnode_interest" | "isolate" => {
-                set(&mut remote.isolate, self.boolean(entry));
-            }
-            "request_isolation" => set(&mut remote.request_isolation, self.boolean(entry)),
-            "compression" => set(
-                &mut remote.compression,
-                self.compression(entry, Linked::Leafnodes),
-            ),
-            "jetstream_cluster_migrate" | "js_cluster_migrate" => {
-                remote.jetstream_cluster_migrate = self.migration_delay(entry);
-            }
-            _ => return false,
-        }
-        true
     }
 
     fn remote_credentials(
@@ -153,9 +135,7 @@ impl Reader<'_> {
             return Some(path.into());
         };
         let Some(home) = (self.source.environment)("HOME") else {
-            let reason = "cannot expand '~': $HOME is not set";
-            self.problem(&entry.value.position, reason);
-            return None;
+            return self.invalid(entry, "cannot expand '~': $HOME is not set");
         };
         Some(PathBuf::from(home).join(in_home.trim_start_matches('/')))
     }
@@ -164,9 +144,7 @@ impl Reader<'_> {
         let seed = self.string(entry)?;
         // The server verifies the checksum when it loads the key.
         if !seed.starts_with("SU") || seed.len() != SEED_LENGTH {
-            let reason = "Remote leafnode nkey is not a valid seed";
-            self.problem(&entry.value.position, reason);
-            return None;
+            return self.invalid(entry, "Remote leafnode nkey is not a valid seed");
         }
         Some(seed)
     }
@@ -184,10 +162,7 @@ impl Reader<'_> {
                 }
                 Some(delay)
             }
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "true, false or a block");
-                None
-            }
+            _ => self.expected(entry, "true, false or a block"),
         }
     }
 

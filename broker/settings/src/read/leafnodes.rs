@@ -18,28 +18,23 @@ impl Reader<'_> {
         for entry in &map.entries {
             let key = entry.key.to_ascii_lowercase();
             match key.as_str() {
-                "listen" => {
-                    if let Some(listen) = self.listen(entry) {
-                        leafnodes.host = listen.host;
-                        leafnodes.port = listen.port;
-                    }
-                }
+                "listen" => self.address(entry, &mut leafnodes.host, &mut leafnodes.port),
                 "port" => set(&mut leafnodes.port, self.port(entry)),
                 "host" | "net" => set(&mut leafnodes.host, self.text(entry)),
                 "authorization" => {
-                    set(&mut leafnodes.authorization, self.leaf_authorization(entry));
+                    set(&mut leafnodes.authorization, self.leaf_authorization(entry))
                 }
                 "require_connection_type" => {
-                    set(&mut leafnodes.require_connection_type, self.boolean(entry));
+                    set(&mut leafnodes.require_connection_type, self.boolean(entry))
                 }
                 "remotes" => set(&mut leafnodes.remotes, self.leaf_remotes(entry)),
                 "reconnect" | "reconnect_delay" | "reconnect_interval" => {
-                    set(&mut leafnodes.reconnect, self.nonzero_duration(entry));
+                    set(&mut leafnodes.reconnect, self.nonzero_duration(entry))
                 }
                 "dial_timeout" => set(&mut leafnodes.dial_timeout, self.nonzero_duration(entry)),
-                "tls" => set(&mut leafnodes.tls, self.tls(entry, Side::Clients).map(Some)),
+                "tls" => set(&mut leafnodes.tls, self.tls(entry, Side::Clients)),
                 "leafnode_advertise" | "advertise" => {
-                    set(&mut leafnodes.advertise, self.text(entry));
+                    set(&mut leafnodes.advertise, self.text(entry))
                 }
                 "no_advertise" => set(&mut leafnodes.no_advertise, self.boolean(entry)),
                 "min_version" | "minimum_version" => {
@@ -50,7 +45,7 @@ impl Reader<'_> {
                     self.compression(entry, Linked::Leafnodes),
                 ),
                 "isolate_leafnode_interest" | "isolate" => {
-                    set(&mut leafnodes.isolate, self.boolean(entry));
+                    set(&mut leafnodes.isolate, self.boolean(entry))
                 }
                 _ if self.link_timeouts(&key, entry, &mut leafnodes.timeouts) => {}
                 _ => self.unknown(entry),
@@ -65,8 +60,7 @@ impl Reader<'_> {
             Some(_) => "the minimum version should be at least 2.8.0",
             None => "invalid leafnode's minimum version: invalid semver",
         };
-        self.problem(&entry.value.position, reason);
-        None
+        self.invalid(entry, reason)
     }
 
     fn leaf_authorization(&mut self, entry: &Entry) -> Option<LeafAuthorization> {

@@ -75,7 +75,7 @@ impl Reader<'_> {
         for entry in &map.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "dest" | "destination" => set(&mut subject, self.text(entry)),
-                "weight" => set(&mut weight_percent, self.percent(entry, 0).map(Some)),
+                "weight" => set(&mut weight_percent, self.percent(entry, 0)),
                 "cluster" => set(&mut cluster, self.text(entry)),
                 _ => self.unknown(entry),
             }

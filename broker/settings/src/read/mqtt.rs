@@ -11,68 +11,46 @@ impl Reader<'_> {
     pub fn mqtt(&mut self, entry: &Entry, mqtt: &mut Mqtt) {
         let Some(map) = self.map(entry) else { return };
         for entry in &map.entries {
-            let key = entry.key.to_ascii_lowercase();
-            let known = self.mqtt_listener(&key, entry, mqtt)
-                || self.mqtt_sessions(&key, entry, mqtt)
-                || self.mqtt_limits(&key, entry, &mut mqtt.limits);
-            if !known {
-                self.unknown(entry);
-            }
-        }
-    }
-
-    fn mqtt_listener(&mut self, key: &str, entry: &Entry, mqtt: &mut Mqtt) -> bool {
-        match key {
-            "listen" => {
-                if let Some(listen) = self.listen(entry) {
-                    mqtt.host = listen.host;
-                    mqtt.port = listen.port;
+            match entry.key.to_ascii_lowercase().as_str() {
+                "listen" => self.address(entry, &mut mqtt.host, &mut mqtt.port),
+                "port" => set(&mut mqtt.port, self.port(entry)),
+                "host" | "net" => set(&mut mqtt.host, self.text(entry)),
+                "tls" => set(&mut mqtt.tls, self.tls(entry, Side::Clients)),
+                "authorization" | "authentication" => {
+                    self.listener_authorization(entry, &mut mqtt.authorization);
                 }
+                "no_auth_user" => set(&mut mqtt.no_auth_user, self.text(entry)),
+                "ack_wait" | "ackwait" => mqtt.ack_wait = self.mqtt_timeout(entry, "ack wait"),
+                "js_api_timeout" | "api_timeout" => {
+                    mqtt.js_api_timeout = self.mqtt_timeout(entry, "JS API timeout");
+                }
+                "max_ack_pending" | "max_pending" | "max_inflight" => {
+                    mqtt.max_ack_pending = self.mqtt_window(entry);
+                }
+                "js_domain" => set(&mut mqtt.js_domain, self.text(entry)),
+                "stream_replicas" => set(&mut mqtt.stream_replicas, self.positive_limit(entry)),
+                "consumer_replicas" => {
+                    let reason = format!(
+                        "invalid use of field {:?}: consumer replicas setting ignored in this server version",
+                        entry.key
+                    );
+                    self.warning(&entry.position, reason);
+                }
+                "consumer_memory_storage" => {
+                    set(&mut mqtt.consumer_memory_storage, self.boolean(entry))
+                }
+                "consumer_inactive_threshold" | "consumer_auto_cleanup" => {
+                    mqtt.consumer_inactive_threshold = self.nonzero_duration(entry);
+                }
+                "wait_for_streams" => set(&mut mqtt.wait_for_streams, self.boolean(entry)),
+                "reject_qos2_publish" => set(&mut mqtt.reject_qos2_publish, self.boolean(entry)),
+                "downgrade_qos2_subscribe" => {
+                    set(&mut mqtt.downgrade_qos2_subscribe, self.boolean(entry))
+                }
+                key if self.mqtt_limits(key, entry, &mut mqtt.limits) => {}
+                _ => self.unknown(entry),
             }
-            "port" => set(&mut mqtt.port, self.port(entry)),
-            "host" | "net" => set(&mut mqtt.host, self.text(entry)),
-            "tls" => set(&mut mqtt.tls, self.tls(entry, Side::Clients).map(Some)),
-            "authorization" | "authentication" => {
-                self.listener_authorization(entry, &mut mqtt.authorization);
-            }
-            "no_auth_user" => set(&mut mqtt.no_auth_user, self.text(entry)),
-            _ => return false,
         }
-        true
-    }
-
-    fn mqtt_sessions(&mut self, key: &str, entry: &Entry, mqtt: &mut Mqtt) -> bool {
-        match key {
-            "ack_wait" | "ackwait" => mqtt.ack_wait = self.mqtt_timeout(entry, "ack wait"),
-            "js_api_timeout" | "api_timeout" => {
-                mqtt.js_api_timeout = self.mqtt_timeout(entry, "JS API timeout");
-            }
-            "max_ack_pending" | "max_pending" | "max_inflight" => {
-                mqtt.max_ack_pending = self.mqtt_window(entry);
-            }
-            "js_domain" => set(&mut mqtt.js_domain, self.text(entry)),
-            "stream_replicas" => set(&mut mqtt.stream_replicas, self.positive_limit(entry)),
-            "consumer_replicas" => {
-                let reason = format!(
-                    "invalid use of field {:?}: consumer replicas setting ignored in this server version",
-                    entry.key
-                );
-                self.warning(&entry.position, reason);
-            }
-            "consumer_memory_storage" => {
-                set(&mut mqtt.consumer_memory_storage, self.boolean(entry));
-            }
-            "consumer_inactive_threshold" | "consumer_auto_cleanup" => {
-                mqtt.consumer_inactive_threshold = self.nonzero_duration(entry);
-            }
-            "wait_for_streams" => set(&mut mqtt.wait_for_streams, self.boolean(entry)),
-            "reject_qos2_publish" => set(&mut mqtt.reject_qos2_publish, self.boolean(entry)),
-            "downgrade_qos2_subscribe" => {
-                set(&mut mqtt.downgrade_qos2_subscribe, self.boolean(entry));
-            }
-            _ => return false,
-        }
-        true
     }
 
     fn mqtt_limits(&mut self, key: &str, entry: &Entry, limits: &mut MqttLimits) -> bool {
@@ -105,9 +83,7 @@ impl Reader<'_> {
             _ => false,
         };
         if is_negative {
-            let reason = format!("{what} must be a positive value");
-            self.problem(&entry.value.position, reason);
-            return None;
+            return self.invalid(entry, format!("{what} must be a positive value"));
         }
         self.nonzero_duration(entry)
     }

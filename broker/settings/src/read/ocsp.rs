@@ -11,17 +11,13 @@ const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 impl Reader<'_> {
     pub fn ocsp(&mut self, entry: &Entry) -> Option<Ocsp> {
-        if let Value::Bool(is_on) = entry.value.value {
-            let mode = match is_on {
-                true => OcspMode::Auto,
-                false => OcspMode::Never,
-            };
-            return Some(Ocsp {
-                mode,
-                ..Ocsp::default()
-            });
-        }
         let mut ocsp = Ocsp::default();
+        if let Value::Bool(is_on) = entry.value.value {
+            if !is_on {
+                ocsp.mode = OcspMode::Never;
+            }
+            return Some(ocsp);
+        }
         for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "mode" => set(&mut ocsp.mode, self.ocsp_mode(entry)),
@@ -46,8 +42,7 @@ impl Reader<'_> {
                     "error parsing ocsp config: unsupported ocsp mode {mode:?}, should be auto, \
                      always, must or never"
                 );
-                self.problem(&entry.value.position, reason);
-                None
+                self.invalid(entry, reason)
             }
         }
     }
@@ -64,7 +59,7 @@ impl Reader<'_> {
                 "type" => set(&mut is_kept, self.ocsp_cache_type(entry)),
                 "local_store" => {
                     let store = self.string(entry).filter(|store| !store.is_empty());
-                    set(&mut cache.store, store.map(PathBuf::from).map(Some));
+                    set(&mut cache.store, store.map(PathBuf::from));
                 }
                 "preserve_revoked" => set(&mut cache.preserve_revoked, self.boolean(entry)),
                 "save_interval" => {
@@ -88,8 +83,7 @@ impl Reader<'_> {
             "none" => Some(false),
             _ => {
                 let reason = format!("unknown cache type {name:?}, should be local or none");
-                self.problem(&entry.value.position, reason);
-                None
+                self.invalid(entry, reason)
             }
         }
     }

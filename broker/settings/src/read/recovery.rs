@@ -8,10 +8,9 @@ const ID_DIGITS: usize = 16;
 
 impl Reader<'_> {
     pub fn recovery(&mut self, entry: &Entry) -> Option<Recovery> {
-        let map = self.map(entry)?;
         let mut recovery = Recovery::default();
         let (mut cluster_id, mut survivor) = (None, None);
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
                 "cluster_id" => {
                     let text = self.string(entry)?;

@@ -52,10 +52,7 @@ pub fn read(reader: &mut Reader<'_>, entry: &Entry) -> Option<Resolver> {
     match &entry.value.value {
         Value::String(text) => reader.resolver_name(text, entry),
         Value::Map(map) => reader.resolver_block(map, entry),
-        _ => {
-            reader.wrong_kind(&entry.key, &entry.value, "a string or a block");
-            None
-        }
+        _ => reader.expected(entry, "a string or a block"),
     }
 }
 
@@ -76,8 +73,7 @@ impl Reader<'_> {
                     "error parsing operator JWT: open {}: {error}",
                     file.display()
                 );
-                self.problem(&entry.value.position, reason);
-                None
+                self.invalid(entry, reason)
             }
         }
     }
@@ -109,8 +105,7 @@ impl Reader<'_> {
                     "error parsing account resolver url [{:?}]",
                     redacted_url(&url)
                 );
-                self.problem(&entry.value.position, reason);
-                None
+                self.invalid(entry, reason)
             }
             None => {
                 self.unknown_resolver(entry);
@@ -139,7 +134,7 @@ impl Reader<'_> {
                 "type" => set(&mut kind_name, self.string(entry)),
                 "dir" => set(&mut dir, self.string(entry)),
                 "allow_delete" => set(&mut allow_delete, self.boolean(entry)),
-                "hard_delete" => set(&mut hard_delete, self.boolean(entry).map(Some)),
+                "hard_delete" => set(&mut hard_delete, self.boolean(entry)),
                 "limit" => set(&mut limit, self.positive_limit(entry)),
                 "ttl" => set(&mut ttl, self.resolver_duration(entry)),
                 "interval" => set(&mut interval, self.resolver_duration(entry)),

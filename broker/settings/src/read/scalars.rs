@@ -39,11 +39,7 @@ impl Reader<'_> {
     pub fn name(&mut self, entry: &Entry, what: &str) -> Option<Option<String>> {
         let name = self.text(entry)?;
         if name.as_ref().is_some_and(|name| name.contains(' ')) {
-            self.problem(
-                &entry.value.position,
-                format!("{what} name cannot contain spaces"),
-            );
-            return None;
+            return self.invalid(entry, format!("{what} name cannot contain spaces"));
         }
         Some(name)
     }
@@ -51,20 +47,28 @@ impl Reader<'_> {
     pub fn boolean(&mut self, entry: &Entry) -> Option<bool> {
         match entry.value.value {
             Value::Bool(value) => Some(value),
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "true or false");
-                None
-            }
+            _ => self.expected(entry, "true or false"),
+        }
+    }
+
+    /// A value that stands for "enabled" or "disabled" in place of a block.
+    pub fn switch(&mut self, entry: &Entry) -> Option<bool> {
+        let word = match &entry.value.value {
+            Value::Bool(enabled) => return Some(*enabled),
+            Value::String(text) => text.to_ascii_lowercase(),
+            _ => String::new(),
+        };
+        match word.as_str() {
+            "enabled" | "enable" => Some(true),
+            "disabled" | "disable" => Some(false),
+            _ => self.expected(entry, "true, false, enabled, disabled or a block"),
         }
     }
 
     pub fn integer(&mut self, entry: &Entry) -> Option<i64> {
         match entry.value.value {
             Value::Integer(value) => Some(value),
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "an integer");
-                None
-            }
+            _ => self.expected(entry, "an integer"),
         }
     }
 
@@ -92,19 +96,12 @@ impl Reader<'_> {
     }
 
     fn in_range<T: TryFrom<i64>>(&mut self, entry: &Entry, value: i64) -> Option<T> {
-        let fitting = T::try_from(value).ok();
-        if fitting.is_none() {
-            let size = if value < 0 {
-                "can not be negative"
-            } else {
-                "value is too big"
-            };
-            self.problem(
-                &entry.value.position,
-                format!("{:?} {size}: {value}", entry.key),
-            );
-        }
-        fitting
+        let size = match T::try_from(value) {
+            Ok(fitting) => return Some(fitting),
+            Err(_) if value < 0 => "can not be negative",
+            Err(_) => "value is too big",
+        };
+        self.invalid(entry, format!("{:?} {size}: {value}", entry.key))
     }
 
     /// A size, as a number or as a string that ends in `K`, `M`, `G` or `T`.
@@ -113,10 +110,7 @@ impl Reader<'_> {
             Value::Integer(size) => return Some(*size),
             Value::String(text) if text.is_empty() => return Some(0),
             Value::String(text) => text,
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "a size");
-                return None;
-            }
+            _ => return self.expected(entry, "a size"),
         };
         let shift = |letter| match letter {
             'K' => Some(10),
@@ -165,12 +159,8 @@ impl Reader<'_> {
 
     pub fn duration_string(&mut self, entry: &Entry) -> Option<Duration> {
         let nanos = self.signed_duration(&entry.key, &entry.value)?;
-        let duration = duration::from_nanos(nanos);
-        if duration.is_none() {
-            let reason = format!("{:?} can not be negative", entry.key);
-            self.problem(&entry.value.position, reason);
-        }
-        duration
+        duration::from_nanos(nanos)
+            .or_else(|| self.invalid(entry, format!("{:?} can not be negative", entry.key)))
     }
 
     pub fn signed_duration(&mut self, what: &str, node: &Node) -> Option<duration::SignedNanos> {
@@ -193,10 +183,7 @@ impl Reader<'_> {
             Value::Integer(seconds) => seconds as f64,
             Value::Float(seconds) => seconds,
             Value::String(_) => return self.duration_string(entry),
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "seconds or a duration");
-                return None;
-            }
+            _ => return self.expected(entry, "seconds or a duration"),
         };
         let duration = Duration::try_from_secs_f64(seconds).ok();
         if duration.is_none() {
@@ -226,10 +213,7 @@ impl Reader<'_> {
         let value = self.integer(entry)?;
         match parse_port(value) {
             Ok(port) => Some(port),
-            Err(reason) => {
-                self.problem(&entry.value.position, reason);
-                None
-            }
+            Err(reason) => self.invalid(entry, reason),
         }
     }
 
@@ -238,14 +222,16 @@ impl Reader<'_> {
         let result = match &entry.value.value {
             Value::Integer(port) => parse_port(*port).map(|port| Listen { host: None, port }),
             Value::String(text) => parse_listen(text),
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "a port or host:port");
-                return None;
-            }
+            _ => return self.expected(entry, "a port or host:port"),
         };
-        result
-            .map_err(|reason| self.problem(&entry.value.position, reason))
-            .ok()
+        result.map_or_else(|reason| self.invalid(entry, reason), Some)
+    }
+
+    /// Sets a listener's host and port from one value.
+    pub fn address(&mut self, entry: &Entry, host: &mut Option<String>, port: &mut Option<Port>) {
+        if let Some(listen) = self.listen(entry) {
+            (*host, *port) = (listen.host, listen.port);
+        }
     }
 
     /// A string, or an array of strings.
@@ -253,10 +239,7 @@ impl Reader<'_> {
         match &entry.value.value {
             Value::String(text) => Some(vec![text.clone()]),
             Value::Array(nodes) => Some(self.strings_of(&entry.key, nodes)),
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "a string or an array of strings");
-                None
-            }
+            _ => self.expected(entry, "a string or an array of strings"),
         }
     }
 
@@ -304,11 +287,7 @@ impl Reader<'_> {
             "default" => Some(WriteTimeout::Default),
             "close" => Some(WriteTimeout::Close),
             "retry" => Some(WriteTimeout::Retry),
-            _ => {
-                let reason = "write_timeout must be 'default', 'close' or 'retry'";
-                self.problem(&entry.value.position, reason);
-                None
-            }
+            _ => self.invalid(entry, "write_timeout must be 'default', 'close' or 'retry'"),
         }
     }
 }

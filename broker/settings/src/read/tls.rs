@@ -62,9 +62,8 @@ pub enum Side {
 
 impl Reader<'_> {
     pub fn tls(&mut self, entry: &Entry, side: Side) -> Option<Tls> {
-        let map = self.map(entry)?;
         let mut tls = Tls::default();
-        for entry in &map.entries {
+        for entry in &self.map(entry)?.entries {
             let key = entry.key.to_ascii_lowercase();
             if !self.tls_files(&key, entry, &mut tls)
                 && !self.tls_verification(&key, entry, side, &mut tls)
@@ -82,9 +81,7 @@ impl Reader<'_> {
             "cert_file" => set(&mut tls.cert_file, self.path(entry)),
             "key_file" => set(&mut tls.key_file, self.path(entry)),
             "ca_file" => set(&mut tls.ca_file, self.path(entry)),
-            "certs" | "certificates" => {
-                set(&mut tls.certificates, self.certificates(entry));
-            }
+            "certs" | "certificates" => set(&mut tls.certificates, self.certificates(entry)),
             "cert_store"
             | "cert_match_by"
             | "cert_match"
@@ -126,7 +123,7 @@ impl Reader<'_> {
                 tls.verify |= tls.verify_cert_and_check_known_urls;
             }
             "pinned_certs" => set(&mut tls.pinned_certs, self.pinned_certs(entry)),
-            "ocsp_peer" => set(&mut tls.ocsp_peer, self.ocsp_peer(entry).map(Some)),
+            "ocsp_peer" => set(&mut tls.ocsp_peer, self.ocsp_peer(entry)),
             _ => return false,
         }
         true
@@ -135,7 +132,7 @@ impl Reader<'_> {
     fn tls_handshake(&mut self, key: &str, entry: &Entry, tls: &mut Tls) -> bool {
         match key {
             "allow_insecure_cipher_suites" => {
-                set(&mut tls.allow_insecure_cipher_suites, self.boolean(entry));
+                set(&mut tls.allow_insecure_cipher_suites, self.boolean(entry))
             }
             "cipher_suites" => {
                 let known = |name: &str| {
@@ -150,17 +147,15 @@ impl Reader<'_> {
                     self.names(entry, "curve preference", known),
                 );
             }
-            "timeout" => {
-                set(
-                    &mut tls.timeout,
-                    self.seconds(entry).filter(|timeout| !timeout.is_zero()),
-                );
-            }
+            "timeout" => set(
+                &mut tls.timeout,
+                self.seconds(entry).filter(|timeout| !timeout.is_zero()),
+            ),
             "connection_rate_limit" => {
-                set(&mut tls.connection_rate_limit, self.positive_limit(entry));
+                set(&mut tls.connection_rate_limit, self.positive_limit(entry))
             }
             "handshake_first" | "first" | "immediate" => {
-                set(&mut tls.handshake_first, self.handshake_first(entry));
+                set(&mut tls.handshake_first, self.handshake_first(entry))
             }
             "min_version" => set(&mut tls.min_version, self.tls_version(entry)),
             _ => return false,
@@ -280,10 +275,7 @@ impl Reader<'_> {
             Value::Bool(true) => return Some(HandshakeFirst::Always),
             Value::Bool(false) => return Some(HandshakeFirst::No),
             Value::String(text) => text,
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "true, false, auto or a duration");
-                return None;
-            }
+            _ => return self.expected(entry, "true, false, auto or a duration"),
         };
         match text.to_ascii_lowercase().as_str() {
             "true" | "on" => return Some(HandshakeFirst::Always),
@@ -309,11 +301,7 @@ impl Reader<'_> {
             },
             _ => "'min_version' wrong type, expected \"1.2\" or \"1.3\" in quotes".into(),
         };
-        self.problem(
-            &entry.value.position,
-            format!("error parsing tls config: {reason}"),
-        );
-        None
+        self.invalid(entry, format!("error parsing tls config: {reason}"))
     }
 
     fn ocsp_peer(&mut self, entry: &Entry) -> Option<OcspPeer> {
@@ -325,10 +313,7 @@ impl Reader<'_> {
                 });
             }
             Value::Map(map) => map,
-            _ => {
-                self.wrong_kind(&entry.key, &entry.value, "true, false or a block");
-                return None;
-            }
+            _ => return self.expected(entry, "true, false or a block"),
         };
         let mut peer = OcspPeer::default();
         for entry in &map.entries {
@@ -336,16 +321,14 @@ impl Reader<'_> {
                 "verify" => set(&mut peer.verify, self.boolean(entry)),
                 "allowed_clockskew" => set(&mut peer.allowed_clock_skew, self.seconds(entry)),
                 "ca_timeout" => set(&mut peer.ca_timeout, self.seconds(entry)),
-                "cache_ttl_when_next_update_unset" => {
-                    set(
-                        &mut peer.cache_ttl_when_next_update_unset,
-                        self.seconds(entry),
-                    );
-                }
+                "cache_ttl_when_next_update_unset" => set(
+                    &mut peer.cache_ttl_when_next_update_unset,
+                    self.seconds(entry),
+                ),
                 "warn_only" => set(&mut peer.warn_only, self.boolean(entry)),
                 "unknown_is_good" => set(&mut peer.unknown_is_good, self.boolean(entry)),
                 "allow_when_ca_unreachable" => {
-                    set(&mut peer.allow_when_ca_unreachable, self.boolean(entry));
+                    set(&mut peer.allow_when_ca_unreachable, self.boolean(entry))
                 }
                 _ => self.unknown(entry),
             }

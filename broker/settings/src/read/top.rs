@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Reader, mappings, resolver, set};
 use crate::options::{DEFAULT_PORT, Limits, Options, Port, Tls};
 use crate::unserved::ED25519;
-use crate::value::{Entry, Map, Value};
+use crate::value::{Entry, Map};
 
 /// A lame duck server closes its clients over this time at least.
 const LAME_DUCK_DURATION_MIN: Duration = Duration::from_secs(30);
@@ -27,6 +27,7 @@ impl Reader<'_> {
     }
 
     fn server(&mut self, key: &str, entry: &Entry, options: &mut Options) -> bool {
+        let monitoring = &mut options.monitoring;
         match key {
             "listen" => {
                 if let Some(listen) = self.listen(entry) {
@@ -34,75 +35,53 @@ impl Reader<'_> {
                     options.port = listen.port.unwrap_or(Port::Fixed(DEFAULT_PORT));
                 }
             }
-            "port" => {
-                set(
-                    &mut options.port,
-                    self.port(entry)
-                        .map(|p| p.unwrap_or(Port::Fixed(DEFAULT_PORT))),
-                );
-            }
-            "host" | "net" => {
-                set(
-                    &mut options.host,
-                    self.string(entry).filter(|host| !host.is_empty()),
-                );
-            }
+            "port" => set(
+                &mut options.port,
+                self.port(entry)
+                    .map(|p| p.unwrap_or(Port::Fixed(DEFAULT_PORT))),
+            ),
+            "host" | "net" => set(
+                &mut options.host,
+                self.string(entry).filter(|host| !host.is_empty()),
+            ),
             "client_advertise" => set(&mut options.client_advertise, self.text(entry)),
             "server_name" => set(&mut options.server_name, self.name(entry, "server")),
             "server_tags" => set(&mut options.server_tags, self.tags(entry)),
             "server_metadata" => set(&mut options.server_metadata, self.string_map(entry)),
-            "http" | "https" => self.http(key, entry, options),
-            "http_port" | "monitor_port" => {
-                set(&mut options.monitoring.http_port, self.port(entry));
-            }
-            "https_port" => set(&mut options.monitoring.https_port, self.port(entry)),
-            "http_base_path" => set(&mut options.monitoring.base_path, self.string(entry)),
+            "http" => self.address(entry, &mut monitoring.host, &mut monitoring.http_port),
+            "https" => self.address(entry, &mut monitoring.host, &mut monitoring.https_port),
+            "http_port" | "monitor_port" => set(&mut monitoring.http_port, self.port(entry)),
+            "https_port" => set(&mut monitoring.https_port, self.port(entry)),
+            "http_base_path" => set(&mut monitoring.base_path, self.string(entry)),
             "pidfile" | "pid_file" => set(&mut options.pid_file, self.path(entry)),
             "ports_file_dir" => set(&mut options.ports_file_dir, self.path(entry)),
             "prof_port" => set(&mut options.profile_port, self.port(entry)),
             "prof_block_rate" => set(&mut options.profile_block_rate, self.integer(entry)),
-            "connect_error_reports" => {
-                set(
-                    &mut options.connect_error_reports,
-                    self.nonzero::<u64>(entry),
-                );
-            }
-            "reconnect_error_reports" => {
-                set(
-                    &mut options.reconnect_error_reports,
-                    self.nonzero::<u64>(entry),
-                );
-            }
+            "connect_error_reports" => set(
+                &mut options.connect_error_reports,
+                self.nonzero::<u64>(entry),
+            ),
+            "reconnect_error_reports" => set(
+                &mut options.reconnect_error_reports,
+                self.nonzero::<u64>(entry),
+            ),
             "no_fast_producer_stall" => {
-                set(&mut options.no_fast_producer_stall, self.boolean(entry));
+                set(&mut options.no_fast_producer_stall, self.boolean(entry))
             }
             "disable_sublist_cache" | "no_sublist_cache" => {
-                set(&mut options.disable_sublist_cache, self.boolean(entry));
+                set(&mut options.disable_sublist_cache, self.boolean(entry))
             }
             "no_header_support" => set(&mut options.no_header_support, self.boolean(entry)),
             "proxy_protocol" => set(&mut options.proxy_protocol, self.boolean(entry)),
             "feature_flags" => set(&mut options.feature_flags, self.flag_map(entry)),
             "store_dir" | "storedir" => self.store_dir(entry, options),
-            "default_js_domain" => {
-                set(
-                    &mut options.default_jetstream_domain,
-                    self.string_map(entry),
-                );
-            }
+            "default_js_domain" => set(
+                &mut options.default_jetstream_domain,
+                self.string_map(entry),
+            ),
             _ => return false,
         }
         true
-    }
-
-    fn http(&mut self, key: &str, entry: &Entry, options: &mut Options) {
-        if let Some(listen) = self.listen(entry) {
-            options.monitoring.host = listen.host;
-            if key == "http" {
-                options.monitoring.http_port = listen.port;
-            } else {
-                options.monitoring.https_port = listen.port;
-            }
-        }
     }
 
     /// The store can be named at the top or in the JetStream block, but not twice.
@@ -130,14 +109,12 @@ impl Reader<'_> {
             "logtime" => set(&mut logging.logtime, self.boolean(entry)),
             "logtime_utc" => set(&mut logging.logtime_utc, self.boolean(entry)),
             "logfile" | "log_file" => set(&mut logging.file, self.path(entry)),
-            "logfile_size_limit" | "log_size_limit" => {
-                set(
-                    &mut logging.file_size_limit_bytes,
-                    self.positive_limit(entry),
-                );
-            }
+            "logfile_size_limit" | "log_size_limit" => set(
+                &mut logging.file_size_limit_bytes,
+                self.positive_limit(entry),
+            ),
             "logfile_max_num" | "log_max_num" => {
-                set(&mut logging.file_max_count, self.positive_limit(entry));
+                set(&mut logging.file_max_count, self.positive_limit(entry))
             }
             "syslog" => set(&mut logging.syslog, self.boolean(entry)),
             "remote_syslog" => set(&mut logging.remote_syslog, self.text(entry)),
@@ -155,7 +132,7 @@ impl Reader<'_> {
                 set(&mut limits.max_connections, max);
             }
             "max_subscriptions" | "max_subs" => {
-                set(&mut limits.max_subscriptions, self.positive_limit(entry));
+                set(&mut limits.max_subscriptions, self.positive_limit(entry))
             }
             "max_sub_tokens" | "max_subscription_tokens" => {
                 let tokens = self.number::<u8>(entry);
@@ -165,14 +142,12 @@ impl Reader<'_> {
                         format!("{:?} can not be zero", entry.key),
                     );
                 }
-                set(&mut limits.max_subscription_tokens, tokens.map(Some));
+                set(&mut limits.max_subscription_tokens, tokens);
             }
-            "max_control_line" => {
-                set(
-                    &mut limits.max_control_line,
-                    self.nonzero::<i32>(entry).and_then(unsigned),
-                );
-            }
+            "max_control_line" => set(
+                &mut limits.max_control_line,
+                self.nonzero::<i32>(entry).and_then(unsigned),
+            ),
             "max_connect_line" => {
                 let bytes = self.nonzero::<i32>(entry);
                 if bytes.is_some_and(|bytes| bytes < 0) {
@@ -186,7 +161,7 @@ impl Reader<'_> {
             "max_payload" => self.max_payload(entry, limits),
             "max_pending" => set(&mut limits.max_pending, self.nonzero::<usize>(entry)),
             "max_closed_clients" => {
-                set(&mut limits.max_closed_clients, self.nonzero::<usize>(entry));
+                set(&mut limits.max_closed_clients, self.nonzero::<usize>(entry))
             }
             "max_traced_msg_len" => {
                 let length = self.positive_limit(entry);
@@ -236,43 +211,37 @@ impl Reader<'_> {
         match key {
             "accounts" => self.accounts(entry, options),
             "authorization" => set(&mut options.authorization, self.authorization(entry)),
-            "mappings" | "maps" => {
-                set(
-                    &mut options.mappings,
-                    mappings::read(self, entry, super::accounts::GLOBAL_ACCOUNT),
-                );
-            }
+            "mappings" | "maps" => set(
+                &mut options.mappings,
+                mappings::read(self, entry, super::accounts::GLOBAL_ACCOUNT),
+            ),
             "no_auth_user" => set(&mut options.no_auth_user, self.text(entry)),
             "default_sentinel" => set(&mut options.default_sentinel, self.text(entry)),
             "logins" => set(&mut options.logins, self.logins(entry)),
             "token_issuers" => set(&mut options.token_issuers, self.token_issuers(entry)),
             "system_account" | "system" => set(&mut options.system_account, self.text(entry)),
             "no_system_account" | "no_system" | "no_sys_acc" => {
-                set(&mut options.no_system_account, self.boolean(entry));
+                set(&mut options.no_system_account, self.boolean(entry))
             }
             "operator" | "operators" | "roots" | "root" | "root_operators" | "root_operator" => {
-                set(&mut options.operators, resolver::operators(self, entry));
+                set(&mut options.operators, resolver::operators(self, entry))
             }
-            "trusted" | "trusted_keys" => {
-                set(
-                    &mut options.trusted_keys,
-                    resolver::trusted_keys(self, entry),
-                );
-            }
+            "trusted" | "trusted_keys" => set(
+                &mut options.trusted_keys,
+                resolver::trusted_keys(self, entry),
+            ),
             "resolver" | "account_resolver" | "accounts_resolver" => {
-                set(&mut options.resolver, resolver::read(self, entry).map(Some));
+                set(&mut options.resolver, resolver::read(self, entry))
             }
-            "resolver_tls" => set(&mut options.resolver_tls, self.client_tls(entry).map(Some)),
-            "resolver_preload" => {
-                set(
-                    &mut options.resolver_preload,
-                    resolver::preload(self, entry),
-                );
-            }
+            "resolver_tls" => set(&mut options.resolver_tls, self.client_tls(entry)),
+            "resolver_preload" => set(
+                &mut options.resolver_preload,
+                resolver::preload(self, entry),
+            ),
             "resolver_pinned_accounts" => {
-                set(&mut options.resolver_pinned_accounts, self.strings(entry));
+                set(&mut options.resolver_pinned_accounts, self.strings(entry))
             }
-            "tls" => set(&mut options.tls, self.client_tls(entry).map(Some)),
+            "tls" => set(&mut options.tls, self.client_tls(entry)),
             "allow_non_tls" => set(&mut options.allow_non_tls, self.boolean(entry)),
             "ocsp" => set(&mut options.ocsp, self.ocsp(entry)),
             "ocsp_cache" => set(&mut options.ocsp_cache, self.ocsp_cache(entry)),
@@ -357,23 +326,9 @@ impl Reader<'_> {
     fn public_key(&mut self, entry: &Entry) -> Option<String> {
         let key = self.string(entry)?;
         if !crate::nkey::is_any_public(&key) {
-            self.problem(&entry.value.position, format!("invalid proxy key {key:?}"));
-            return None;
+            return self.invalid(entry, format!("invalid proxy key {key:?}"));
         }
         Some(key)
-    }
-}
-
-/// Whether a value stands for "enabled" or "disabled".
-pub fn switch(value: &Value) -> Option<bool> {
-    match value {
-        Value::Bool(enabled) => Some(*enabled),
-        Value::String(text) => match text.to_ascii_lowercase().as_str() {
-            "enabled" | "enable" => Some(true),
-            "disabled" | "disable" => Some(false),
-            _ => None,
-        },
-        _ => None,
     }
 }
 

@@ -30,10 +30,7 @@ pub fn is_url(text: &str) -> bool {
     let login_is_readable = authority
         .rsplit_once('@')
         .is_none_or(|(login, _)| unescaped(login).is_ok());
-    scheme.starts_with(|c: char| c.is_ascii_alphabetic())
-        && scheme
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+    is_scheme(scheme)
         && !rest.contains(|c: char| c.is_control() || c == ' ')
         && port_is_number
         && login_is_readable

@@ -75,10 +75,10 @@ impl Reader<'_> {
                 "pass" | "password" => set(&mut password, self.text(entry)),
                 "token" if !is_plain_variable(entry) => selector = self.token_selector(entry),
                 "permission" | "permissions" | "authorization" => {
-                    set(&mut user.permissions, self.permissions(entry).map(Some));
+                    set(&mut user.permissions, self.permissions(entry))
                 }
                 "allowed_connection_types" | "connection_types" | "clients" => {
-                    set(&mut user.connection_types, self.connection_types(entry));
+                    set(&mut user.connection_types, self.connection_types(entry))
                 }
                 "rate_limits" => set(&mut user.rate_limits, self.rate_limits(entry)),
                 "proxy_required" => set(&mut user.proxy_required, self.boolean(entry)),
