@@ -27,8 +27,7 @@ pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     map(GLOBAL_ACCOUNT, &Sharing::default(), &options.mappings)?;
     let system = system_account::name(options);
     hub.router.account(&system);
-    let has_claims = !options.operators.is_empty() || !options.trusted_keys.is_empty();
-    if !has_claims && options.accounts.iter().all(|one| one.name != system) {
+    if !options.has_account_jwts() && options.accounts.iter().all(|one| one.name != system) {
         map(&system, &Sharing::default(), &[])?;
     }
     for account in &options.accounts {
@@ -91,8 +90,7 @@ pub fn update(
 ) -> anyhow::Result<()> {
     create(after, hub)?;
     if let Some(engine) = engine
-        && after.operators.is_empty()
-        && after.trusted_keys.is_empty()
+        && !after.has_account_jwts()
     {
         let granted = with_jetstream(after);
         for (account, _) in with_jetstream(before) {
@@ -120,7 +118,7 @@ pub fn update(
 /// Enables accounts on a newly started engine. Accounts with JWTs are enabled by [`crate::claims`].
 pub fn admit(options: &Options, engine: &Engine) {
     engine.enable_system_account(&system_account::name(options));
-    if options.operators.is_empty() && options.trusted_keys.is_empty() {
+    if !options.has_account_jwts() {
         grant_jetstream(options, engine);
     }
 }
@@ -143,12 +141,8 @@ pub fn grant_jetstream(options: &Options, engine: &Engine) {
 
 /// Whether an account has JetStream on this server, or can get it by a JWT.
 pub fn may_have_jetstream(options: &Options, account: &str) -> bool {
-    let has_jwts = !options.operators.is_empty() || !options.trusted_keys.is_empty();
-    options.jetstream.enabled
-        && (has_jwts
-            || with_jetstream(options)
-                .iter()
-                .any(|(name, _)| name == account))
+    let is_granted = || with_jetstream(options).iter().any(|it| it.0 == account);
+    options.jetstream.enabled && (options.has_account_jwts() || is_granted())
 }
 
 /// The configured accounts that may use JetStream. Without accounts it is the global one.

@@ -196,9 +196,7 @@ fn shared_secret(
 pub fn has_plain_passwords(options: &Options) -> bool {
     let authorization = &options.authorization;
     let shared = [&authorization.password, &authorization.token];
-    let of_accounts = options.accounts.iter().flat_map(|account| &account.users);
-    let users = authorization.users.iter().chain(of_accounts);
-    let passwords = users.filter_map(|user| match &user.credentials {
+    let passwords = options.users().filter_map(|user| match &user.credentials {
         Credentials::Password { password, .. } => Some(password),
         Credentials::Nkey(_) | Credentials::Token { .. } => None,
     });
@@ -209,10 +207,9 @@ pub fn has_plain_passwords(options: &Options) -> bool {
 
 /// Whether the system account is the only authentication setting in the configuration.
 fn only_system_account(options: &Options) -> bool {
-    let without_operator = options.operators.is_empty() && options.trusted_keys.is_empty();
     let authorization = &options.authorization;
     let has_flags = authorization.user.is_some() || authorization.token.is_some();
-    without_operator
+    !options.has_account_jwts()
         && !authorization.has_block
         && !has_flags
         && options.token_issuers.is_empty()

@@ -58,8 +58,7 @@ fn max_connect_line(options: &Options) -> Option<usize> {
     if let Some(bytes) = options.max_connect_line_bytes {
         return usize::try_from(bytes).ok();
     }
-    let uses_jwts = !options.operators.is_empty()
-        || !options.trusted_keys.is_empty()
+    let uses_jwts = options.has_account_jwts()
         || !options.token_issuers.is_empty()
         || options.authorization.auth_callout.is_some();
     let control_line = options.limits.max_control_line;

@@ -110,7 +110,7 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
             ..Default::default()
         },
         // True also if INFO does not announce it because there is a `no_auth_user`.
-        auth_required: hub.shared.is_auth_required() || has_users(options),
+        auth_required: hub.shared.is_auth_required() || options.users().next().is_some(),
         tls_required: tls.is_some() && !options.allow_non_tls,
         tls_verify: tls.is_some_and(|tls| tls.verify || tls.verify_and_map),
         tls_ocsp_peer_verify: !options.allow_non_tls && tls.is_some_and(ocsp::clients::is_enabled),
@@ -142,11 +142,6 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
         leaf_ocsp_peer_verify: leaf_tls.is_some_and(ocsp::clients::is_enabled),
         ..ServerFacts::default()
     }
-}
-
-fn has_users(options: &Options) -> bool {
-    let mut accounts = options.accounts.iter();
-    !options.authorization.users.is_empty() || accounts.any(|account| !account.users.is_empty())
 }
 
 fn jetstream_facts(options: &Options, engine: &Engine) -> JetStreamFacts {

@@ -191,9 +191,9 @@ pub(crate) fn refuse_missing_system_account(
     if is_configured || name == GLOBAL_ACCOUNT || has_jwt(name) {
         return Ok(());
     }
-    let remedy = match options.operators.is_empty() && options.trusted_keys.is_empty() {
-        true => "add it to accounts, or remove system_account",
-        false => "add its JWT to resolver_preload",
+    let remedy = match options.has_account_jwts() {
+        false => "add it to accounts, or remove system_account",
+        true => "add its JWT to resolver_preload",
     };
     bail!("error resolving system account: account missing: {name:?}; {remedy}")
 }
@@ -253,7 +253,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
         ..
     } = reloader.parts();
     let system_account = system_account::name(options);
-    if !options.operators.is_empty() || !options.trusted_keys.is_empty() {
+    if options.has_account_jwts() {
         ClaimsService::start(trust.resolver.clone(), hub, sources, &system_account);
     }
     let reload = reloader.clone();

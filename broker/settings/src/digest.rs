@@ -18,12 +18,7 @@ impl Map {
         let mut json = String::new();
         map(&mut json, self);
         json.push('\n');
-        let mut digest = String::from("sha256:");
-        for byte in Sha256::digest(json.as_bytes()) {
-            // Writing to a string cannot fail.
-            let _ = write!(digest, "{byte:02x}");
-        }
-        digest
+        format!("sha256:{:x}", Sha256::digest(json))
     }
 }
 
@@ -46,15 +41,11 @@ fn map(out: &mut String, map: &Map) {
 }
 
 fn value(out: &mut String, value_: &Value) {
-    // Writing to a string cannot fail.
-    let _ = match value_ {
-        Value::Bool(value) => write!(out, "{value}"),
-        Value::Integer(value) => write!(out, "{value}"),
-        Value::Float(value) => write!(out, "{}", float(*value)),
-        Value::String(text) | Value::Datetime(text) => {
-            string(out, text);
-            Ok(())
-        }
+    match value_ {
+        Value::Bool(value) => out.push_str(&value.to_string()),
+        Value::Integer(value) => out.push_str(&value.to_string()),
+        Value::Float(value) => out.push_str(&float(*value)),
+        Value::String(text) | Value::Datetime(text) => string(out, text),
         Value::Array(nodes) => {
             out.push('[');
             for (index, node) in nodes.iter().enumerate() {
@@ -64,13 +55,9 @@ fn value(out: &mut String, value_: &Value) {
                 value(out, &node.value);
             }
             out.push(']');
-            Ok(())
         }
-        Value::Map(inner) => {
-            map(out, inner);
-            Ok(())
-        }
-    };
+        Value::Map(inner) => map(out, inner),
+    }
 }
 
 fn float(value: f64) -> String {

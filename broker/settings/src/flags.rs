@@ -4,7 +4,6 @@ mod apply;
 mod help;
 mod table;
 
-use std::fmt;
 use std::path::PathBuf;
 
 pub use help::{help, help_tls};
@@ -89,16 +88,9 @@ pub struct Flags {
 }
 
 /// Why a command line was not understood.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct FlagError(pub String);
-
-impl fmt::Display for FlagError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for FlagError {}
 
 /// Flags, and what is no setting but changes what is done.
 #[derive(Default)]

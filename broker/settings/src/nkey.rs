@@ -3,51 +3,32 @@
 use crc::{CRC_16_XMODEM, Crc};
 use data_encoding::BASE32_NOPAD;
 
-/// The kinds of public keys, by their prefix byte.
+/// The kinds of public keys, by their first letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
 pub enum Kind {
-    Operator,
-    Server,
-    Cluster,
-    Account,
-    User,
-    Curve,
+    Operator = b'O',
+    Account = b'A',
+    User = b'U',
+    Curve = b'X',
 }
 
-impl Kind {
-    fn prefix(self) -> u8 {
-        // The upper five bits of the first byte are the letter the key starts with.
-        let letter = match self {
-            Kind::Operator => b'O',
-            Kind::Server => b'N',
-            Kind::Cluster => b'C',
-            Kind::Account => b'A',
-            Kind::User => b'U',
-            Kind::Curve => b'X',
-        };
-        (letter - b'A') << 3
-    }
+/// The upper five bits of a key's first byte are the letter that it starts with.
+fn prefix(letter: u8) -> u8 {
+    (letter - b'A') << 3
 }
-
-const ALL: [Kind; 6] = [
-    Kind::Operator,
-    Kind::Server,
-    Kind::Cluster,
-    Kind::Account,
-    Kind::User,
-    Kind::Curve,
-];
 
 /// Prefix, key and checksum in base32.
 const KEY_CHARACTERS: usize = (1 + 32 + 2) * 8 / 5;
 static CHECKSUM: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
 
 pub fn is_public(text: &str, kind: Kind) -> bool {
-    public_prefix(text) == Some(kind.prefix())
+    public_prefix(text) == Some(prefix(kind as u8))
 }
 
+/// Also of a server (`N`) or a cluster (`C`).
 pub fn is_any_public(text: &str) -> bool {
-    ALL.iter().any(|kind| is_public(text, *kind))
+    public_prefix(text).is_some_and(|found| b"ONCAUX".map(prefix).contains(&found))
 }
 
 fn public_prefix(text: &str) -> Option<u8> {

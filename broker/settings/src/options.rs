@@ -153,6 +153,17 @@ impl Options {
     /// The feature flag that adds the domain and the account hash to ack and flow control subjects.
     pub const SCOPED_ACKS_FLAG: &str = "js_ack_fc_v2";
 
+    /// Whether accounts come from JWTs, and not from the configuration.
+    pub fn has_account_jwts(&self) -> bool {
+        !self.operators.is_empty() || !self.trusted_keys.is_empty()
+    }
+
+    /// The users of all configured accounts.
+    pub fn users(&self) -> impl Iterator<Item = &User> {
+        let of_accounts = self.accounts.iter().flat_map(|account| &account.users);
+        self.authorization.users.iter().chain(of_accounts)
+    }
+
     pub fn has_scoped_acks(&self) -> bool {
         self.feature_flags.get(Self::SCOPED_ACKS_FLAG) == Some(&true)
     }

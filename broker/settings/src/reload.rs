@@ -9,7 +9,7 @@ mod show;
 
 use std::collections::BTreeSet;
 
-use crate::options::{Cluster, JetStream, Monitoring, Options};
+use crate::options::{JetStream, Options};
 
 /// A part of a server that takes in changes as one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,16 +61,9 @@ impl Plan {
 }
 
 /// An option that only a restart can change.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct NotReloadable(String);
-
-impl std::fmt::Display for NotReloadable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for NotReloadable {}
 
 impl Options {
     /// How a server that runs with these options gets to run with `new`, both as they were read.
@@ -104,13 +97,7 @@ impl Options {
             server_name,
             server_tags: _,
             server_metadata: _,
-            monitoring:
-                Monitoring {
-                    host: http_host,
-                    http_port,
-                    https_port,
-                    base_path,
-                },
+            monitoring,
             limits: _,
             logging: _,
             pid_file: _,
@@ -159,12 +146,7 @@ impl Options {
         self.host = host;
         self.port = port;
         self.server_name = server_name;
-        self.monitoring = Monitoring {
-            host: http_host,
-            http_port,
-            https_port,
-            base_path,
-        };
+        self.monitoring = monitoring;
         self.profile_port = profile_port;
         self.no_system_account = no_system_account;
         self.operators = operators;
@@ -202,9 +184,8 @@ impl Options {
         self.mqtt.js_domain = mqtt.js_domain;
         self.disable_sublist_cache = disable_sublist_cache;
         self.feature_flags = feature_flags;
-        let Cluster { host, port, .. } = cluster;
-        self.cluster.host = host;
-        self.cluster.port = port;
+        self.cluster.host = cluster.host;
+        self.cluster.port = cluster.port;
         self.leafnodes.host = leafnodes.host;
         self.leafnodes.port = leafnodes.port;
         self.gateway.name = gateway.name;

@@ -109,9 +109,7 @@ impl Options {
     }
 
     fn user_exists(&self, name: &str) -> Result<(), String> {
-        let of_accounts = self.accounts.iter().flat_map(|account| &account.users);
-        let mut users = self.authorization.users.iter().chain(of_accounts);
-        let exists = users.any(|user| match &user.credentials {
+        let exists = self.users().any(|user| match &user.credentials {
             Credentials::Password { user, .. } => user == name,
             Credentials::Nkey(key) => key == name,
             Credentials::Token { .. } => false,
@@ -126,8 +124,7 @@ impl Options {
     }
 
     fn token_issuers_exist(&self) -> Result<(), String> {
-        let of_accounts = self.accounts.iter().flat_map(|account| &account.users);
-        for user in self.authorization.users.iter().chain(of_accounts) {
+        for user in self.users() {
             if let Credentials::Token { user, selector } = &user.credentials
                 && !self
                     .token_issuers
@@ -219,7 +216,7 @@ impl Options {
             &websocket.no_auth_user,
         )?;
         match &websocket.jwt_cookie {
-            Some(cookie) if !self.trusts_operators() => Err(format!(
+            Some(cookie) if !self.has_account_jwts() => Err(format!(
                 "trusted operators or trusted keys configuration is required for JWT authentication via cookie {cookie:?}"
             )),
             _ => Ok(()),
@@ -262,13 +259,12 @@ impl Options {
         no_auth_user: &Option<String>,
     ) -> Result<(), String> {
         if let Some(name) = no_auth_user {
-            if self.trusts_operators() {
+            if self.has_account_jwts() {
                 return Err("no_auth_user not compatible with Trusted Operator".into());
             }
             self.user_exists(name)?;
         }
-        let mut of_accounts = self.accounts.iter().flat_map(|account| &account.users);
-        let has_users = !self.authorization.users.is_empty() || of_accounts.next().is_some();
+        let has_users = self.users().next().is_some();
         for (what, value) in [("username", &own.user), ("token", &own.token)] {
             if has_users && value.is_some() {
                 return Err(format!(
@@ -277,10 +273,6 @@ impl Options {
             }
         }
         Ok(())
-    }
-
-    fn trusts_operators(&self) -> bool {
-        !self.operators.is_empty() || !self.trusted_keys.is_empty()
     }
 }
 

@@ -142,10 +142,6 @@ impl Options {
         Ok(())
     }
 
-    fn has_account_jwts(&self) -> bool {
-        !self.operators.is_empty() || !self.trusted_keys.is_empty()
-    }
-
     fn has_account(&self, name: &str) -> bool {
         let has_default_system = self.system_account.is_none() && !self.no_system_account;
         name == GLOBAL_ACCOUNT

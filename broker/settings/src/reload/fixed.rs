@@ -6,124 +6,96 @@ use crate::options::{Options, Resolver, SyncInterval};
 /// The system account of those who name none.
 const SYSTEM_ACCOUNT: &str = "$SYS";
 
-/// An option by nats-server's name for it, and its value as people see it.
-type Fixed = (&'static str, fn(&Options) -> String);
-
-const FIXED: &[Fixed] = &[
-    ("Host", |options| options.host.clone()),
-    ("Port", |options| show::port(Some(options.port))),
-    ("ServerName", |options| show::text(&options.server_name)),
-    ("HTTPHost", |options| show::text(&options.monitoring.host)),
-    ("HTTPPort", |options| {
-        show::port(options.monitoring.http_port)
-    }),
-    ("HTTPSPort", |options| {
-        show::port(options.monitoring.https_port)
-    }),
-    ("HTTPBasePath", |options| {
-        options.monitoring.base_path.clone()
-    }),
-    ("ProfPort", |options| show::port(options.profile_port)),
-    ("NoSystemAccount", |options| {
-        options.no_system_account.to_string()
-    }),
-    ("NoSublistCache", |options| {
-        options.disable_sublist_cache.to_string()
-    }),
-    ("FeatureFlags", |options| show::map(&options.feature_flags)),
-    ("TrustedKeys", |options| options.trusted_keys.join(",")),
-    ("TrustedOperators", |options| {
-        let texts = options
-            .operators
-            .iter()
-            .map(|operator| operator.text.as_str());
-        texts.collect::<Vec<_>>().join(",")
-    }),
-    ("DefaultJSDomain", |options| {
-        show::map(&options.default_jetstream_domain)
-    }),
-    ("websocket host", |options| {
-        show::text(&options.websocket.host)
-    }),
-    ("websocket port", |options| {
-        show::port(options.websocket.port)
-    }),
-    ("mqtt host", |options| show::text(&options.mqtt.host)),
-    ("mqtt port", |options| show::port(options.mqtt.port)),
-    ("mqtt js_domain", |options| {
-        show::text(&options.mqtt.js_domain)
-    }),
-    ("cluster host", |options| {
-        let host = show::text(&options.cluster.host);
-        match options.cluster.port {
-            Some(_) if host.is_empty() => "0.0.0.0".to_owned(),
-            _ => host,
-        }
-    }),
-    ("cluster port", |options| show::port(options.cluster.port)),
-    ("leafnode host", |options| {
-        show::text(&options.leafnodes.host)
-    }),
-    ("leafnode port", |options| {
-        show::port(options.leafnodes.port)
-    }),
-    ("gateway name", |options| show::text(&options.gateway.name)),
-    ("gateway host", |options| show::text(&options.gateway.host)),
-    ("gateway port", |options| show::port(options.gateway.port)),
-    ("jetstream storage directory", |options| {
-        let dir = options.jetstream.store_dir.as_ref();
-        dir.map(|dir| dir.display().to_string()).unwrap_or_default()
-    }),
-    ("jetstream archive", |options| {
-        let archive = options.jetstream.archive.as_ref();
-        archive
-            .map(|archive| archive.url.clone())
-            .unwrap_or_default()
-    }),
-    ("JetStreamDomain", |options| {
-        show::text(&options.jetstream.domain)
-    }),
-    ("JetStreamUniqueTag", |options| {
-        show::text(&options.jetstream.unique_tag)
-    }),
-    ("JetStreamExtHint", |options| {
-        show::text(&options.jetstream.extension_hint)
-    }),
-    ("NoJetStreamStrict", |options| {
-        (!options.jetstream.strict).to_string()
-    }),
-    ("SyncInterval", |options| {
-        match options.jetstream.sync_interval {
-            SyncInterval::Unset => "unset".to_owned(),
-            SyncInterval::Always => "always".to_owned(),
-            SyncInterval::Every(interval) => show::duration(interval),
-        }
-    }),
-    ("JetStreamMaxRtt", |options| {
-        options
-            .jetstream
-            .max_rtt
-            .map_or_else(|| "unset".to_owned(), show::duration)
-    }),
-    ("JetStreamMaxCatchup", |options| {
-        options.jetstream.max_outstanding_catchup_bytes.to_string()
-    }),
-    ("JetStreamRequestQueueLimit", |options| {
-        options.jetstream.request_queue_limit.to_string()
-    }),
-];
+/// Each option by nats-server's name for it, with its value as people see it.
+fn values(options: &Options) -> Vec<(&'static str, String)> {
+    let (jetstream, monitoring) = (&options.jetstream, &options.monitoring);
+    vec![
+        ("Host", options.host.clone()),
+        ("Port", show::port(Some(options.port))),
+        ("ServerName", show::text(&options.server_name)),
+        ("HTTPHost", show::text(&monitoring.host)),
+        ("HTTPPort", show::port(monitoring.http_port)),
+        ("HTTPSPort", show::port(monitoring.https_port)),
+        ("HTTPBasePath", monitoring.base_path.clone()),
+        ("ProfPort", show::port(options.profile_port)),
+        ("NoSystemAccount", options.no_system_account.to_string()),
+        ("NoSublistCache", options.disable_sublist_cache.to_string()),
+        ("FeatureFlags", show::map(&options.feature_flags)),
+        ("TrustedKeys", options.trusted_keys.join(",")),
+        ("TrustedOperators", {
+            let texts = options
+                .operators
+                .iter()
+                .map(|operator| operator.text.as_str());
+            texts.collect::<Vec<_>>().join(",")
+        }),
+        (
+            "DefaultJSDomain",
+            show::map(&options.default_jetstream_domain),
+        ),
+        ("websocket host", show::text(&options.websocket.host)),
+        ("websocket port", show::port(options.websocket.port)),
+        ("mqtt host", show::text(&options.mqtt.host)),
+        ("mqtt port", show::port(options.mqtt.port)),
+        ("mqtt js_domain", show::text(&options.mqtt.js_domain)),
+        ("cluster host", {
+            let host = show::text(&options.cluster.host);
+            match options.cluster.port {
+                Some(_) if host.is_empty() => "0.0.0.0".to_owned(),
+                _ => host,
+            }
+        }),
+        ("cluster port", show::port(options.cluster.port)),
+        ("leafnode host", show::text(&options.leafnodes.host)),
+        ("leafnode port", show::port(options.leafnodes.port)),
+        ("gateway name", show::text(&options.gateway.name)),
+        ("gateway host", show::text(&options.gateway.host)),
+        ("gateway port", show::port(options.gateway.port)),
+        ("jetstream storage directory", {
+            let dir = jetstream.store_dir.as_ref();
+            dir.map(|dir| dir.display().to_string()).unwrap_or_default()
+        }),
+        ("jetstream archive", {
+            let archive = jetstream.archive.as_ref();
+            archive
+                .map(|archive| archive.url.clone())
+                .unwrap_or_default()
+        }),
+        ("JetStreamDomain", show::text(&jetstream.domain)),
+        ("JetStreamUniqueTag", show::text(&jetstream.unique_tag)),
+        ("JetStreamExtHint", show::text(&jetstream.extension_hint)),
+        ("NoJetStreamStrict", (!jetstream.strict).to_string()),
+        ("SyncInterval", {
+            match jetstream.sync_interval {
+                SyncInterval::Unset => "unset".to_owned(),
+                SyncInterval::Always => "always".to_owned(),
+                SyncInterval::Every(interval) => show::duration(interval),
+            }
+        }),
+        (
+            "JetStreamMaxRtt",
+            jetstream
+                .max_rtt
+                .map_or_else(|| "unset".to_owned(), show::duration),
+        ),
+        (
+            "JetStreamMaxCatchup",
+            jetstream.max_outstanding_catchup_bytes.to_string(),
+        ),
+        (
+            "JetStreamRequestQueueLimit",
+            jetstream.request_queue_limit.to_string(),
+        ),
+    ]
+}
 
 pub fn check(old: &Options, new: &Options) -> Result<(), NotReloadable> {
-    if let Some(block) = new.unserved.first() {
-        return Err(NotReloadable(format!(
-            "{}: {:?} is not supported by this version; remove it",
-            block.position, block.block
-        )));
+    if let Some(reason) = crate::unserved::find(new) {
+        return Err(NotReloadable(reason));
     }
     check_resolver(&old.resolver, &new.resolver)?;
     check_system_account(&old.system_account, &new.system_account)?;
-    for (name, value) in FIXED {
-        let (old, new) = (value(old), value(new));
+    for ((name, old), (_, new)) in values(old).into_iter().zip(values(new)) {
         if old != new {
             return Err(refused(name, &old, &new));
         }

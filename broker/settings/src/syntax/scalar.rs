@@ -57,20 +57,16 @@ impl Parser<'_, '_> {
             return Err(self.problem("expected a digit after '-'; put strings in quotes"));
         }
         let number = rest.get(..=digits).unwrap_or_default();
-        let result = match rest.get(digits + 1..).and_then(|rest| rest.chars().next()) {
+        let token = match rest.get(digits + 1..).and_then(|rest| rest.chars().next()) {
             Some('.') => return self.float_or_address(),
             Some(c) if is_size_suffix(c) => {
-                let token = leading(rest, |c| c == '-' || c.is_ascii_alphanumeric());
-                let token = rest.get(..token).unwrap_or_default();
-                self.cursor.skip_bytes(token.len());
-                integer(token)
+                let length = leading(rest, |c| c == '-' || c.is_ascii_alphanumeric());
+                rest.get(..length).unwrap_or_default()
             }
-            _ => {
-                self.cursor.skip_bytes(number.len());
-                integer(number)
-            }
+            _ => number,
         };
-        result
+        self.cursor.skip_bytes(token.len());
+        integer(token)
             .map(Value::Integer)
             .map_err(|reason| Problem::at(&position, reason))
     }

@@ -63,13 +63,14 @@ impl Parser<'_, '_> {
             );
             Problem::at(position, reason)
         })?;
-        let Some(entry) = parsed.entries.into_iter().next() else {
+        let Some(mut entry) = parsed.entries.into_iter().next() else {
             return Err(Problem::at(
                 position,
                 format!("variable '{name}' has no value"),
             ));
         };
-        Ok(moved_to(entry.value, position).value)
+        move_to(&mut entry.value, position);
+        Ok(entry.value.value)
     }
 }
 
@@ -99,30 +100,16 @@ fn depth(value: &Value) -> usize {
 }
 
 /// The environment has no lines and columns, so its values are said to be where they are used.
-fn moved_to(node: Node, position: &Position) -> Node {
-    let value = match node.value {
-        Value::Array(nodes) => Value::Array(
-            nodes
-                .into_iter()
-                .map(|node| moved_to(node, position))
-                .collect(),
-        ),
-        Value::Map(mut map) => {
+fn move_to(node: &mut Node, position: &Position) {
+    node.position = position.clone();
+    match &mut node.value {
+        Value::Array(nodes) => nodes.iter_mut().for_each(|node| move_to(node, position)),
+        Value::Map(map) => {
             for entry in &mut map.entries {
                 entry.position = position.clone();
-                let value = std::mem::replace(&mut entry.value.value, Value::Bool(false));
-                let node = Node {
-                    value,
-                    position: position.clone(),
-                };
-                entry.value = moved_to(node, position);
+                move_to(&mut entry.value, position);
             }
-            Value::Map(map)
         }
-        scalar => scalar,
-    };
-    Node {
-        value,
-        position: position.clone(),
+        _ => {}
     }
 }
