@@ -16,11 +16,7 @@ use routing::{
     rate::Rate,
     sharing::Sharing,
 };
-use routing::{
-    connection::Connection,
-    snapshot::{SubscriptionSnapshot, sub_snapshot},
-    subscription::Target,
-};
+use routing::{connection::Connection, snapshot::SubscriptionSnapshot};
 use wire::CloseReason;
 
 use crate::{
@@ -213,28 +209,9 @@ impl Hub {
 
     /// The interest that the peer of a leafnode or outbound gateway link has announced.
     pub fn link_subscriptions(&self, connection_id: u64) -> Vec<SubscriptionSnapshot> {
-        let leaf = self
-            .router
-            .leaf_connections
-            .lock()
-            .get(&connection_id)
-            .cloned();
-        let accounts = match leaf {
-            Some(leaf) => leaf.facts.lock().account.iter().cloned().collect(),
-            None => self.router.accounts(),
-        };
-        let mut found = Vec::new();
-        for account in accounts {
-            let tag = account.tag();
-            account.with_list(|list| {
-                list.for_each(|_, _, sub| {
-                    if matches!(&sub.target, Target::Link(remote) if remote.link.connection.id == connection_id) {
-                        found.push(sub_snapshot((account.name(), &tag), sub));
-                    }
-                });
-            });
-        }
-        found
+        let accounts = self.router.accounts().into_iter();
+        let found = accounts.flat_map(|it| it.link_subscriptions(|link| link.id == connection_id));
+        found.collect()
     }
 }
 

@@ -37,10 +37,7 @@ pub use address::host_and_port;
 pub use auth::{AllowAll, AuthFailure, Authenticator, ConnectRequest};
 pub use client::{Clients, LameDuckError};
 pub use gateway::Gateways;
-pub use hub::{
-    Hub,
-    snapshot::{AccountSnapshot, Totals},
-};
+pub use hub::{Hub, snapshot::AccountSnapshot};
 pub use leaf::Leaves;
 pub use link::{GatewayLink, GatewaySnapshot, LeafRemoteStatus, LeafSnapshot, RemoteServer};
 pub use options::{
@@ -78,6 +75,6 @@ pub use routing::{
     rate::Rate,
     snapshot::{ClosedRecord, ConnectionSnapshot, SubscriptionSnapshot},
 };
-pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared};
+pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared, Totals};
 pub use stream::{AsyncStream, StreamMemory};
 pub use websocket_listener::WebSockets;

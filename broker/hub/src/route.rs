@@ -34,7 +34,6 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
@@ -42,8 +41,8 @@ use parking_lot::Mutex;
 use routing::{
     connection::{Connection, signal},
     delivery::WatchId,
+    snapshot::ConnectionSnapshot,
 };
-use std::{net::SocketAddr, time::SystemTime};
 use tokio::sync::watch;
 use wire::{CloseReason, SubjectPermission};
 
@@ -384,32 +383,12 @@ impl Routes {
 }
 
 fn snapshot(peer: &Peer, route: &Route, own_id: &str) -> RouteSnapshot {
-    let connection = &route.connection;
-    let uptime = connection.started_at.elapsed();
-    let last_in = Duration::from_millis(connection.last_in_ms.load(Ordering::Relaxed));
-    let (pending_bytes, out_messages, out_bytes) = {
-        let out = connection.out.lock();
-        (out.pending(), out.messages, out.bytes)
-    };
     RouteSnapshot {
-        rid: connection.id,
+        connection: routing::snapshot::snapshot(&route.connection),
         remote_id: peer.info.server_id.clone(),
         remote_name: peer.info.server_name.clone(),
         did_solicit: peer.dialler == own_id,
         is_configured: peer.is_configured,
-        peer: connection.peer,
-        start: connection.started,
-        last_activity: connection.started + last_in,
-        rtt: routing::snapshot::rtt(connection),
-        uptime,
-        idle: uptime.saturating_sub(last_in),
-        pending_bytes,
-        in_messages: connection.in_messages.load(Ordering::Relaxed),
-        in_bytes: connection.in_bytes.load(Ordering::Relaxed),
-        out_messages,
-        out_bytes,
-        subscriptions: connection.remote_interest.load(Ordering::Relaxed),
-        tls: connection.facts.lock().tls.is_some(),
         import: peer.info.import.clone(),
         export: peer.info.export.clone(),
         account: route.assignment.account().map(str::to_owned),
@@ -445,26 +424,13 @@ impl Routes {
 /// One connection to another server.
 #[derive(Clone, Debug)]
 pub struct RouteSnapshot {
-    pub rid: u64,
+    pub connection: ConnectionSnapshot,
     pub remote_id: String,
     pub remote_name: String,
     /// This server dialled.
     pub did_solicit: bool,
     /// The peer was named in the configuration.
     pub is_configured: bool,
-    pub peer: SocketAddr,
-    pub start: SystemTime,
-    pub last_activity: SystemTime,
-    pub rtt: Option<Duration>,
-    pub uptime: Duration,
-    pub idle: Duration,
-    pub pending_bytes: usize,
-    pub in_messages: u64,
-    pub out_messages: u64,
-    pub in_bytes: u64,
-    pub out_bytes: u64,
-    pub subscriptions: usize,
-    pub tls: bool,
     /// The peer's route permissions; `None` = everything is allowed.
     pub import: Option<SubjectPermission>,
     pub export: Option<SubjectPermission>,

@@ -16,9 +16,8 @@ use std::{
 };
 
 pub(crate) use self::error_log::{is_attempt_reported, log_failed_attempt};
-use self::history::ClosedTotals;
 pub use self::{
-    history::ByKind,
+    history::{ByKind, Totals},
     watch::{ClientEvent, ClientWatcher},
 };
 use routing::memory::{ANONYMOUS_ACCOUNT, SERVER_ACCOUNT};
@@ -58,7 +57,8 @@ pub struct Shared {
     /// Counts the changes of any account's claims, so that a login in progress notices them.
     pub(crate) claim_changes: Arc<AtomicU64>,
     closed: Mutex<VecDeque<ConnectionSnapshot>>,
-    pub(crate) closed_totals: ClosedTotals,
+    /// The accumulated counters of closed connections.
+    pub(crate) closed_totals: Mutex<Totals>,
     /// Publishes and subscriptions that permissions have denied.
     pub violations: crate::rejections::Rejections,
     pub(crate) panics: Arc<PanicCounter>,
@@ -92,7 +92,7 @@ impl Shared {
             claim_changes: Arc::default(),
             closed: Mutex::default(),
             violations: Default::default(),
-            closed_totals: ClosedTotals::default(),
+            closed_totals: Mutex::default(),
             panics: Arc::default(),
             open: OpenConnections::default(),
             client_watcher: ArcSwapOption::empty(),

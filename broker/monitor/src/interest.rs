@@ -3,8 +3,6 @@
 use std::collections::HashMap;
 
 use hub::{ConnectionSnapshot, Hub, OriginKind, SubscriptionSnapshot};
-use routing::snapshot::sub_snapshot;
-use routing::subscription::Target;
 
 type ByLink = HashMap<u64, Vec<SubscriptionSnapshot>>;
 
@@ -25,16 +23,8 @@ fn read(hub: &Hub, name: &str) -> ByLink {
     let Some(account) = hub.router.existing_account(name) else {
         return by_link;
     };
-    let tag = account.tag();
-    account.with_list(|index| {
-        index.for_each(|_, _, sub| {
-            if let Target::Link(remote) = &sub.target
-                && remote.link.connection.kind == OriginKind::Leaf
-            {
-                let found = by_link.entry(remote.link.connection.id).or_default();
-                found.push(sub_snapshot((name, &tag), sub));
-            }
-        });
-    });
+    for sub in account.link_subscriptions(|link| link.kind == OriginKind::Leaf) {
+        by_link.entry(sub.cid).or_default().push(sub);
+    }
     by_link
 }

@@ -64,7 +64,9 @@ pub fn routez(sources: &Sources, options: &RoutezOptions) -> Routez {
         false => HashMap::new(),
     };
     let routes = hub.routes.snapshots().into_iter().map(|route| {
-        let list = subscriptions.remove(&route.rid).unwrap_or_default();
+        let list = subscriptions
+            .remove(&route.connection.cid)
+            .unwrap_or_default();
         info(route, list, options.subscriptions_detail)
     });
     let routes: Vec<RouteInfo> = routes.collect();
@@ -83,26 +85,26 @@ pub fn routez(sources: &Sources, options: &RoutezOptions) -> Routez {
 fn info(route: RouteSnapshot, list: Vec<SubscriptionSnapshot>, is_detailed: bool) -> RouteInfo {
     let (detailed, short): (Vec<_>, Vec<_>) = list.into_iter().partition(|_| is_detailed);
     RouteInfo {
-        rid: route.rid,
+        rid: route.connection.cid,
         remote_id: route.remote_id,
         remote_name: route.remote_name,
         did_solicit: route.did_solicit,
         is_configured: route.is_configured,
-        ip: route.peer.ip().to_canonical().to_string(),
-        port: route.peer.port(),
-        start: text::timestamp(route.start),
-        last_activity: text::timestamp(route.last_activity),
-        rtt: route.rtt.map(text::precise),
-        uptime: text::lasted(route.uptime),
-        idle: text::lasted(route.idle),
+        ip: route.connection.peer.ip().to_canonical().to_string(),
+        port: route.connection.peer.port(),
+        start: text::timestamp(route.connection.start),
+        last_activity: text::timestamp(route.connection.last_activity),
+        rtt: route.connection.rtt.map(text::precise),
+        uptime: text::lasted(route.connection.uptime),
+        idle: text::lasted(route.connection.idle),
         import: route.import,
         export: route.export,
-        pending_size: route.pending_bytes,
-        in_msgs: route.in_messages,
-        out_msgs: route.out_messages,
-        in_bytes: route.in_bytes,
-        out_bytes: route.out_bytes,
-        subscriptions: route.subscriptions,
+        pending_size: route.connection.pending_bytes,
+        in_msgs: route.connection.in_messages,
+        out_msgs: route.connection.out_messages,
+        in_bytes: route.connection.in_bytes,
+        out_bytes: route.connection.out_bytes,
+        subscriptions: route.connection.subscriptions,
         subscriptions_list: short.into_iter().map(|sub| sub.subject).collect(),
         subscriptions_list_detail: detailed.into_iter().map(SubDetail::of_connection).collect(),
         account: route.account,

@@ -172,11 +172,11 @@ pub fn statsz(sources: &Sources) -> ServerStats {
         .snapshots()
         .into_iter()
         .map(|route| RouteStat {
-            rid: route.rid,
+            rid: route.connection.cid,
             name: route.remote_name,
-            sent: DataStats::new(route.out_messages, route.out_bytes),
-            received: DataStats::new(route.in_messages, route.in_bytes),
-            pending: route.pending_bytes,
+            sent: DataStats::new(route.connection.out_messages, route.connection.out_bytes),
+            received: DataStats::new(route.connection.in_messages, route.connection.in_bytes),
+            pending: route.connection.pending_bytes,
         })
         .collect();
     let cores = process::cores();

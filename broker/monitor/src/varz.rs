@@ -5,7 +5,7 @@ mod links;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use hub::{ByKind, RouteSnapshot, Traffic};
+use hub::{ByKind, ConnectionSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
@@ -172,8 +172,8 @@ impl ClientTraffic {
     pub fn new(sources: &Sources) -> ClientTraffic {
         let totals = sources.hub.totals();
         let routes = sources.hub.routes.snapshots();
-        let without = |all: u64, of_route: fn(&RouteSnapshot) -> u64| {
-            all.saturating_sub(routes.iter().map(of_route).sum())
+        let without = |all: u64, of_route: fn(&ConnectionSnapshot) -> u64| {
+            all.saturating_sub(routes.iter().map(|it| of_route(&it.connection)).sum())
         };
         let mut clients = ClientTraffic {
             in_messages: without(totals.in_messages, |route| route.in_messages),

@@ -5,13 +5,10 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use routing::{
-    account::Account, policy::LinkKind, snapshot::sub_snapshot, subscription::Target,
-    traffic::Traffic,
-};
+use routing::{account::Account, delivery::OriginKind, policy::LinkKind, traffic::Traffic};
 
 use super::Hub;
-use crate::shared::ByKind;
+use crate::shared::Totals;
 use routing::snapshot::SubscriptionSnapshot;
 
 /// One account's counters on this server, in which clients and other servers are counted together.
@@ -43,49 +40,19 @@ pub struct AccountSnapshot {
     pub throttled: std::time::Duration,
 }
 
-/// Counters of the whole server since it started.
-#[derive(Clone, Debug, Default)]
-pub struct Totals {
-    pub connections: usize,
-    pub total_connections: u64,
-    pub routes: usize,
-    pub leafnodes: usize,
-    pub subscriptions: usize,
-    pub in_messages: u64,
-    pub in_bytes: u64,
-    pub out_messages: u64,
-    pub out_bytes: u64,
-    pub slow_consumers: ByKind,
-    pub stale_connections: ByKind,
-    /// How often clients were stalled by slow subscribers.
-    pub stalls: u64,
-    /// Panics, each of which ended one connection at most.
-    pub panics: u64,
-}
-
 impl Hub {
     /// The subscriptions of route peers, by the ID of the connection on which they were announced. As in nats-server,
     /// `sid` consists of the account, the subject and the queue.
     pub fn route_subscriptions(&self) -> HashMap<u64, Vec<SubscriptionSnapshot>> {
         let mut by_route: HashMap<u64, Vec<SubscriptionSnapshot>> = HashMap::new();
         for account in self.router.accounts() {
-            let tag = account.tag();
-            account.with_list(|index| {
-                index.for_each(|_, _, sub| {
-                    let route = match &sub.target {
-                        Target::Link(remote) if remote.link.kind == LinkKind::Route => {
-                            &remote.link.connection
-                        }
-                        _ => return,
-                    };
-                    let mut snapshot = sub_snapshot((account.name(), &tag), sub);
-                    snapshot.sid = format!("R {} {}", snapshot.account, snapshot.subject);
-                    if let Some(queue) = &snapshot.queue {
-                        snapshot.sid = format!("{} {queue}", snapshot.sid);
-                    }
-                    by_route.entry(route.id).or_default().push(snapshot);
-                });
-            });
+            for mut snapshot in account.link_subscriptions(|link| link.kind == OriginKind::Route) {
+                snapshot.sid = format!("R {} {}", snapshot.account, snapshot.subject);
+                if let Some(queue) = &snapshot.queue {
+                    snapshot.sid = format!("{} {queue}", snapshot.sid);
+                }
+                by_route.entry(snapshot.cid).or_default().push(snapshot);
+            }
         }
         by_route
     }
@@ -104,37 +71,16 @@ impl Hub {
     }
 
     pub fn totals(&self) -> Totals {
-        let closed = &self.shared.closed_totals;
-        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let mut totals = Totals {
-            total_connections: load(&closed.connections),
-            in_messages: load(&closed.in_messages),
-            in_bytes: load(&closed.in_bytes),
-            out_messages: load(&closed.out_messages),
-            out_bytes: load(&closed.out_bytes),
-            slow_consumers: closed.slow_consumers.load(),
-            stale_connections: closed.stale_connections.load(),
-            stalls: load(&closed.stalls),
-            panics: self.shared.panics.count(),
-            ..Totals::default()
-        };
+        let mut totals = self.shared.closed_totals.lock().clone();
+        totals.panics = self.shared.panics.count();
         let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
         totals.connections = clients.len();
         totals.total_connections += clients.len() as u64;
         let routes = self.routes.connections();
         totals.routes = routes.len();
         totals.leafnodes = self.leaves.count();
-        for connection in clients
-            .iter()
-            .chain(&routes)
-            .chain(&self.link_connections())
-        {
-            let out = connection.out.lock();
-            totals.out_messages += out.messages;
-            totals.out_bytes += out.bytes;
-            totals.in_messages += load(&connection.in_messages);
-            totals.in_bytes += load(&connection.in_bytes);
-            totals.stalls += load(&connection.stalls);
+        for connection in [clients, routes, self.link_connections()].iter().flatten() {
+            totals.add_traffic(connection);
         }
         let accounts = self.router.accounts();
         totals.subscriptions = accounts.iter().map(|account| account.subscriptions()).sum();

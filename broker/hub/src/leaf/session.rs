@@ -397,7 +397,7 @@ impl Protocol for LeafSession {
             );
             leaves.shared.notify_link_change();
         }
-        leaves.shared.record_closed_leaf(connection, closed_record);
+        leaves.shared.record_closed(connection, closed_record);
     }
 }
 

@@ -1,10 +1,7 @@
 //! Closed connections, for monitoring: their accumulated counters, and snapshots of the most recent ones.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::SystemTime,
 };
 
@@ -28,47 +25,45 @@ impl ByKind {
     pub fn total(self) -> u64 {
         self.clients + self.routes + self.leafs + self.gateways
     }
-}
 
-/// The accumulated counters of closed connections.
-#[derive(Default)]
-pub(crate) struct ClosedTotals {
-    pub connections: AtomicU64,
-    pub in_messages: AtomicU64,
-    pub in_bytes: AtomicU64,
-    pub out_messages: AtomicU64,
-    pub out_bytes: AtomicU64,
-    pub stalls: AtomicU64,
-    pub slow_consumers: KindCounters,
-    pub stale_connections: KindCounters,
-}
-
-#[derive(Default)]
-pub(crate) struct KindCounters {
-    clients: AtomicU64,
-    routes: AtomicU64,
-    leafs: AtomicU64,
-    gateways: AtomicU64,
-}
-
-impl KindCounters {
-    fn count(&self, kind: OriginKind) {
-        let counter = match kind {
-            OriginKind::Route => &self.routes,
-            OriginKind::Leaf => &self.leafs,
-            OriginKind::Gateway => &self.gateways,
-            OriginKind::Client | OriginKind::System => &self.clients,
-        };
-        counter.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub fn load(&self) -> ByKind {
-        ByKind {
-            clients: self.clients.load(Ordering::Relaxed),
-            routes: self.routes.load(Ordering::Relaxed),
-            leafs: self.leafs.load(Ordering::Relaxed),
-            gateways: self.gateways.load(Ordering::Relaxed),
+    fn count(&mut self, kind: OriginKind) {
+        match kind {
+            OriginKind::Route => self.routes += 1,
+            OriginKind::Leaf => self.leafs += 1,
+            OriginKind::Gateway => self.gateways += 1,
+            OriginKind::Client | OriginKind::System => self.clients += 1,
         }
+    }
+}
+
+/// Counters of the whole server since it started.
+#[derive(Clone, Debug, Default)]
+pub struct Totals {
+    pub connections: usize,
+    pub total_connections: u64,
+    pub routes: usize,
+    pub leafnodes: usize,
+    pub subscriptions: usize,
+    pub in_messages: u64,
+    pub in_bytes: u64,
+    pub out_messages: u64,
+    pub out_bytes: u64,
+    pub slow_consumers: ByKind,
+    pub stale_connections: ByKind,
+    /// How often clients were stalled by slow subscribers.
+    pub stalls: u64,
+    /// Panics, each of which ended one connection at most.
+    pub panics: u64,
+}
+
+impl Totals {
+    pub(crate) fn add_traffic(&mut self, connection: &Connection) {
+        let out = connection.out.lock();
+        self.out_messages += out.messages;
+        self.out_bytes += out.bytes;
+        self.in_messages += connection.in_messages.load(Ordering::Relaxed);
+        self.in_bytes += connection.in_bytes.load(Ordering::Relaxed);
+        self.stalls += connection.stalls.load(Ordering::Relaxed);
     }
 }
 
@@ -100,22 +95,17 @@ impl Shared {
         if self.router.clients.lock().remove(&connection.id).is_none() {
             return;
         }
-        let reason = connection.close_reason();
-        let snapshot = closed(connection, reason, closed_record);
         tracing::debug!(
             "{} - Client connection closed: {}",
             protocol_log::name(connection),
-            reason.name()
+            connection.close_reason().name()
         );
-        if has_disconnect_event(connection) {
-            self.notify_watcher(|| ClientEvent::Disconnected(snapshot.clone()));
-        }
-        self.add_to_totals(connection, reason);
-        self.record_closed(snapshot);
+        self.closed_totals.lock().total_connections += 1;
+        self.record_closed(connection, closed_record);
     }
 
-    /// Adds a leafnode to the closed connections.
-    pub(crate) fn record_closed_leaf(&self, connection: &Connection, closed_record: ClosedRecord) {
+    /// Adds a client or leafnode to the closed connections.
+    pub(crate) fn record_closed(&self, connection: &Connection, closed_record: ClosedRecord) {
         let reason = connection.close_reason();
         let snapshot = closed(connection, reason, closed_record);
         if has_disconnect_event(connection) {
@@ -128,14 +118,8 @@ impl Shared {
     /// Records a client that closed before anything but its address was known.
     pub(crate) fn record_unregistered(&self, connection: &Connection, reason: CloseReason) {
         self.count_forced_close(connection, reason);
-        self.record_closed(closed(connection, reason, ClosedRecord::default()));
-    }
-
-    fn record_closed(&self, snapshot: ConnectionSnapshot) {
-        self.closed_totals
-            .connections
-            .fetch_add(1, Ordering::Relaxed);
-        self.push_closed(snapshot);
+        self.closed_totals.lock().total_connections += 1;
+        self.push_closed(closed(connection, reason, ClosedRecord::default()));
     }
 
     fn push_closed(&self, snapshot: ConnectionSnapshot) {
@@ -172,27 +156,15 @@ impl Shared {
 
     /// Adds the counters of a closing connection to the totals.
     pub(crate) fn add_to_totals(&self, connection: &Connection, reason: CloseReason) {
-        let add = |counter: &AtomicU64, value: u64| {
-            counter.fetch_add(value, Ordering::Relaxed);
-        };
         let totals = &self.closed_totals;
-        let (messages, bytes) = {
-            let out = connection.out.lock();
-            (out.messages, out.bytes)
-        };
-        add(&totals.out_messages, messages);
-        add(&totals.out_bytes, bytes);
-        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        add(&totals.in_messages, load(&connection.in_messages));
-        add(&totals.in_bytes, load(&connection.in_bytes));
-        add(&totals.stalls, load(&connection.stalls));
+        totals.lock().add_traffic(connection);
         self.count_forced_close(connection, reason);
         let account = connection.facts.lock().account.clone();
         match reason {
             CloseReason::SlowConsumerPendingBytes | CloseReason::SlowConsumerWriteDeadline => {
-                totals.slow_consumers.count(connection.kind);
+                totals.lock().slow_consumers.count(connection.kind);
                 if let Some(account) = &account {
-                    add(&account.slow_consumers, 1);
+                    account.slow_consumers.fetch_add(1, Ordering::Relaxed);
                 }
                 let cause = match reason {
                     CloseReason::SlowConsumerPendingBytes => {
@@ -207,7 +179,7 @@ impl Shared {
                 let label = protocol_log::name(connection);
                 tracing::info!("{label} - Slow Consumer Detected: {cause}");
             }
-            CloseReason::StaleConnection => totals.stale_connections.count(connection.kind),
+            CloseReason::StaleConnection => totals.lock().stale_connections.count(connection.kind),
             _ => {}
         }
         // Remaining references to the connection must not keep the account alive.

@@ -29,7 +29,9 @@ async fn member(id: &str, compression: Compression) -> Server {
 /// How the server compresses on the connection that carries `$G`.
 fn shown(server: &Server) -> &'static str {
     let routes = server.hub.routes.snapshots();
-    let carrier = routes.iter().find(|route| route.subscriptions > 0);
+    let carrier = routes
+        .iter()
+        .find(|route| route.connection.subscriptions > 0);
     carrier.map_or("no route", |route| route.compression)
 }
 

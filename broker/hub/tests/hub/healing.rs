@@ -74,7 +74,10 @@ fn publish(server: &Server, subject: &str, message: u64) {
 async fn healed(servers: &[(Way, Server)]) {
     let knows_all = |number: usize| {
         let routes = servers[number].1.hub.routes.snapshots();
-        let wanted: usize = routes.iter().map(|route| route.subscriptions).sum();
+        let wanted: usize = routes
+            .iter()
+            .map(|route| route.connection.subscriptions)
+            .sum();
         let members = (1..SERVERS).filter(|other| *other != number).count();
         routes.len() == (SERVERS - 1) * CONNECTIONS && wanted == SERVERS - 1 + members
     };
@@ -85,7 +88,7 @@ async fn healed(servers: &[(Way, Server)]) {
 async fn renewed(servers: &[(Way, Server)]) {
     let connections = |(_, server): &(Way, Server)| -> HashSet<u64> {
         let routes = server.hub.routes.snapshots();
-        routes.iter().map(|route| route.rid).collect()
+        routes.iter().map(|route| route.connection.cid).collect()
     };
     let old: Vec<_> = servers.iter().map(connections).collect();
     for (way, _) in servers {
@@ -172,7 +175,7 @@ async fn pooled_routes_that_go_silent_are_replaced() {
     let heard = b.1.hear("after", None);
     let connections = |server: &Server| -> HashSet<u64> {
         let routes = server.hub.routes.snapshots();
-        routes.iter().map(|route| route.rid).collect()
+        routes.iter().map(|route| route.connection.cid).collect()
     };
     let is_whole = || [&a.1, &b.1].map(|it| connections(it).len()) == [CONNECTIONS; 2];
     eventually("the pool is up", is_whole).await;

@@ -117,7 +117,8 @@ async fn accounts_are_spread_over_connections_and_stay_in_order() {
         let of = routes
             .iter()
             .filter(|route| route.account.as_deref() == account);
-        of.map(|route| route.in_messages).collect::<Vec<_>>()
+        of.map(|route| route.connection.in_messages)
+            .collect::<Vec<_>>()
     };
     assert_eq!(of(Some("A7")), [50]);
     assert_eq!(of(Some("$SYS")), [0]);

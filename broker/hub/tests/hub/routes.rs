@@ -138,7 +138,7 @@ async fn one_member_of_a_queue_group_in_the_whole_cluster() {
         let members = a.hub.routes.snapshots();
         members
             .iter()
-            .map(|route| route.subscriptions)
+            .map(|route| route.connection.subscriptions)
             .sum::<usize>()
             == 3
     };
@@ -536,7 +536,7 @@ async fn a_server_that_does_not_read_is_given_up_and_slows_nobody() {
             .routes
             .snapshots()
             .iter()
-            .any(|route| route.remote_id == "NS" && route.subscriptions == 1)
+            .any(|route| route.remote_id == "NS" && route.connection.subscriptions == 1)
     };
     eventually("it is taken for a server", known).await;
     let payload = "x".repeat(32 * 1024);

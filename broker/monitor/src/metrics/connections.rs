@@ -89,12 +89,12 @@ fn remotes(routes: &[RouteSnapshot]) -> BTreeMap<&str, Remote> {
     let mut remotes: BTreeMap<&str, Remote> = BTreeMap::new();
     for route in routes {
         let remote = remotes.entry(&route.remote_name).or_default();
-        remote.rtt = remote.rtt.max(route.rtt);
-        remote.pending_bytes += route.pending_bytes as u64;
-        remote.in_messages += route.in_messages;
-        remote.in_bytes += route.in_bytes;
-        remote.out_messages += route.out_messages;
-        remote.out_bytes += route.out_bytes;
+        remote.rtt = remote.rtt.max(route.connection.rtt);
+        remote.pending_bytes += route.connection.pending_bytes as u64;
+        remote.in_messages += route.connection.in_messages;
+        remote.in_bytes += route.connection.in_bytes;
+        remote.out_messages += route.connection.out_messages;
+        remote.out_bytes += route.connection.out_bytes;
     }
     remotes
 }

@@ -5,7 +5,11 @@ use std::sync::Arc;
 use super::Router;
 use crate::{
     client_info::ClientInfo,
-    model::{account::Account, connection::Connection},
+    model::{
+        account::Account,
+        connection::Connection,
+        subscription::{Sub, Target},
+    },
     snapshot::{ConnectionSnapshot, SubscriptionSnapshot, snapshot, sub_snapshot, subscriptions},
 };
 
@@ -57,16 +61,7 @@ impl Router {
 
     /// The local subscriptions of one account, its handlers included.
     pub fn subscriptions(&self, account: &Account) -> Vec<SubscriptionSnapshot> {
-        let mut list = Vec::new();
-        let tag = account.tag();
-        account.with_list(|index| {
-            index.for_each(|_, _, sub| {
-                if sub.is_local() {
-                    list.push(sub_snapshot((account.name(), &tag), sub));
-                }
-            });
-        });
-        list
+        account.snapshots(|sub| sub.is_local())
     }
 
     /// All details of a client of this server; `None` if it has disconnected.
@@ -79,6 +74,28 @@ impl Router {
     /// A connection's details and JWT, without its server and cluster.
     pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
         self.registry.describe(connection)
+    }
+}
+
+impl Account {
+    /// The interest that the peers of some links have announced.
+    pub fn link_subscriptions(
+        &self,
+        of: impl Fn(&Connection) -> bool,
+    ) -> Vec<SubscriptionSnapshot> {
+        self.snapshots(|sub| matches!(&sub.target, Target::Link(it) if of(&it.link.connection)))
+    }
+
+    fn snapshots(&self, includes: impl Fn(&Sub) -> bool) -> Vec<SubscriptionSnapshot> {
+        let (mut list, tag) = (Vec::new(), self.tag());
+        self.with_list(|index| {
+            index.for_each(|_, _, sub| {
+                if includes(sub) {
+                    list.push(sub_snapshot((self.name(), &tag), sub));
+                }
+            });
+        });
+        list
     }
 }
 
