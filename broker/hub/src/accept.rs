@@ -138,6 +138,8 @@ impl Shared {
                 }
                 Ok((stream, peer)) => {
                     retries = 0;
+                    // Small messages must not be delayed. A socket that rejects the option still works.
+                    let _ = stream.set_nodelay(true);
                     // A dual-stack listener reports IPv4 addresses in their IPv4-mapped form.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     self.panics.contain(|| on_accept(stream, peer));

@@ -18,3 +18,10 @@ pub(crate) fn disconnect(client: &Arc<Connection>, error: &Error, reason: CloseR
 pub(crate) fn fail(connection: &Arc<Connection>, error: Error) {
     disconnect(connection, &error, error.close_reason());
 }
+
+/// The line that reports an error to a peer without a session.
+pub(crate) fn error_line(error: &Error) -> Vec<u8> {
+    let mut line = Vec::new();
+    encode::err(&mut line, &error.text().unwrap_or_default());
+    line
+}

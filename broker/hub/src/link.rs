@@ -22,7 +22,7 @@ use routing::{
     protocol_log,
 };
 use wire::{
-    Error, ServerInfo, encode,
+    ConnectOptions, Error, ServerInfo, encode,
     route::{Message, Op, Parsed},
 };
 
@@ -116,6 +116,11 @@ pub(crate) trait LinkSession {
         self.record_error(text);
         Next::Close
     }
+}
+
+pub(crate) fn parse_connect(json: &[u8]) -> Result<Box<ConnectOptions>, Error> {
+    let options = ConnectOptions::parse(json).map(Box::new);
+    options.map_err(|_| Error::Malformed { verb: "CONNECT" })
 }
 
 pub(crate) fn parse_info(json: &[u8]) -> Result<ServerInfo, Error> {

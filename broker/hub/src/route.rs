@@ -72,6 +72,18 @@ pub struct RouteEvent {
     pub up: bool,
 }
 
+impl RouteEvent {
+    fn new(info: &PeerInfo, up: bool) -> RouteEvent {
+        RouteEvent {
+            server_id: info.server_id.clone(),
+            server_name: info.server_name.clone(),
+            extra: info.extra.clone(),
+            address: info.address.clone(),
+            up,
+        }
+    }
+}
+
 /// Called for every [`RouteEvent`]. Must be quick, and must not wait for the hub.
 pub type RouteWatcher = Arc<dyn Fn(&RouteEvent) + Send + Sync>;
 
@@ -272,13 +284,7 @@ impl Routes {
         if self.is_connected(&info.server_id) != up {
             return;
         }
-        let event = RouteEvent {
-            server_id: info.server_id.clone(),
-            server_name: info.server_name.clone(),
-            extra: info.extra.clone(),
-            address: info.address.clone(),
-            up,
-        };
+        let event = RouteEvent::new(info, up);
         let watchers: Vec<RouteWatcher> = self.watchers.lock().values().cloned().collect();
         for watcher in watchers {
             watcher(&event);
@@ -286,24 +292,10 @@ impl Routes {
     }
 
     /// An `up` event for each connected server.
-    fn up(&self) -> Vec<RouteEvent> {
+    pub fn peers(&self) -> Vec<RouteEvent> {
         let table = self.table.lock();
-        let event = |peer: &Peer| RouteEvent {
-            server_id: peer.info.server_id.clone(),
-            server_name: peer.info.server_name.clone(),
-            extra: peer.info.extra.clone(),
-            address: peer.info.address.clone(),
-            up: true,
-        };
+        let event = |peer: &Peer| RouteEvent::new(&peer.info, true);
         table.peers.values().map(event).collect()
-    }
-
-    fn watch(&self, id: WatchId, watcher: RouteWatcher) {
-        let _guard = self.notifying.lock();
-        for event in self.up() {
-            watcher(&event);
-        }
-        self.watchers.lock().insert(id, watcher);
     }
 }
 
@@ -325,7 +317,11 @@ impl Routes {
     /// change, until [`Routes::unwatch`].
     pub fn on_change(&self, watcher: RouteWatcher) -> WatchId {
         let id = WatchId(self.router.next_id());
-        self.watch(id, watcher);
+        let _guard = self.notifying.lock();
+        for event in self.peers() {
+            watcher(&event);
+        }
+        self.watchers.lock().insert(id, watcher);
         id
     }
 
@@ -374,11 +370,6 @@ impl Routes {
     pub fn permissions(&self) -> (Option<SubjectPermission>, Option<SubjectPermission>) {
         let cluster = self.options();
         cluster.map_or((None, None), |cluster| info::permissions(&cluster))
-    }
-
-    /// The connected servers of the cluster.
-    pub fn peers(&self) -> Vec<RouteEvent> {
-        self.up()
     }
 }
 
@@ -452,7 +443,7 @@ mod tests {
         let events = Arc::new(Mutex::new(Vec::new()));
         let log = events.clone();
         let watcher: RouteWatcher = Arc::new(move |event| log.lock().push(event.up));
-        routes.watch(WatchId(1), watcher);
+        routes.on_change(watcher);
         let gone = PeerInfo::default();
         routes.notify(&gone, true);
         routes.notify(&gone, false);

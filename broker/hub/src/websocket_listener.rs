@@ -21,6 +21,7 @@ use crate::{
     leaf::Leaves,
     linger,
     link::Handshake,
+    login::ListenerKind,
     mqtt::{self, Mqtt},
     options::WebSocketOptions,
     shared::{Phase, Shared},
@@ -114,40 +115,31 @@ impl WebSockets {
         if limit.is_some_and(|limit| !self.handshakes.allows(limit)) {
             return;
         }
-        // Small messages must not be delayed. A socket that rejects the option still works.
-        let _ = stream.set_nodelay(true);
         let handshake = perform_handshake(&self, &options, stream);
         let limit = options.configured.handshake_timeout;
-        let outcome = match timeout(limit.unwrap_or(HANDSHAKE_TIMEOUT), Box::pin(handshake)).await {
-            Ok(outcome) => outcome,
-            Err(_) => {
-                tracing::debug!(%peer, "websocket handshake timed out");
-                return;
-            }
-        };
+        let outcome = timeout(limit.unwrap_or(HANDSHAKE_TIMEOUT), Box::pin(handshake)).await;
         let (service, upgraded) = match outcome {
-            Ok(upgraded) => upgraded,
-            Err(error) => {
-                tracing::error!("{peer} - websocket handshake error: {error}");
-                return;
+            Ok(Ok(upgraded)) => upgraded,
+            Ok(Err(error)) => {
+                return tracing::error!("{peer} - websocket handshake error: {error}");
             }
+            Err(_) => return tracing::debug!(%peer, "websocket handshake timed out"),
         };
-        if service == Service::Mqtt {
-            let cid = self.router.next_id();
-            mqtt::serve(self.mqtt.clone(), Io::WebSocket(upgraded), cid, peer);
-            return;
+        match service {
+            Service::Mqtt => {
+                let cid = self.router.next_id();
+                mqtt::serve(self.mqtt.clone(), Io::WebSocket(upgraded), cid, peer);
+            }
+            Service::Leafnode => {
+                let handshake = Handshake::over_websocket(upgraded, peer);
+                Box::pin(self.leaves.clone().accept(handshake)).await;
+            }
+            Service::Client => {
+                let greeting = Greeting::new(&self.clients, ListenerKind::WebSockets, peer);
+                let driver = self.clients.start(Io::WebSocket(upgraded), greeting, true);
+                Box::pin(Driver::run(driver)).await;
+            }
         }
-        if service == Service::Leafnode {
-            return Box::pin(
-                self.leaves
-                    .clone()
-                    .accept(Handshake::over_websocket(upgraded, peer)),
-            )
-            .await;
-        }
-        let greeting = Greeting::for_websocket(&self.clients, peer);
-        let driver = self.clients.start(Io::WebSocket(upgraded), greeting, true);
-        Box::pin(Driver::run(driver)).await;
     }
 }
 

@@ -34,17 +34,11 @@ impl Clients {
     }
 
     fn accept(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
-        // Small messages must not be delayed. A socket that rejects the option still works.
-        let _ = stream.set_nodelay(true);
         let greeting = Greeting::new(&self, ListenerKind::Clients, peer);
         if self.router.clients.lock().len() >= self.shared.limits().max_connections {
-            self.shared.record_rejected(
-                greeting.cid,
-                greeting.peer,
-                CloseReason::MaxConnectionsExceeded,
-            );
-            self.shared
-                .log_handshake_error(peer, greeting.cid, Error::MaxConnections);
+            let (shared, cid) = (&self.shared, greeting.cid);
+            shared.record_rejected(cid, peer, CloseReason::MaxConnectionsExceeded);
+            shared.log_handshake_error(peer, cid, Error::MaxConnections);
             tokio::spawn(refuse(stream, greeting));
             return;
         }
@@ -120,13 +114,13 @@ impl Clients {
 /// The initial INFO of a connection, with its ID, address and nonce.
 pub(crate) struct Greeting {
     cid: u64,
-    peer: SocketAddr,
+    pub peer: SocketAddr,
     nonce: String,
     info: Box<ServerInfo>,
 }
 
 impl Greeting {
-    fn new(clients: &Clients, listener: ListenerKind, peer: SocketAddr) -> Greeting {
+    pub fn new(clients: &Clients, listener: ListenerKind, peer: SocketAddr) -> Greeting {
         let cid = clients.router.next_id();
         let needs_nonce = clients.shared.authenticator().nonce_required();
         let nonce = if needs_nonce {
@@ -143,10 +137,6 @@ impl Greeting {
         }
     }
 
-    pub fn for_websocket(clients: &Clients, peer: SocketAddr) -> Greeting {
-        Greeting::new(clients, ListenerKind::WebSockets, peer)
-    }
-
     /// Omits the client's address from INFO, because it is not known yet.
     pub fn clear_client_ip(&mut self) {
         self.info.client_ip.clear();
@@ -158,10 +148,6 @@ impl Greeting {
         self.info.client_ip = peer.ip().to_string();
     }
 
-    pub fn peer(&self) -> SocketAddr {
-        self.peer
-    }
-
     pub fn line(&self) -> Vec<u8> {
         let mut line = Vec::new();
         encode::info(&mut line, &self.info);
@@ -170,9 +156,7 @@ impl Greeting {
 }
 
 async fn refuse(mut stream: TcpStream, greeting: Greeting) {
-    let mut line = greeting.line();
-    let text = Error::MaxConnections.text().unwrap_or_default();
-    encode::err(&mut line, &text);
+    let line = [greeting.line(), close::error_line(&Error::MaxConnections)].concat();
     write_and_close(&mut stream, &line).await;
 }
 
@@ -197,11 +181,10 @@ pub(crate) async fn negotiate_tls(
     if !handshake_first && !is_greeted && stream.write_all(&greeting.line()).await.is_err() {
         return;
     }
-    let failed = CloseReason::TlsHandshakeError;
+    let (shared, cid, peer) = (&clients.shared, greeting.cid, greeting.peer);
+    let reject = || shared.record_rejected(cid, peer, CloseReason::TlsHandshakeError);
     let Ok(speaks_tls) = timeout(tls.timeout, speaks_tls(&stream)).await else {
-        clients
-            .shared
-            .record_rejected(greeting.cid, greeting.peer, failed);
+        reject();
         return;
     };
     if !speaks_tls {
@@ -209,36 +192,23 @@ pub(crate) async fn negotiate_tls(
             let driver = clients.start(Io::Plain(stream), greeting, false);
             task_cpu::spawn("client", driver.run());
         } else {
-            clients
-                .shared
-                .record_rejected(greeting.cid, greeting.peer, failed);
-            let mut line = Vec::new();
-            encode::err(&mut line, &Error::TlsRequired.text().unwrap_or_default());
-            write_and_close(&mut stream, &line).await;
+            reject();
+            write_and_close(&mut stream, &close::error_line(&Error::TlsRequired)).await;
         }
         return;
     }
     if let Some(limit) = tls.connection_rate_limit
         && !clients.handshakes.allows(limit)
     {
-        let mut line = Vec::new();
-        let text = Error::ConnectionThrottled.text().unwrap_or_default();
-        encode::err(&mut line, &text);
-        write_and_close(&mut stream, &line).await;
+        write_and_close(&mut stream, &close::error_line(&Error::ConnectionThrottled)).await;
         return;
     }
-    match clients
-        .shared
-        .accept_tls(stream, &tls, greeting.cid, greeting.peer)
-        .await
-    {
+    match shared.accept_tls(stream, &tls, cid, peer).await {
         // Serve the client on a new task, so that the much larger handshake task can be freed.
         Some(io) => drop(task_cpu::spawn(
             "client",
             clients.start(io, greeting, handshake_first).run(),
         )),
-        None => clients
-            .shared
-            .record_rejected(greeting.cid, greeting.peer, failed),
+        None => reject(),
     }
 }

@@ -15,6 +15,7 @@ use wire::proxy::{self, Parsed};
 use super::Clients;
 use crate::{
     accept::{Io, write_and_close},
+    close::error_line,
     options::HandshakeFirst,
 };
 
@@ -22,18 +23,11 @@ use crate::{
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of reading the optional PROXY header.
+#[derive(Default)]
 struct Header {
     source: Option<SocketAddr>,
     /// Bytes that were read but turned out to be the client's own.
     unread: Vec<u8>,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum Error {
-    #[error("{0}")]
-    Header(#[from] proxy::Error),
-    #[error("{0}")]
-    Io(#[from] io::Error),
 }
 
 /// Reads the header, if there is one, and continues as for a direct connection.
@@ -51,7 +45,7 @@ pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut gre
     if greets && stream.write_all(&greeting.line()).await.is_err() {
         return;
     }
-    let peer = greeting.peer();
+    let peer = greeting.peer;
     let header = match timeout(HEADER_TIMEOUT, read(&mut stream)).await {
         Ok(Ok(header)) => header,
         Ok(Err(error)) => {
@@ -72,10 +66,7 @@ pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut gre
         }
         Some(tls) if !tls.allow_non_tls || !greets => {
             // No TLS handshake begins with these bytes.
-            let mut line = Vec::new();
-            let text = wire::Error::TlsRequired.text().unwrap_or_default();
-            wire::encode::err(&mut line, &text);
-            write_and_close(&mut stream, &line).await;
+            write_and_close(&mut stream, &error_line(&wire::Error::TlsRequired)).await;
         }
         _ => {
             let driver = clients.start(Io::Plain(stream), greeting, !greets);
@@ -84,33 +75,22 @@ pub(crate) async fn accept(clients: Arc<Clients>, mut stream: TcpStream, mut gre
     }
 }
 
-async fn read(stream: &mut TcpStream) -> Result<Header, Error> {
-    let mut bytes = Vec::new();
+async fn read(stream: &mut TcpStream) -> io::Result<Header> {
+    let mut header = Header::default();
     let mut first = [0];
     // The first byte of a TLS handshake must not be consumed.
     if stream.peek(&mut first).await? == 0 || !proxy::may_begin_with(first[0]) {
-        return Ok(Header {
-            source: None,
-            unread: bytes,
-        });
+        return Ok(header);
     }
     loop {
-        match proxy::parse(&bytes)? {
+        match proxy::parse(&header.unread).map_err(io::Error::other)? {
             Parsed::Incomplete { more } => {
-                let read = (&mut *stream)
-                    .take(more as u64)
-                    .read_buf(&mut bytes)
-                    .await?;
-                if read == 0 {
-                    return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+                let mut missing = (&mut *stream).take(more as u64);
+                if missing.read_buf(&mut header.unread).await? == 0 {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
                 }
             }
-            Parsed::Absent => {
-                return Ok(Header {
-                    source: None,
-                    unread: bytes,
-                });
-            }
+            Parsed::Absent => return Ok(header),
             Parsed::Complete { source } => {
                 return Ok(Header {
                     source,

@@ -324,9 +324,7 @@ impl LinkSession for GatewaySession {
                 self.connection.close(CloseReason::ClientClosed);
             }
             (Op::Connect(json), State::Unauthenticated) => {
-                let options = ConnectOptions::parse(json)
-                    .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
-                return Ok(Some(Next::Login(Box::new(options))));
+                return Ok(Some(Next::Login(link::parse_connect(json)?)));
             }
             (_, State::Unauthenticated) => return Err(Error::AuthorizationViolation),
             (Op::Info(json), _) => self.info(&link::parse_info(json)?)?,

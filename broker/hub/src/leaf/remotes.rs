@@ -10,7 +10,7 @@ use wire::{CloseReason, ServerInfo};
 
 use super::{
     session::{LeafSession, Role},
-    solicit::{Solicited, solicit},
+    solicit::solicit,
 };
 
 use super::Leaves;
@@ -212,17 +212,8 @@ async fn connect(
         () = remote.removed() => return Err(io::ErrorKind::Interrupted.into()),
         () = leaves.shared.reached(Phase::Stopped) => return Err(io::ErrorKind::Interrupted.into()),
     };
-    let Solicited {
-        handshake,
-        info,
-        compression,
-    } = match solicited {
-        Ok(solicited) => solicited,
-        Err(error) => {
-            remote.record_disconnect(error.to_string());
-            return Err(error);
-        }
-    };
+    let (handshake, info, compression) =
+        solicited.inspect_err(|error| remote.record_disconnect(error.to_string()))?;
     remote.discover(&info);
     let role = Role::Solicited {
         remote: remote.clone(),

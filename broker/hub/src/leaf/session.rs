@@ -246,9 +246,7 @@ impl LinkSession for LeafSession {
                 (bound.subscriptions).set_paused(&interest, matches!(op, Op::Pause(_)));
             }
             Op::Connect(json) if matches!(self.role, Role::Accepted) && self.bound.is_none() => {
-                let options = ConnectOptions::parse(json)
-                    .map_err(|_| Error::Malformed { verb: "CONNECT" })?;
-                return Ok(Some(Next::Login(Box::new(options))));
+                return Ok(Some(Next::Login(link::parse_connect(json)?)));
             }
             Op::Connect(_) => return Err(Error::Malformed { verb: "CONNECT" }),
             Op::Info(json) => self.info(json)?,

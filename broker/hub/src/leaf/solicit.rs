@@ -15,20 +15,13 @@ use crate::{
     options::{LeafRemote, LeafUrl, SignedCredentials},
 };
 
-/// A connection on which `CONNECT` has been sent.
-pub(super) struct Solicited {
-    pub handshake: Handshake,
-    pub info: ServerInfo,
-    pub compression: Negotiated,
-}
-
-/// The hub's certificate must be valid for `tls_name`.
+/// Returns a connection on which `CONNECT` has been sent. The hub's certificate must be valid for `tls_name`.
 pub(super) async fn solicit(
     leaves: &Arc<Leaves>,
     remote: &LeafRemote,
     url: &LeafUrl,
     tls_name: &str,
-) -> io::Result<Solicited> {
+) -> io::Result<(Handshake, ServerInfo, Negotiated)> {
     let (settings, configured) = (&remote.settings, &remote.settings.configured);
     if !leaves
         .shared
@@ -120,11 +113,7 @@ pub(super) async fn solicit(
         &connect(leaves, remote, url, credentials, &compression),
     );
     handshake.write(&line).await?;
-    Ok(Solicited {
-        handshake,
-        info,
-        compression,
-    })
+    Ok((handshake, info, compression))
 }
 
 fn connect(

@@ -88,7 +88,6 @@ pub(crate) async fn with_timeout<T>(
 
 impl Handshake {
     pub fn new(socket: TcpStream, peer: SocketAddr) -> Handshake {
-        let _ = socket.set_nodelay(true);
         Handshake::on(Stream::Plain(socket), peer)
     }
 
@@ -128,6 +127,7 @@ impl Handshake {
             let started = Instant::now();
             match with_timeout(limit, "connecting", TcpStream::connect(address)).await {
                 Ok(socket) => {
+                    let _ = socket.set_nodelay(true);
                     return Ok(Handshake {
                         round_trip: Some(started.elapsed()),
                         ..Handshake::new(socket, address)

@@ -64,8 +64,6 @@ impl Mqtt {
         let Some(options) = self.options() else {
             return;
         };
-        // Small messages must not be delayed. A socket that rejects the option still works.
-        let _ = stream.set_nodelay(true);
         let cid = self.router.next_id();
         let Some(tls) = options.tls.clone() else {
             super::serve(self, Io::Plain(stream), cid, peer);

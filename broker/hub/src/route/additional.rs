@@ -84,22 +84,13 @@ async fn maintain_one(
             0 => location.remote_address.to_string(),
             _ => location.advertised.clone(),
         };
-        let outcome = match open_to(&routes, &location, &address).await {
-            Ok(opened) => {
-                let companion = |_| std::future::pending();
-                let assignment = assignment.clone();
-                run(
-                    &routes,
-                    opened,
-                    &location.target,
-                    assignment,
-                    &mut stopped,
-                    companion,
-                )
-                .await
-            }
-            Err(error) => Err(error),
-        };
+        let outcome = async {
+            let opened = open_to(&routes, &location, &address).await?;
+            let (target, assignment) = (&location.target, assignment.clone());
+            let companion = |_| std::future::pending();
+            run(&routes, opened, target, assignment, &mut stopped, companion).await
+        }
+        .await;
         if is_stopped(&routes, &stopped) {
             return;
         }

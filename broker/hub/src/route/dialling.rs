@@ -64,14 +64,6 @@ impl Routes {
         }
     }
 
-    /// Stops the dial tasks, and so the routes, of configured addresses that are not in `wanted`.
-    fn retain_configured(&self, wanted: &BTreeMap<String, Option<(String, String)>>) {
-        self.table.lock().dialled.retain(|address, dial_task| {
-            let is_wanted = wanted.get(address) == Some(&dial_task.user);
-            is_wanted || !dial_task.is_configured
-        });
-    }
-
     /// Removes the entry of a dial task that exits by itself.
     fn remove_dial_task(&self, address: &str, id: u64) {
         let mut table = self.table.lock();
@@ -93,7 +85,10 @@ impl Routes {
             .iter()
             .map(|url| (host_and_port(&url.host, url.port), url.user.clone()))
             .collect();
-        self.retain_configured(&wanted);
+        // Dropping a dial task's entry stops the task, and so its route.
+        self.table.lock().dialled.retain(|address, dial_task| {
+            !dial_task.is_configured || wanted.get(address) == Some(&dial_task.user)
+        });
         for (address, user) in wanted {
             self.dial_in_background(address, user, true);
         }
@@ -458,9 +453,10 @@ pub(super) async fn run<B: Future<Output = ()>>(
     stopped: &mut watch::Receiver<()>,
     companion: impl FnOnce(Arc<Connection>) -> B,
 ) -> io::Result<()> {
-    let (connection, driver) = routes
+    let driver = routes
         .send_connect(opened, &target.address, target.is_configured, assignment)
         .await?;
+    let connection = driver.connection().clone();
     let mut running = pin!(driver.run());
     let companion = async {
         companion(connection.clone()).await;

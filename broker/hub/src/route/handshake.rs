@@ -7,7 +7,7 @@ use routing::{
     delivery::OriginKind,
 };
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
+    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     time::{Instant, sleep, timeout, timeout_at},
 };
@@ -28,6 +28,7 @@ use crate::{
     compressed::{Compressed, CurrentLevel},
     drive::{Driver, Endpoint},
     encrypted::{Encrypted, is_plain_text},
+    link::refused,
     options::{ClusterOptions, RouteTls},
     shared::Phase,
     stream::{AsyncStream, Tcp},
@@ -74,25 +75,49 @@ impl Io {
         }
     }
 
-    async fn read_line(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+    fn stream(&mut self) -> &mut dyn AsyncStream {
         match self {
-            Io::Plain(stream) => read_line(stream, buffer).await,
-            Io::Tls(stream) => read_line(stream, buffer).await,
+            Io::Plain(stream) => stream,
+            Io::Tls(stream) => &mut **stream,
+        }
+    }
+
+    /// Reads until `buffer` starts with a whole line, and returns its length including the terminator.
+    async fn read_line(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        loop {
+            if let Some(end) = memchr::memchr(b'\n', buffer) {
+                return Ok(end + 1);
+            }
+            if buffer.len() > LINE_MAX_BYTES {
+                return Err(refused("INFO line is too long"));
+            }
+            buffer.reserve(READ_BYTES);
+            if self.stream().read_buf(buffer).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
         }
     }
 
     async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match self {
-            Io::Plain(stream) => stream.write_all(bytes).await,
-            Io::Tls(stream) => {
-                stream.write_all(bytes).await?;
-                stream.flush().await
-            }
-        }
+        self.stream().write_all(bytes).await?;
+        self.stream().flush().await
     }
 }
 
 impl Opened {
+    /// Reads the INFO with which the other server begins.
+    async fn read(mut io: Io, peer: SocketAddr) -> io::Result<Opened> {
+        let mut greeting = Vec::new();
+        let line_len = io.read_line(&mut greeting).await?;
+        let json = greeting[..line_len].trim_ascii().strip_prefix(b"INFO ");
+        Ok(Opened {
+            info: PeerInfo::parse(json.unwrap_or_default(), peer)?,
+            io,
+            peer,
+            greeting,
+        })
+    }
+
     pub fn into_stream(self) -> Box<dyn AsyncStream> {
         self.io.into_stream()
     }
@@ -104,28 +129,6 @@ impl Opened {
         // The line fits in the socket's buffer, and the other server may be gone already.
         let _ = self.io.write(&line).await;
         io::Error::new(io::ErrorKind::PermissionDenied, text)
-    }
-}
-
-/// Reads until `buffer` starts with a whole line, and returns its length including the terminator.
-async fn read_line(
-    stream: &mut (impl AsyncRead + Unpin),
-    buffer: &mut Vec<u8>,
-) -> io::Result<usize> {
-    loop {
-        if let Some(end) = memchr::memchr(b'\n', buffer) {
-            return Ok(end + 1);
-        }
-        if buffer.len() > LINE_MAX_BYTES {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "INFO line is too long",
-            ));
-        }
-        buffer.reserve(READ_BYTES);
-        if stream.read_buf(buffer).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
     }
 }
 
@@ -172,53 +175,31 @@ async fn open(cluster: &ClusterOptions, address: &str, host: &str) -> io::Result
         let handshake = Encrypted::connect(stream, &tls.client, name);
         io::Result::Ok(Io::Tls(Box::new(timeout(tls.timeout, handshake).await??)))
     };
-    let mut greeting = Vec::new();
     if let Some(tls) = &cluster.tls {
         let (peer, stream) = connect().await?;
         match encrypt(stream, tls).await {
             // Releases before 0.3.0 send their INFO first.
             Err(error) if is_plain_text(&error) => {}
-            encrypted => {
-                let mut io = encrypted?;
-                let line_len = io.read_line(&mut greeting).await?;
-                let info = parse_info(&greeting[..line_len], peer)?;
-                return Ok(Opened {
-                    io,
-                    peer,
-                    info,
-                    greeting,
-                });
-            }
+            encrypted => return Opened::read(encrypted?, peer).await,
         }
     }
-    let (peer, mut stream) = connect().await?;
-    let line_len = read_line(&mut stream, &mut greeting).await?;
-    let info = parse_info(&greeting[..line_len], peer)?;
-    let io = match &cluster.tls {
-        Some(_) if !info.tls_required => {
-            let text =
-                format!("{address} has no TLS: add a tls block to its cluster configuration");
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
-        }
-        Some(tls) => encrypt(stream, tls).await?,
-        None if info.tls_required => {
-            let text =
-                format!("{address} requires TLS: add a tls block to the cluster configuration");
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
-        }
-        None => Io::Plain(stream),
+    let (peer, stream) = connect().await?;
+    let opened = Opened::read(Io::Plain(stream), peer).await?;
+    let denied = |text| {
+        let text = format!("{address} {text}");
+        Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
     };
-    Ok(Opened {
-        io,
-        peer,
-        info,
-        greeting,
-    })
-}
-
-fn parse_info(line: &[u8], peer: SocketAddr) -> io::Result<PeerInfo> {
-    let json = line.trim_ascii().strip_prefix(b"INFO ").unwrap_or_default();
-    Ok(PeerInfo::parse(json, peer)?)
+    let io = match (&cluster.tls, opened.io) {
+        (Some(_), _) if !opened.info.tls_required => {
+            denied("has no TLS: add a tls block to its cluster configuration")
+        }
+        (None, _) if opened.info.tls_required => {
+            denied("requires TLS: add a tls block to the cluster configuration")
+        }
+        (Some(tls), Io::Plain(stream)) => encrypt(stream, tls).await,
+        (_, io) => Ok(io),
+    }?;
+    Ok(Opened { io, ..opened })
 }
 
 /// A connection that is about to become a route.
@@ -253,7 +234,7 @@ impl Routes {
         address: &str,
         is_configured: bool,
         assignment: Assignment,
-    ) -> io::Result<(Arc<Connection>, Driver<RouteSession>)> {
+    ) -> io::Result<Driver<RouteSession>> {
         let Some(cluster) = self.options() else {
             return Err(io::ErrorKind::NotConnected.into());
         };
@@ -289,7 +270,7 @@ impl Routes {
         }
         let mut io = opened.io;
         timeout(cluster.configured.auth_timeout(), io.write(&line)).await??;
-        let (connection, driver) = self.start_route(Candidate {
+        let driver = self.start_route(Candidate {
             io,
             peer: opened.peer,
             role: Role::Dialled {
@@ -306,58 +287,41 @@ impl Routes {
             level: is_compressed.then(|| CurrentLevel::new(mode.level(theirs, None))),
             is_nats_server,
         });
+        let connection = driver.connection().clone();
         if !is_nats_server {
             connection.send(json.len(), |out| info_line(out, &json));
         }
-        tokio::spawn(enforce_handshake_timeout(
-            connection.clone(),
-            cluster.configured.auth_timeout(),
-        ));
-        Ok((connection, driver))
+        let limit = cluster.configured.auth_timeout();
+        tokio::spawn(enforce_handshake_timeout(connection, limit));
+        Ok(driver)
     }
 
-    fn start_route(
-        self: &Arc<Self>,
-        candidate: Candidate,
-    ) -> (Arc<Connection>, Driver<RouteSession>) {
-        let Candidate {
-            io,
-            peer,
-            role,
-            first_line,
-            early,
-            level,
-            is_nats_server,
-        } = candidate;
+    fn start_route(self: &Arc<Self>, candidate: Candidate) -> Driver<RouteSession> {
+        let (io, level, mut leftover) = (candidate.io, candidate.level, candidate.first_line);
         let encrypted = match &io {
             Io::Plain(_) => None,
             Io::Tls(stream) => Some(Box::new(stream.peer())),
         };
-        let (socket, transport, leftover) = match (io, &level) {
+        if level.is_none() {
+            leftover.extend_from_slice(&candidate.early);
+        }
+        let (socket, transport) = match (io, &level) {
             (io, Some(level)) => {
-                let framed = if is_nats_server {
-                    Compressed::s2
-                } else {
-                    Compressed::new
+                let framed = match candidate.is_nats_server {
+                    true => Compressed::s2,
+                    false => Compressed::new,
                 };
-                let compressed = framed(io.into_stream(), &early, level.clone());
-                (
-                    None,
-                    Some(Transport::Compressed(Box::new(compressed))),
-                    first_line,
-                )
+                let compressed = framed(io.into_stream(), &candidate.early, level.clone());
+                (None, Some(Transport::Compressed(Box::new(compressed))))
             }
-            (Io::Plain(stream), None) => (Some(stream), None, [first_line, early].concat()),
-            (Io::Tls(stream), None) => {
-                let transport = Transport::Tls(stream);
-                (None, Some(transport), [first_line, early].concat())
-            }
+            (Io::Plain(stream), None) => (Some(stream), None),
+            (Io::Tls(stream), None) => (None, Some(Transport::Tls(stream))),
         };
         let new = NewConnection {
             memory: self.shared.server_share.clone(),
             id: self.router.next_id(),
             kind: OriginKind::Route,
-            peer,
+            peer: candidate.peer,
             socket: None,
             max_pending: PENDING_BYTES_MAX,
             tls: encrypted,
@@ -365,9 +329,8 @@ impl Routes {
         };
         let endpoint = Endpoint::new(new, socket, transport);
         let connection = endpoint.connection.clone();
-        let session = RouteSession::new(self.clone(), connection.clone(), role, level);
-        let driver = Driver::new(endpoint, session, &self.shared).with_leftover(leftover);
-        (connection, driver)
+        let session = RouteSession::new(self.clone(), connection, candidate.role, level);
+        Driver::new(endpoint, session, &self.shared).with_leftover(leftover)
     }
 
     /// The compression level for a connection that begins with this line, if the peer requests compression.
@@ -419,7 +382,7 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
                 false => routes.level_for(&first_line),
             };
             let owes_info = is_nats_server && level.is_some();
-            let (connection, driver) = routes.start_route(Candidate {
+            let driver = routes.start_route(Candidate {
                 io,
                 peer,
                 role: Role::Accepted,
@@ -428,9 +391,9 @@ async fn accept(routes: Arc<Routes>, stream: TcpStream, peer: SocketAddr) {
                 level,
                 is_nats_server,
             });
+            let connection = driver.connection().clone();
             if owes_info {
-                let json = routes.info();
-                connection.send(json.len(), |out| info_line(out, &json));
+                routes.send_info(&connection);
             }
             tokio::spawn(enforce_handshake_timeout(connection, limit));
             driver.run().await;
@@ -450,11 +413,7 @@ async fn read_first_line(
     let mut buffer = Vec::new();
     let remaining = limit.saturating_sub(started.elapsed());
     let Ok(line_len) = timeout(remaining, io.read_line(&mut buffer)).await else {
-        let mut line = Vec::new();
-        wire::encode::err(
-            &mut line,
-            &Error::AuthenticationTimeout.text().unwrap_or_default(),
-        );
+        let line = close::error_line(&Error::AuthenticationTimeout);
         timeout(limit, io.write(&line)).await??;
         return Err(io::ErrorKind::TimedOut.into());
     };
@@ -463,7 +422,6 @@ async fn read_first_line(
 
 /// Sends INFO, and encrypts if configured.
 async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<Io> {
-    let _ = stream.set_nodelay(true);
     let mut line = Vec::new();
     info_line(&mut line, &routes.info());
     let Some(tls) = routes.options().and_then(|cluster| cluster.tls.clone()) else {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use identity::SubjectRules;
-use routing::batch;
+use routing::{batch, connection::Connection};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::{ServerInfo, SubjectPermission};
@@ -183,6 +183,12 @@ fn to_permission(rules: &SubjectRules) -> Option<SubjectPermission> {
 }
 
 impl Routes {
+    /// Queues the current INFO on one connection.
+    pub(super) fn send_info(&self, connection: &Arc<Connection>) {
+        let json = self.info();
+        connection.send(json.len(), |out| info_line(out, &json));
+    }
+
     /// The JSON of the INFO line for other servers.
     pub(super) fn info(&self) -> Vec<u8> {
         self.info_with(None)
@@ -293,25 +299,17 @@ impl Routes {
         if !self.is_clustered() || self.shared.advertised.load().no_advertise {
             return Vec::new();
         }
-        let mut urls = BTreeSet::new();
         let is_lame_duck = self.shared.phase() >= Phase::LameDuck;
-        let own = match listener {
+        let mut urls = match listener {
             _ if is_lame_duck => Vec::new(),
             ListenerKind::Clients => self.shared.own_client_urls(),
             ListenerKind::WebSockets => self.shared.own_websocket_urls(),
         };
         let table = self.table.lock();
-        urls.extend(
-            table
-                .peers
-                .values()
-                .flat_map(|peer| peer.info.urls(listener).iter().cloned()),
-        );
-        let others = urls
-            .into_iter()
-            .filter(|url| !own.contains(url))
-            .collect::<Vec<_>>();
-        own.iter().cloned().chain(others).collect()
+        let others = table.peers.values().flat_map(|it| it.info.urls(listener));
+        let others = BTreeSet::from_iter(others.filter(|url| !urls.contains(url)));
+        urls.extend(others.into_iter().cloned());
+        urls
     }
 }
 

@@ -20,7 +20,7 @@ use wire::{
 
 use super::{
     ClusterChange, Routes,
-    info::{PeerInfo, info_line},
+    info::PeerInfo,
     lost_pulls, nats_server,
     pool::Assignment,
     table::{Peer, Registration, Route},
@@ -29,7 +29,7 @@ use super::{
 use crate::{
     compressed::CurrentLevel,
     drive::{InboundBudget, Next, Protocol},
-    link::{VERSION_WITH_PAUSES, peer_error},
+    link::{VERSION_WITH_PAUSES, parse_connect, peer_error},
     shared::Phase,
 };
 
@@ -347,9 +347,7 @@ impl RouteSession {
     /// See [`nats_server`].
     fn request_confirmation(&mut self, info: PeerInfo) {
         if self.level.is_some() && matches!(self.role, Role::Dialled { .. }) {
-            let json = self.routes.info();
-            self.connection
-                .send(json.len(), |out| info_line(out, &json));
+            self.routes.send_info(&self.connection);
         }
         self.connection.send(0, encode::ping);
         self.unconfirmed = Some(Box::new(info));
@@ -435,9 +433,7 @@ impl RouteSession {
         self.activate(&info, route.assignment.clone(), route.link.clone());
         if matches!(self.role, Role::Accepted) {
             // The peer registers the connection when it receives this INFO.
-            let json = self.routes.info();
-            self.connection
-                .send(json.len(), |out| info_line(out, &json));
+            self.routes.send_info(&self.connection);
         }
         self.send_interest();
     }
@@ -519,18 +515,14 @@ impl RouteSession {
         if known.links != info.links {
             self.routes.notify_observers(ClusterChange::Gateways);
         }
-        let urls = |info: &PeerInfo| {
-            (
-                info.links.leaf_urls.clone(),
-                info.links.gateway_urls.clone(),
-                info.ws_connect_urls.clone(),
-            )
-        };
-        if urls(&known) != urls(&info) {
+        let has_other_websockets = known.ws_connect_urls != info.ws_connect_urls;
+        if has_other_websockets
+            || known.links.leaf_urls != info.links.leaf_urls
+            || known.links.gateway_urls != info.links.gateway_urls
+        {
             self.routes.notify_observers(ClusterChange::LinkUrls);
         }
-        let before = (known.connect_urls, known.ws_connect_urls);
-        if before != (info.connect_urls.clone(), info.ws_connect_urls.clone()) {
+        if has_other_websockets || known.connect_urls != info.connect_urls {
             self.routes.notify_observers(ClusterChange::ClientUrls);
         }
         self.dial_unknown(&info);
@@ -563,7 +555,7 @@ impl RouteSession {
 
 /// Parses a server's CONNECT. That of a client or a gateway is rejected, because it is on the wrong port.
 fn connect(json: &[u8]) -> Result<Box<ConnectOptions>, Error> {
-    let options = ConnectOptions::parse(json).map_err(|_| Error::Malformed { verb: "CONNECT" })?;
+    let options = parse_connect(json)?;
     if !options.gateway.is_empty() {
         return Err(Error::LinkRefused {
             text: format!(
@@ -574,7 +566,7 @@ fn connect(json: &[u8]) -> Result<Box<ConnectOptions>, Error> {
         });
     }
     match options.lang.is_empty() {
-        true => Ok(Box::new(options)),
+        true => Ok(options),
         false => Err(Error::WrongPortRoute),
     }
 }
