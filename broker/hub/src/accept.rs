@@ -10,7 +10,7 @@ use std::{
     io::ErrorKind,
     net::SocketAddr,
     os::fd::AsRawFd,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicU16, Ordering},
     time::Duration,
 };
 use tokio::{
@@ -99,9 +99,9 @@ pub(crate) async fn speaks_tls(stream: &TcpStream) -> bool {
 }
 
 /// Sets a port that was configured as 0 to the one the system chose.
-pub(crate) fn record_bound_port(port: &AtomicU64, listener: &TcpListener) {
+pub(crate) fn record_bound_port(port: &AtomicU16, listener: &TcpListener) {
     if let (Ok(address), 0) = (listener.local_addr(), port.load(Ordering::Relaxed)) {
-        port.store(u64::from(address.port()), Ordering::Relaxed);
+        port.store(address.port(), Ordering::Relaxed);
     }
 }
 

@@ -93,6 +93,18 @@ pub enum AuthFailure {
     Timeout,
 }
 
+impl AuthFailure {
+    /// The error for a connection that had logged in.
+    pub(crate) fn on_established(self) -> wire::Error {
+        match self {
+            AuthFailure::UserRevoked => wire::Error::UserRevoked,
+            AuthFailure::UserExpired => wire::Error::UserExpired,
+            AuthFailure::AccountExpired => wire::Error::AccountExpired,
+            failure => failure.into(),
+        }
+    }
+}
+
 impl From<AuthFailure> for wire::Error {
     fn from(failure: AuthFailure) -> wire::Error {
         match failure {

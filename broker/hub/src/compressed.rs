@@ -197,10 +197,8 @@ impl AsyncWrite for Compressed {
         };
         this.block_size.record(taken, this.output.len());
         // Write as much as possible now; the rest is written before the next block or on flush.
-        match this.poll_drain(cx) {
-            Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            _ => Poll::Ready(Ok(taken)),
-        }
+        let _ = this.poll_drain(cx)?;
+        Poll::Ready(Ok(taken))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -228,10 +228,8 @@ impl AsyncWrite for Encrypted {
         let taken = this.session.writer().write(bytes)?;
         this.unwritten = taken;
         // Write as much as possible now; the rest is written before the next bytes or on flush.
-        match this.poll_drain(cx) {
-            Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
-            _ => Poll::Ready(Ok(taken)),
-        }
+        let _ = this.poll_drain(cx)?;
+        Poll::Ready(Ok(taken))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -14,7 +14,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU16, Ordering},
     },
 };
 
@@ -47,7 +47,7 @@ pub struct Gateways {
     shared: Arc<Shared>,
     routes: Arc<Routes>,
     options: ArcSwapOption<GatewayOptions>,
-    port: AtomicU64,
+    port: AtomicU16,
     passwords: Passwords,
     table: Mutex<Table>,
 }
@@ -80,11 +80,8 @@ struct Entry {
 impl Table {
     fn links<'a>(&'a self, cluster: &'a str, is_outbound: bool) -> impl Iterator<Item = &'a Entry> {
         self.connections.values().filter(move |entry| {
-            entry.is_outbound == is_outbound
-                && entry
-                    .remote
-                    .as_ref()
-                    .is_some_and(|remote| remote.cluster == cluster)
+            let remote = entry.remote.as_ref();
+            entry.is_outbound == is_outbound && remote.is_some_and(|it| it.cluster == cluster)
         })
     }
 }
@@ -107,11 +104,7 @@ impl Gateways {
             shared: shared.clone(),
             routes: routes.clone(),
 
-            port: AtomicU64::new(
-                options
-                    .as_ref()
-                    .map_or(0, |options| u64::from(options.port)),
-            ),
+            port: AtomicU16::new(options.as_ref().map_or(0, |options| options.port)),
             options: ArcSwapOption::from(options.map(Arc::new)),
             passwords: Passwords::default(),
             table: Mutex::default(),
@@ -128,16 +121,14 @@ impl Gateways {
             .map(|entry| entry.connection.clone())
             .collect()
     }
-}
 
-impl Gateways {
     pub fn options(&self) -> Option<Arc<GatewayOptions>> {
         self.options.load_full()
     }
 
     /// 0 without gateways.
     pub fn port(&self) -> u16 {
-        self.port.load(Ordering::Relaxed) as u16
+        self.port.load(Ordering::Relaxed)
     }
 
     /// Dials the other clusters and accepts their servers until shutdown.
@@ -387,17 +378,10 @@ impl Gateways {
             });
         let infos: Vec<ServerInfo> = std::iter::once(self.info(&options)).chain(others).collect();
         batch::run(|| {
-            for Entry {
-                connection, remote, ..
-            } in inbound
-            {
-                let is_other_cluster = |info: &&ServerInfo| {
-                    remote
-                        .as_ref()
-                        .is_none_or(|remote| remote.cluster != info.gateway)
-                };
-                for info in infos.iter().filter(is_other_cluster) {
-                    connection.send(0, |out| encode::info(out, info));
+            for entry in inbound {
+                let cluster = entry.remote.as_ref().map(|remote| &remote.cluster);
+                for info in infos.iter().filter(|info| Some(&info.gateway) != cluster) {
+                    entry.connection.send(0, |out| encode::info(out, info));
                 }
             }
         });

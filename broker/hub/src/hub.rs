@@ -153,13 +153,8 @@ impl Hub {
 
     /// Closes one client or leafnode connection. Returns whether it existed.
     pub fn kick(&self, cid: u64, reason: CloseReason) -> bool {
-        let client = self.router.clients.lock().get(&cid).cloned();
-        let connection = client.or_else(|| self.router.leaf_connections.lock().get(&cid).cloned());
-        let Some(connection) = connection else {
-            return false;
-        };
-        connection.close(reason);
-        true
+        let connection = self.router.client_or_leafnode(cid);
+        connection.map(|it| it.close(reason)).is_some()
     }
 
     /// Closes the client listener and keeps existing connections. The first step of [`Hub::lame_duck`].
@@ -191,20 +186,10 @@ impl Hub {
     pub async fn drained(&self) {
         self.shared.open.all_closed().await;
     }
-}
 
-impl Hub {
     /// Every leafnode and gateway connection, established or not.
     pub(crate) fn link_connections(&self) -> Vec<Arc<Connection>> {
-        let mut all: Vec<_> = self
-            .router
-            .leaf_connections
-            .lock()
-            .values()
-            .cloned()
-            .collect();
-        all.extend(self.gateways.connections());
-        all
+        [self.router.live_leafnodes(), self.gateways.connections()].concat()
     }
 
     /// The interest that the peer of a leafnode or outbound gateway link has announced.

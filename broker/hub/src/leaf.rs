@@ -17,7 +17,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU16, AtomicUsize, Ordering},
     },
 };
 
@@ -51,7 +51,7 @@ pub struct Leaves {
     shared: Arc<Shared>,
     routes: Arc<Routes>,
     options: ArcSwap<LeafOptions>,
-    port: AtomicU64,
+    port: AtomicU16,
     /// Accepted connections that have no session yet.
     handshakes: AtomicUsize,
     table: Mutex<Table>,
@@ -122,7 +122,7 @@ impl Leaves {
             shared: shared.clone(),
             routes: routes.clone(),
             options: ArcSwap::from_pointee(options),
-            port: AtomicU64::new(u64::from(port)),
+            port: AtomicU16::new(port),
             handshakes: AtomicUsize::new(0),
             table: Mutex::default(),
             remotes: Mutex::default(),
@@ -144,16 +144,14 @@ impl Leaves {
     pub fn count(&self) -> usize {
         self.table.lock().links.len()
     }
-}
 
-impl Leaves {
     pub fn options(&self) -> Arc<LeafOptions> {
         self.options.load_full()
     }
 
     /// 0 without a listener.
     pub fn port(&self) -> u16 {
-        self.port.load(Ordering::Relaxed) as u16
+        self.port.load(Ordering::Relaxed)
     }
 
     /// Replaces the options, except for the listen address. New remotes are dialled, removed ones are disconnected, and

@@ -4,8 +4,8 @@ pub(crate) mod servers;
 
 use std::sync::Arc;
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use identity::{Login, authenticator::ConnectionKind};
-use rand::Rng;
 use routing::{
     account::Account,
     claimed::Claimed,
@@ -99,12 +99,7 @@ pub(crate) async fn reauthenticate(
     let login = match authenticate(shared, connection, &options, login).await {
         Ok(login) => login,
         Err(AuthFailure::UnknownUser) => return Err(ReauthFailure::Silent),
-        Err(AuthFailure::UserRevoked) => return Err(ReauthFailure::WithError(Error::UserRevoked)),
-        Err(AuthFailure::UserExpired) => return Err(ReauthFailure::WithError(Error::UserExpired)),
-        Err(AuthFailure::AccountExpired) => {
-            return Err(ReauthFailure::WithError(Error::AccountExpired));
-        }
-        Err(failure) => return Err(ReauthFailure::WithError(failure.into())),
+        Err(failure) => return Err(ReauthFailure::WithError(failure.on_established())),
     };
     if login.account != account.name() || account.is_removed() {
         return Err(ReauthFailure::Silent);
@@ -218,24 +213,9 @@ pub(crate) fn kind_of(connection: &Connection) -> ConnectionKind {
 /// Random bytes in a nonce; 15 characters in base64.
 const NONCE_BYTES: usize = 11;
 
-const BASE64_URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 /// A fresh nonce, base64url without padding.
 pub(crate) fn nonce() -> String {
-    let bytes: [u8; NONCE_BYTES] = rand::rng().random();
-    let mut bits = 0u32;
-    let mut count = 0;
-    let mut text = String::with_capacity(NONCE_BYTES * 4 / 3 + 1);
-    for byte in bytes {
-        bits = bits << 8 | u32::from(byte);
-        count += 8;
-        while count >= 6 {
-            count -= 6;
-            text.push(char::from(BASE64_URL[(bits >> count & 63) as usize]));
-        }
-    }
-    text.push(char::from(BASE64_URL[(bits << (6 - count) & 63) as usize]));
-    text
+    URL_SAFE_NO_PAD.encode(rand::random::<[u8; NONCE_BYTES]>())
 }
 
 #[cfg(test)]

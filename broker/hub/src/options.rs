@@ -60,7 +60,6 @@ pub struct ServerMetadata {
     /// The nats-server version whose behaviour is matched.
     #[default("2.15.3")]
     pub version: String,
-    pub git_commit: Option<String>,
     /// The Go version that nats-server reports. Some clients parse it.
     #[default("go1.26.8")]
     pub go: String,

@@ -32,7 +32,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU16, Ordering},
     },
 };
 
@@ -111,7 +111,7 @@ pub struct Routes {
     shared: Arc<Shared>,
     observers: Mutex<Vec<Weak<dyn ClusterObserver>>>,
     options: ArcSwapOption<ClusterOptions>,
-    port: AtomicU64,
+    port: AtomicU16,
     table: Mutex<Table>,
     passwords: Passwords,
     /// The servers with an inbound peer stream.
@@ -135,7 +135,7 @@ impl Routes {
             shared: shared.clone(),
             observers: Mutex::default(),
             options: ArcSwapOption::from(options.map(Arc::new)),
-            port: AtomicU64::new(u64::from(port)),
+            port: AtomicU16::new(port),
             table: Mutex::default(),
             passwords: Passwords::default(),
             inbound_peers: Mutex::default(),
@@ -297,9 +297,7 @@ impl Routes {
         let event = |peer: &Peer| RouteEvent::new(&peer.info, true);
         table.peers.values().map(event).collect()
     }
-}
 
-impl Routes {
     /// Whether a server belongs to this cluster. Passes an adopted cluster name on to the router.
     fn admit_to_cluster(&self, info: &PeerInfo) -> bool {
         let is_member = self.is_member(info);

@@ -11,7 +11,10 @@ use parking_lot::Mutex;
 use routing::Router;
 use std::{
     collections::VecDeque,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU16, AtomicU64},
+    },
     time::SystemTime,
 };
 
@@ -51,8 +54,8 @@ pub struct Shared {
     pub(crate) advertised: ArcSwap<Advertised>,
     jetstream: ArcSwap<JetStreamInfo>,
     websocket: ArcSwapOption<WebSocketOptions>,
-    pub(crate) client_port: AtomicU64,
-    pub(crate) websocket_port: AtomicU64,
+    pub(crate) client_port: AtomicU16,
+    pub(crate) websocket_port: AtomicU16,
     authenticator: Arc<dyn Authenticator>,
     /// Counts the changes of any account's claims, so that a login in progress notices them.
     pub(crate) claim_changes: Arc<AtomicU64>,
@@ -85,8 +88,8 @@ impl Shared {
             advertised: ArcSwap::from_pointee(options.advertised.clone()),
             jetstream: ArcSwap::default(),
             websocket: ArcSwapOption::from(options.websocket.clone().map(Arc::new)),
-            client_port: AtomicU64::new(options.server.port.into()),
-            websocket_port: AtomicU64::new(websocket_port.into()),
+            client_port: AtomicU16::new(options.server.port),
+            websocket_port: AtomicU16::new(websocket_port),
             options,
             authenticator,
             claim_changes: Arc::default(),

@@ -86,25 +86,19 @@ pub(crate) struct WebSocket {
 impl WebSocket {
     /// `unread` holds the bytes that followed the HTTP head.
     pub fn new(stream: Box<dyn AsyncStream>, parameters: Parameters, unread: Vec<u8>) -> WebSocket {
-        let Parameters {
-            compression,
-            masking,
-            max_frame,
-            max_message,
-            refuses_text,
-        } = parameters;
+        let (compression, masking) = (parameters.compression, parameters.masking);
         WebSocket {
             is_compressed: compression,
             stream,
             reader: Reader::new(ReaderOptions {
                 compression,
-                max_message,
+                max_message: parameters.max_message,
             })
             .requiring_masks(masking == Masking::Inbound)
-            .refusing_text(refuses_text),
+            .refusing_text(parameters.refuses_text),
             writer: Writer::new(WriterOptions {
                 compression,
-                max_frame,
+                max_frame: parameters.max_frame,
             })
             .masking(masking == Masking::Outbound),
             unread,

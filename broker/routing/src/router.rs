@@ -215,6 +215,19 @@ impl Router {
         clients.len() - 1
     }
 
+    pub fn live_clients(&self) -> Vec<Arc<Connection>> {
+        self.clients.lock().values().cloned().collect()
+    }
+
+    pub fn live_leafnodes(&self) -> Vec<Arc<Connection>> {
+        self.leaf_connections.lock().values().cloned().collect()
+    }
+
+    pub fn client_or_leafnode(&self, id: u64) -> Option<Arc<Connection>> {
+        let client = self.clients.lock().get(&id).cloned();
+        client.or_else(|| self.leaf_connections.lock().get(&id).cloned())
+    }
+
     /// The clients of one account, by id.
     pub fn members(&self, account: &Account) -> Vec<Arc<Connection>> {
         let ids = Vec::from_iter(account.members.lock().iter().copied());

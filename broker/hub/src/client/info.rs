@@ -24,7 +24,7 @@ impl Clients {
         match (listener, self.shared.websocket()) {
             (ListenerKind::WebSockets, Some(websocket)) => {
                 info.host = websocket.configured.host().to_owned();
-                info.port = self.shared.websocket_port.load(Ordering::Relaxed) as u16;
+                info.port = self.shared.websocket_port.load(Ordering::Relaxed);
                 info.tls_required = websocket.tls.is_some();
                 info.tls_available = info.tls_required;
                 info.tls_verify = websocket.tls.as_ref().is_some_and(|tls| tls.verify);
@@ -101,7 +101,7 @@ impl Clients {
             Phase::Stopped => return,
             _ => {}
         }
-        let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
+        let clients = self.router.live_clients();
         batch::run(|| {
             for client in clients
                 .iter()

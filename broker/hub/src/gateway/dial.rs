@@ -7,9 +7,7 @@ use rand::seq::SliceRandom;
 use tokio::{sync::watch, time::sleep};
 use wire::{CloseReason, ConnectOptions, ServerInfo, route::encode};
 
-use super::{GatewayOptions, session::GatewaySession};
-
-use super::Gateways;
+use super::{GatewayOptions, Gateways, session::GatewaySession};
 use crate::{
     address::host_and_port,
     link::{self, Handshake, refused},

@@ -15,9 +15,7 @@ use wire::{
     route::{self, Interest, Op, Parsed},
 };
 
-use super::{Entry, GatewayOptions};
-
-use super::Gateways;
+use super::{Entry, GatewayOptions, Gateways};
 use crate::{
     drive::{Driver, InboundBudget, Next, Protocol},
     link::{self, Handshake, LinkSession, RemoteServer, jetstream},
@@ -156,13 +154,7 @@ impl GatewaySession {
     }
 
     fn establish(&mut self, info: &ServerInfo) -> Arc<Link> {
-        let remote = RemoteServer {
-            id: info.server_id.clone(),
-            name: info.server_name.clone(),
-            cluster: info.gateway.clone(),
-            domain: info.domain.clone(),
-            weir_link: info.weir_link,
-        };
+        let remote = RemoteServer::of(info, &info.gateway);
         let link = Arc::new(Link {
             connection: self.connection.clone(),
             kind: LinkKind::Gateway,
@@ -229,17 +221,15 @@ impl GatewaySession {
     fn register_inbound(&mut self, options: Box<ConnectOptions>, info: &ServerInfo) {
         let link = self.establish(info);
         let gateways = &self.gateways;
+        let mesh = gateways.router.mesh();
         let label = protocol_log::name(&self.connection);
         tracing::info!(
             "{label} - Inbound gateway connection from {:?} ({:?}) registered",
             info.gateway,
             info.server_id
         );
-        gateways.router.mesh().add_listener(link.clone());
-        gateways
-            .router
-            .mesh()
-            .announce_all(&link, &gateways.router.accounts());
+        mesh.add_listener(link.clone());
+        mesh.announce_all(&link, &gateways.router.accounts());
         gateways.discover(&info.gateway, &info.gateway_urls);
         let table = gateways.table.lock();
         let entry = table.connections.get(&self.connection.id).cloned();

@@ -3,10 +3,9 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use routing::account::Account;
-use wire::CloseReason;
 
 use super::Hub;
-use crate::close::disconnect;
+use crate::close;
 
 impl Hub {
     /// Records an account's client count on another server. If the total exceeds the limit, the newest local clients
@@ -48,8 +47,7 @@ impl Hub {
         let mut members = self.router.members(account);
         members.retain(|client| !client.facts.lock().is_reserved);
         for client in members.iter().skip(max) {
-            let reason = CloseReason::MaxAccountConnectionsExceeded;
-            disconnect(client, &wire::Error::MaxAccountConnections, reason);
+            close::fail(client, wire::Error::MaxAccountConnections);
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use routing::connection::{Connection, signal};
-use wire::{CloseReason, Error};
+use routing::connection::signal;
+use wire::Error;
 
 use super::Hub;
 use crate::{
-    close::disconnect,
+    close,
     options::{Advertised, Limits},
 };
 
@@ -17,7 +17,7 @@ impl Hub {
     pub fn set_limits(&self, limits: Limits) {
         let max = limits.max_connections;
         self.shared.limits.store(Arc::new(limits));
-        let mut clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
+        let mut clients = self.router.live_clients();
         for client in &clients {
             client.signal(signal::REFRESH_LIMITS);
         }
@@ -26,11 +26,7 @@ impl Hub {
         }
         clients.sort_unstable_by_key(|client| client.id);
         for client in clients.iter().skip(max) {
-            disconnect(
-                client,
-                &Error::MaxConnections,
-                CloseReason::MaxConnectionsExceeded,
-            );
+            close::fail(client, Error::MaxConnections);
         }
     }
 
@@ -59,15 +55,9 @@ impl Hub {
     /// Checks every client's credentials again, after users, permissions or account claims have changed. Rejected
     /// clients are disconnected, and subscriptions that are no longer allowed are removed.
     pub fn reauthenticate_all(&self) {
-        for connection in self.clients_and_leafnodes() {
+        let router = &self.router;
+        for connection in [router.live_clients(), router.live_leafnodes()].concat() {
             connection.signal(signal::REAUTHENTICATE);
         }
-    }
-
-    /// The connections that have a login.
-    fn clients_and_leafnodes(&self) -> Vec<Arc<Connection>> {
-        let mut all: Vec<_> = self.router.clients.lock().values().cloned().collect();
-        all.extend(self.router.leaf_connections.lock().values().cloned());
-        all
     }
 }

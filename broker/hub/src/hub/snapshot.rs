@@ -73,7 +73,7 @@ impl Hub {
     pub fn totals(&self) -> Totals {
         let mut totals = self.shared.closed_totals.lock().clone();
         totals.panics = self.shared.panics.count();
-        let clients: Vec<_> = self.router.clients.lock().values().cloned().collect();
+        let clients = self.router.live_clients();
         totals.connections = clients.len();
         totals.total_connections += clients.len() as u64;
         let routes = self.routes.connections();

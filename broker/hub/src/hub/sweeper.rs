@@ -248,14 +248,10 @@ fn sweep(hub: &Hub, clients: &mut ClientChecks) {
             .unwrap_or_default();
         let gateway_policy = Policy::for_links(&limits, &timeouts, GATEWAY_PING_INTERVAL);
         for link in &hub.link_connections() {
-            check(
-                link,
-                if link.kind == OriginKind::Leaf {
-                    &leaf_policy
-                } else {
-                    &gateway_policy
-                },
-            );
+            match link.kind {
+                OriginKind::Leaf => check(link, &leaf_policy),
+                _ => check(link, &gateway_policy),
+            }
         }
     });
     hub.routes.adjust_compression();
@@ -398,7 +394,8 @@ fn ping_when_due(connection: &Arc<Connection>, age: Duration, policy: &Policy) {
 
 fn ping(connection: &Arc<Connection>) {
     connection.pings_out.fetch_add(1, Ordering::Relaxed);
-    store_now(&connection.last_ping_us, connection);
+    let now_us = connection.age_us();
+    connection.last_ping_us.store(now_us, Ordering::Relaxed);
     match crosses_wan(connection) {
         true => connection.send_first(encode::ping),
         false => connection.send(0, encode::ping),
@@ -409,10 +406,6 @@ fn crosses_wan(connection: &Connection) -> bool {
     matches!(connection.kind, OriginKind::Leaf | OriginKind::Gateway)
 }
 
-fn store_now(to: &AtomicU64, connection: &Connection) {
-    to.store(connection.age_us(), Ordering::Relaxed);
-}
-
 /// Lame duck mode: asks clients to leave, waits, then closes the remaining ones gradually, to avoid a reconnect storm
 /// on the other servers.
 pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
@@ -421,7 +414,7 @@ pub(crate) async fn drain_clients(hub: &Arc<Hub>) {
     hub.routes.announce();
     let limits = hub.shared.limits().clone();
     sleep(limits.lame_duck_grace_period).await;
-    let clients: Vec<_> = hub.router.clients.lock().values().cloned().collect();
+    let clients = hub.router.live_clients();
     let left = limits.lame_duck_duration.saturating_sub(started.elapsed());
     let begun = Instant::now();
     for (client, next) in clients.iter().zip(drain_schedule(clients.len(), left)) {

@@ -10,11 +10,9 @@ use tokio::net::TcpListener;
 use wire::ServerInfo;
 
 use super::{
-    Negotiated,
+    Leaves, Negotiated,
     session::{LeafSession, Role},
 };
-
-use super::Leaves;
 use crate::{
     accept::record_bound_port,
     link::{Handshake, refused, with_timeout},

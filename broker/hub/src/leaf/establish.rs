@@ -29,7 +29,7 @@ use crate::{
     drive::Protocol,
     link::jetstream::leaf_filter,
     link::{LinkSession, RemoteServer},
-    login::{authenticate, grant_responses, set_expiry},
+    login::{authenticate, grant_responses, record_connect_options, set_expiry},
 };
 
 /// Maximum number of entries accepted from a leafnode's deny list; each costs time for every message.
@@ -67,13 +67,7 @@ impl LeafSession {
             );
             return Err(refuse(text, CloseReason::WrongGateway));
         }
-        {
-            let mut facts = self.connection.facts.lock();
-            facts.name = options.name.as_str().into();
-            facts.version = options.version.as_str().into();
-            facts.claimed = Claimed::new(&options);
-            facts.introduced = true;
-        }
+        record_connect_options(&self.connection, &options);
         let login = self.authenticate(&options, None).await.inspect_err(|_| {
             self.record_error(format!("authentication error - {}", Claimed::new(&options)));
         })?;
@@ -146,13 +140,7 @@ impl LeafSession {
         let denied =
             |subjects: &[String]| with_hub_account(subjects.iter(), &granted.remote_account);
         let peer = Peer {
-            server: RemoteServer {
-                id: info.server_id.clone(),
-                name: info.server_name.clone(),
-                cluster: info.cluster.clone(),
-                domain: info.domain.clone(),
-                weir_link: info.weir_link,
-            },
+            server: RemoteServer::of(info, &info.cluster),
             account: granted.remote_account.clone(),
             kind: if settings.is_hub {
                 LinkKind::Spoke
@@ -190,23 +178,15 @@ impl LeafSession {
     }
 
     fn check_server(&self, options: &ConnectOptions) -> Result<(), Error> {
-        if options.cluster.contains(' ') {
-            return Err(refuse(
-                "cluster name cannot contain spaces",
-                CloseReason::ProtocolViolation,
-            ));
-        }
-        if options.cluster == "_" {
-            return Err(refuse(
-                "cluster name is reserved",
-                CloseReason::ProtocolViolation,
-            ));
-        }
-        if !options.cluster.is_empty() && options.cluster == self.leaves.cluster_name() {
-            return Err(refuse(
-                "remote leafnode has same cluster name",
-                CloseReason::ClusterNamesIdentical,
-            ));
+        let violation = |text| Err(refuse(text, CloseReason::ProtocolViolation));
+        match options.cluster.as_str() {
+            "_" => return violation("cluster name is reserved"),
+            name if name.contains(' ') => return violation("cluster name cannot contain spaces"),
+            name if !name.is_empty() && name == self.leaves.cluster_name() => {
+                let text = "remote leafnode has same cluster name";
+                return Err(refuse(text, CloseReason::ClusterNamesIdentical));
+            }
+            _ => {}
         }
         match &self.leaves.options().configured.min_version {
             Some(min) if version(&options.version) < version(min) => {
@@ -251,12 +231,7 @@ impl LeafSession {
         let login = self
             .authenticate(&options, Some((*before).clone()))
             .await
-            .map_err(|failure| match failure {
-                AuthFailure::UserRevoked => Error::UserRevoked,
-                AuthFailure::UserExpired => Error::UserExpired,
-                AuthFailure::AccountExpired => Error::AccountExpired,
-                failure => failure.into(),
-            })?;
+            .map_err(AuthFailure::on_established)?;
         if is_removed
             || login.account != before.account
             || login.permissions.rules() != before.permissions.rules()

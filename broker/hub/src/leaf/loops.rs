@@ -69,8 +69,7 @@ impl LoopWatch {
 async fn close_later(connection: Arc<Connection>, found: Weak<str>, wait: Duration) {
     tokio::time::sleep(wait).await;
     if let Some(text) = found.upgrade() {
-        let error = refusal(&text);
-        close::disconnect(&connection, &error, error.close_reason());
+        close::fail(&connection, refusal(&text));
     }
 }
 

@@ -9,11 +9,10 @@ use tokio::{sync::watch, time::sleep};
 use wire::{CloseReason, ServerInfo};
 
 use super::{
+    Leaves,
     session::{LeafSession, Role},
     solicit::solicit,
 };
-
-use super::Leaves;
 use crate::{
     address::host_and_port,
     link::{self, LeafRemoteStatus},

@@ -14,6 +14,18 @@ pub struct RemoteServer {
     pub weir_link: u64,
 }
 
+impl RemoteServer {
+    pub(crate) fn of(info: &wire::ServerInfo, cluster: &str) -> RemoteServer {
+        RemoteServer {
+            id: info.server_id.clone(),
+            name: info.server_name.clone(),
+            cluster: cluster.to_owned(),
+            domain: info.domain.clone(),
+            weir_link: info.weir_link,
+        }
+    }
+}
+
 /// One established leafnode link. Its account is that of the connection.
 #[derive(Clone, Debug)]
 pub struct LeafSnapshot {

@@ -7,12 +7,11 @@ use tokio::sync::watch;
 use wire::CloseReason;
 
 use super::{
+    Routes,
     dialling::{Attempts, Target, is_stopped, retry_max, run, sleep_unless_stopped},
     handshake::{self, Opened},
     pool::{Assignment, Pool},
 };
-
-use super::Routes;
 
 /// The addresses of a connected server.
 #[derive(Clone)]

@@ -75,9 +75,7 @@ impl Routes {
             table.dialled.remove(address);
         }
     }
-}
 
-impl Routes {
     /// Maintains a route to each of these servers, until the hub stops or the list is replaced. Routes to servers that
     /// are no longer listed are closed. Credentials in a URL override the cluster's own.
     pub fn set_routes(self: &Arc<Self>, urls: &[RouteUrl]) {

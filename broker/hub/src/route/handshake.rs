@@ -15,13 +15,12 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use wire::{ConnectOptions, Error, route::encode};
 
 use super::{
+    Routes,
     info::{PeerInfo, info_line},
     nats_server, peer,
     pool::Assignment,
     session::{Role, RouteSession},
 };
-
-use super::Routes;
 use crate::{
     accept::record_bound_port,
     close,

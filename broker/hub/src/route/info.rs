@@ -206,7 +206,7 @@ impl Routes {
     fn encode_info(&self, extension: Extension) -> Vec<u8> {
         let mut info = self.shared.base_info();
         info.weir_link = crate::link::VERSION;
-        let port = self.port.load(Ordering::Relaxed) as u16;
+        let port = self.port.load(Ordering::Relaxed);
         let mut extension = Extension {
             extra: self.extra.lock().clone(),
             links: self.own_advertisements(),

@@ -151,14 +151,11 @@ impl Routes {
             Box::new(PeerStream {
                 inbound,
                 early,
-                read: 0,
                 stream: io.into_stream(),
             }),
         );
     }
-}
 
-impl Routes {
     async fn admits_peer(&self, inbound: &InboundPeer) -> bool {
         self.admits(&inbound.certificates, &inbound.user, &inbound.pass)
             .await
@@ -189,7 +186,6 @@ impl Routes {
 struct PeerStream {
     inbound: Arc<InboundPeer>,
     early: Vec<u8>,
-    read: usize,
     stream: Box<dyn AsyncStream>,
 }
 
@@ -210,17 +206,13 @@ impl AsyncRead for PeerStream {
         if this.inbound.is_disconnected.load(Ordering::Acquire) {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
-        let rest = &this.early[this.read..];
+        let rest = &this.early;
         if rest.is_empty() {
             return Pin::new(&mut this.stream).poll_read(cx, buf);
         }
         let count = rest.len().min(buf.remaining());
         buf.put_slice(&rest[..count]);
-        this.read += count;
-        if this.read == this.early.len() {
-            this.early = Vec::new();
-            this.read = 0;
-        }
+        this.early = this.early[count..].to_vec();
         Poll::Ready(Ok(()))
     }
 }

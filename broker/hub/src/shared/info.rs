@@ -1,6 +1,6 @@
 //! The INFO fields common to all connections, and this server's client addresses.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use wire::ServerInfo;
 
@@ -10,7 +10,7 @@ use crate::address::{addresses_of, split};
 impl Shared {
     /// Host and port at which clients reach this server: the advertised address, or else the listen address.
     pub fn client_address(&self) -> (String, u16) {
-        let port = self.client_port.load(Ordering::Relaxed) as u16;
+        let port = self.client_port.load(Ordering::Relaxed);
         match &self.advertised.load().address {
             Some(address) => split(address, port),
             None => (self.options().server.host.clone(), port),
@@ -34,7 +34,6 @@ impl Shared {
             server_name: server.server_name.clone(),
             version: server.version.clone(),
             proto: 1,
-            git_commit: server.git_commit.clone().unwrap_or_default(),
             go: server.go.clone(),
             host,
             port,
@@ -49,23 +48,13 @@ impl Shared {
     }
 
     pub(crate) fn own_client_urls(&self) -> Vec<String> {
-        let server = &self.options().server;
-        let advertised = self.advertised.load();
-        self.listener_urls(
-            advertised.address.as_deref(),
-            &server.host,
-            &self.client_port,
-        )
+        let (host, advertised) = (&self.options().server.host, self.advertised.load());
+        self.listener_urls(advertised.address.as_deref(), host, &self.client_port)
     }
 
     /// The advertised URLs of one of this server's listeners.
-    pub(crate) fn listener_urls(
-        &self,
-        advertise: Option<&str>,
-        host: &str,
-        port: &AtomicU64,
-    ) -> Vec<String> {
-        let port = port.load(Ordering::Relaxed) as u16;
+    fn listener_urls(&self, advertise: Option<&str>, host: &str, port: &AtomicU16) -> Vec<String> {
+        let port = port.load(Ordering::Relaxed);
         if self.advertised.load().no_advertise {
             return Vec::new();
         }

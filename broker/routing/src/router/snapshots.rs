@@ -16,8 +16,7 @@ use crate::{
 impl Router {
     /// The live client connections, by id.
     pub fn connections(&self) -> Vec<ConnectionSnapshot> {
-        let clients: Vec<_> = self.clients.lock().values().cloned().collect();
-        snapshots(&clients)
+        snapshots(&self.live_clients())
     }
 
     /// The live client connections of one account, by id.
@@ -33,9 +32,7 @@ impl Router {
 
     /// Records that an account's auth callout refused a client or leafnode, and why.
     pub fn note_refusal(&self, cid: u64, account: &str, reason: &str) {
-        let client = self.clients.lock().get(&cid).cloned();
-        let client = client.or_else(|| self.leaf_connections.lock().get(&cid).cloned());
-        if let Some(client) = client {
+        if let Some(client) = self.client_or_leafnode(cid) {
             let mut facts = client.facts.lock();
             facts.refused_by = account.into();
             facts.refused_for = reason.into();
