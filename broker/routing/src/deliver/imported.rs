@@ -33,11 +33,8 @@ pub(super) fn deliver(
         return to_local(&local, &shadow.of, NoTrace);
     };
     trace.exported(&importer, &subject);
-    if trace.is_dry_run() && !shadow.link.allow_trace {
-        return true;
-    }
     if !shadow.link.allow_trace {
-        return to_local(&local, &shadow.of, NoTrace);
+        return trace.is_dry_run() || to_local(&local, &shadow.of, NoTrace);
     }
     let delivered = to_local(&local, &shadow.of, Some(trace));
     trace.set_exported_subject(exported.subject());

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use rand::{Rng, distr::Alphanumeric};
+use rand::distr::{Alphanumeric, SampleString};
 use serde::Serialize;
 use wire::{Field, headers};
 
@@ -78,11 +78,7 @@ impl Measurement {
         let asked_before = Duration::from_nanos(self.requestor.rtt);
         let mut event = Event {
             r#type: EVENT,
-            id: rand::rng()
-                .sample_iter(Alphanumeric)
-                .take(ID_LEN)
-                .map(char::from)
-                .collect(),
+            id: Alphanumeric.sample_string(&mut rand::rng(), ID_LEN),
             timestamp: rfc3339(SystemTime::now()),
             status,
             description,

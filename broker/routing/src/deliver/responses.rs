@@ -20,7 +20,7 @@ use crate::{
         message::Message,
         pending::{Destination, PendingResponse, Token},
         responses::Responses,
-        subscription::{NewSub, Sub, Target},
+        subscription::{Sub, Target},
         trace,
     },
     reserved,
@@ -42,15 +42,8 @@ impl Account {
                 responses: responses.clone(),
                 account: Arc::downgrade(self),
             };
-            let sub = Sub::new(NewSub {
-                target: Target::Handler(Arc::new(listener)),
-                subject: format!("{}>", responses.prefix).as_bytes(),
-                queue: b"",
-                sid: b"",
-                deny: None,
-                weight: 1,
-                gossip: true,
-            });
+            let target = Target::Handler(Arc::new(listener));
+            let sub = Sub::internal(target, format!("{}>", responses.prefix).as_bytes(), true);
             batch::run(|| self.insert(&sub));
         }
         responses.clone()

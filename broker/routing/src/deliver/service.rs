@@ -36,16 +36,11 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     else {
         return false;
     };
-    let renamed;
-    let subject = match &link.renaming {
+    let renamed = link.renaming.as_ref().map(|it| it.undo(&message.subject));
+    let subject = match &renamed {
         None => message.subject.as_bytes(),
-        Some(renaming) => match renaming.undo(&message.subject) {
-            Some(name) => {
-                renamed = name;
-                &renamed[..]
-            }
-            None => return false,
-        },
+        Some(Some(name)) => &name[..],
+        Some(None) => return false,
     };
     let mapped = link.exporter.mapped(subject);
     let Some(subject) = Field::new(mapped.as_deref().unwrap_or(subject)) else {

@@ -134,9 +134,20 @@ impl Sub {
             since: AtomicU32::new(0),
         }))
     }
-}
 
-impl Sub {
+    /// A plain subscription of the server itself. With `gossip`, other servers are sent its interest.
+    pub(crate) fn internal(target: Target, subject: &[u8], gossip: bool) -> Sub {
+        Sub::new(NewSub {
+            target,
+            subject,
+            queue: b"",
+            sid: b"",
+            deny: None,
+            weight: 1,
+            gossip,
+        })
+    }
+
     /// An identity that is unique among live subscriptions.
     pub fn address(&self) -> usize {
         Arc::as_ptr(&self.0).addr()

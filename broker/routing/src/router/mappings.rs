@@ -28,13 +28,11 @@ impl Router {
         // Count the new mappings before removing the old ones, so that leafnodes keep forwarding the subjects that stay
         // mapped.
         batch::run(|| {
-            for (list, change) in [
-                (Some(mappings), 1),
-                (before.as_deref().map(Vec::as_slice), -1),
-            ] {
-                for mapping in list.unwrap_or_default() {
-                    account.count_ingress(mapping.source.as_bytes(), change);
-                }
+            for mapping in mappings {
+                account.count_ingress(mapping.source.as_bytes(), 1);
+            }
+            for mapping in before.as_deref().into_iter().flatten() {
+                account.count_ingress(mapping.source.as_bytes(), -1);
             }
         });
         account.forget_matches();

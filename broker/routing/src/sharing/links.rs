@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::Instant,
 };
 
 use subject::Renaming;
@@ -14,7 +14,7 @@ use crate::{
     model::{
         account::Account,
         imports::{ActiveImport, Binding, ServiceLink, StreamLink},
-        subscription::{NewSub, Sub, Target},
+        subscription::{Sub, Target},
     },
     router::Router,
     sharing_rules::{
@@ -172,8 +172,10 @@ impl Router {
             },
         };
         let exporter = self.account(&import.account);
+        // The filter by which the importing account names what it imports.
+        let local = renaming.as_ref().map(Renaming::new_names);
+        let local = local.unwrap_or(import.subject.as_bytes()).to_vec();
         if import.kind == ShareKind::Stream {
-            let local = local_subject(import, renaming.as_ref());
             let link = StreamLink {
                 importer: Arc::downgrade(importer),
                 exporter,
@@ -183,7 +185,6 @@ impl Router {
             };
             return Some(Binding::Stream(Arc::new(link)));
         }
-        let local = local_subject(import, renaming.as_ref());
         let link = ServiceLink {
             registry: Arc::downgrade(&self.registry),
             is_system: import.account == self.system_account(),
@@ -200,26 +201,11 @@ impl Router {
             latency: export.latency.clone().map(Arc::new),
             allow_trace: export.allow_trace,
         };
-        let sub = Sub::new(NewSub {
-            target: Target::Service(Arc::new(link)),
-            subject: &local,
-            queue: b"",
-            sid: b"",
-            deny: None,
-            weight: 1,
-            // Every server has the imports, and applies them where a request is published.
-            gossip: false,
-        });
+        // No gossip: every server has the imports, and applies them where a request is published.
+        let sub = Sub::internal(Target::Service(Arc::new(link)), &local, false);
         batch::run(|| importer.insert(&sub));
         Some(Binding::Service(sub))
     }
-}
-
-/// The filter by which the importing account names what it imports.
-fn local_subject(import: &Import, renaming: Option<&Renaming>) -> Vec<u8> {
-    renaming
-        .map_or(import.subject.as_bytes(), Renaming::new_names)
-        .to_vec()
 }
 
 /// A copy of an export without its access list. The list can be as long as the number of accounts, and no binding
@@ -234,8 +220,5 @@ fn terms(export: &Export) -> Export {
 }
 
 fn now_s() -> i64 {
-    let elapsed = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    i64::try_from(elapsed.as_secs()).unwrap_or(i64::MAX)
+    jiff::Timestamp::now().as_second()
 }

@@ -14,7 +14,7 @@ use crate::{
         account::Account,
         delivery::{Delivery, Handler, OriginKind, Publish},
         latency::{MARK, RemoteLatency, RemoteMeasurements},
-        subscription::{NewSub, Sub, Target},
+        subscription::{Sub, Target},
     },
     publisher::Publisher,
     request_info, reserved,
@@ -47,15 +47,7 @@ impl Router {
             requests.insert(reply.into(), Instant::now());
         }
         if is_new {
-            let sub = Sub::new(NewSub {
-                target: Target::Handler(measurements.clone()),
-                subject: MEASURED,
-                queue: b"",
-                sid: b"",
-                deny: None,
-                weight: 1,
-                gossip: false,
-            });
+            let sub = Sub::internal(Target::Handler(measurements.clone()), MEASURED, false);
             batch::run(|| account.insert(&sub));
         }
     }
