@@ -14,12 +14,12 @@ use serde::Serialize;
 
 use crate::options::{JszOptions, window};
 use crate::query::BadRequest;
-use crate::sources::{JetStreamFacts, JetStreamLimits};
+use crate::sources::{JetStreamConfig, JetStreamLimits};
 use crate::{Sources, text};
 
 pub use account::{AccountDetail, RaftGroupDetail, StreamDetail};
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct JsInfo {
     #[serde(flatten)]
     pub stats: JetStreamStats,
@@ -68,22 +68,6 @@ pub struct ApiStats {
     pub level: u32,
     pub total: u64,
     pub errors: u64,
-}
-
-#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct JetStreamConfig {
-    #[serde_with(skip_apply)]
-    pub max_memory: u64,
-    #[serde_with(skip_apply)]
-    pub max_storage: u64,
-    pub store_dir: String,
-    /// Nanoseconds.
-    pub sync_interval: i64,
-    pub sync_always: bool,
-    pub domain: String,
-    pub unique_tag: String,
-    pub strict: bool,
 }
 
 /// The meta group.
@@ -142,16 +126,7 @@ pub fn jsz(sources: &Sources, options: &JszOptions) -> Result<JsInfo, BadRequest
         disabled: engine.is_none(),
         config: config(sources, true),
         limits: limits(sources),
-        streams: 0,
-        streams_leader: 0,
-        consumers: 0,
-        consumers_leader: 0,
-        messages: 0,
-        bytes: 0,
-        meta_cluster: None,
-        account_details: Vec::new(),
-        total: 0,
-        evacuating: false,
+        ..JsInfo::default()
     };
     let Some(engine) = &engine else {
         return Ok(info);
@@ -229,29 +204,12 @@ pub(crate) fn jetstream_varz(sources: &Sources, with_directory: bool) -> JetStre
 }
 
 fn config(sources: &Sources, with_directory: bool) -> JetStreamConfig {
-    let facts = sources.facts();
-    let Some(facts) = &facts.jetstream else {
-        return JetStreamConfig::default();
-    };
-    let JetStreamFacts {
-        store_dir,
-        sync_interval,
-        ..
-    } = facts;
-    JetStreamConfig {
-        max_memory: facts.max_memory_bytes,
-        max_storage: facts.max_store_bytes,
-        store_dir: if with_directory {
-            store_dir.clone()
-        } else {
-            String::new()
-        },
-        sync_interval: text::nanos(*sync_interval),
-        sync_always: sync_interval.is_zero(),
-        domain: facts.domain.clone(),
-        unique_tag: facts.unique_tag.clone(),
-        strict: facts.strict,
+    let facts = sources.facts().jetstream.clone();
+    let mut config = facts.map(|it| it.config).unwrap_or_default();
+    if !with_directory {
+        config.store_dir.clear();
     }
+    config
 }
 
 fn limits(sources: &Sources) -> Option<JetStreamLimits> {

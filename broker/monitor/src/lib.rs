@@ -62,7 +62,8 @@ pub use profiling::serve_profiles;
 pub use query::BadRequest;
 pub use servers::KnownServers;
 pub use sources::{
-    AccountToken, CertificateEnds, JetStreamFacts, JetStreamLimits, ServerFacts, Sources, Unready,
+    AccountToken, CertificateEnds, JetStreamConfig, JetStreamFacts, JetStreamLimits, ServerFacts,
+    Sources, Unready,
 };
 pub use text::now;
 pub use trust::{OcspCacheStats, TokenIssuerStats, TrustStats};

@@ -131,18 +131,27 @@ impl CertificateEnds {
 }
 
 /// The `jetstream` block of the configuration.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct JetStreamFacts {
+    pub config: JetStreamConfig,
+    pub limits: JetStreamLimits,
+}
+
+#[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct JetStreamConfig {
+    #[serde_with(skip_apply)]
+    pub max_memory: u64,
+    #[serde_with(skip_apply)]
+    pub max_storage: u64,
     pub store_dir: String,
-    pub max_memory_bytes: u64,
-    pub max_store_bytes: u64,
-    /// How long a write may stay unsynced; zero when every write is synced before it is confirmed.
-    pub sync_interval: Duration,
-    /// Unknown fields of requests are refused.
-    pub strict: bool,
+    /// How long a write may stay unsynced, in nanoseconds; zero when every write is synced before it is confirmed.
+    pub sync_interval: i64,
+    pub sync_always: bool,
     pub domain: String,
     pub unique_tag: String,
-    pub limits: JetStreamLimits,
+    /// Unknown fields of requests are refused.
+    pub strict: bool,
 }
 
 /// The configured ceilings; what is not set is not shown. Durations are nanoseconds.

@@ -78,8 +78,8 @@ pub fn rules(options: &Options, operators: Vec<OperatorClaims>, issuers: &TokenI
             .as_ref()
             .map(|it| callout(it, &options.server_tags)),
         accounts: names(options),
-        websocket: websocket_rules(options),
-        mqtt: mqtt_rules(options),
+        websocket: listener_rules(&websocket.authorization, &websocket.no_auth_user),
+        mqtt: listener_rules(&options.mqtt.authorization, &options.mqtt.no_auth_user),
         leafnodes: leafnode_rules(options),
     }
 }
@@ -118,17 +118,6 @@ fn names(options: &Options) -> Vec<String> {
     let always = [GLOBAL_ACCOUNT.to_owned(), system_account::name(options)];
     let configured = options.accounts.iter().map(|account| account.name.clone());
     always.into_iter().chain(configured).collect()
-}
-
-/// The authentication rules of the WebSocket listener, if it has its own.
-fn websocket_rules(options: &Options) -> Option<ListenerRules> {
-    let configured = &options.websocket;
-    listener_rules(&configured.authorization, &configured.no_auth_user)
-}
-
-/// The authentication rules of the MQTT listener, if it has its own.
-fn mqtt_rules(options: &Options) -> Option<ListenerRules> {
-    listener_rules(&options.mqtt.authorization, &options.mqtt.no_auth_user)
 }
 
 /// The authentication rules of leafnodes. A single user takes precedence over a key.

@@ -93,17 +93,22 @@ impl Callouts {
         let hub = hub.context("server is shutting down")?;
         let timeout = hub.shared.limits().auth_timeout;
         let user = KeyPair::from_entropy(Kind::User, rand::random()).public_key();
-        let encoded = self.encode_request(&hub, delegation, request, (&user, timeout))?;
+        let (headers, payload) =
+            self.encode_request(&hub, delegation, request, (&user, timeout))?;
         self.subscribe_once(&hub, &delegation.account);
         let reply = format!("{}{:032x}", self.inbox, rand::random::<u128>());
         let (sender, answer) = oneshot::channel();
-        let guard = PendingGuard::new(&self.pending, &reply, sender);
+        self.pending.lock().insert(reply.clone(), sender);
+        let guard = PendingGuard {
+            pending: &self.pending,
+            reply: &reply,
+        };
         let account = hub.router.account(&delegation.account);
         let publish = Publish {
             subject: SUBJECT.as_bytes(),
             reply: reply.as_bytes(),
-            headers: &encoded.headers,
-            payload: &encoded.payload,
+            headers: &headers,
+            payload: &payload,
             ..Publish::default()
         };
         // Without a responder the caller still waits for the timeout, as for a slow one: a service that is just
@@ -170,13 +175,14 @@ impl Callouts {
             .subscribe(account, &subject, None, Arc::new(handler));
     }
 
+    /// The header block and the payload of a request.
     fn encode_request(
         &self,
         hub: &Hub,
         delegation: &Delegation,
         request: &ConnectRequest,
         (user, timeout): (&str, Duration),
-    ) -> anyhow::Result<EncodedRequest> {
+    ) -> anyhow::Result<(Vec<u8>, Vec<u8>)> {
         let mut claims = AuthorizationRequestClaims::new(&delegation.subject);
         claims.audience = AUDIENCE.to_owned();
         let now_s = now_s();
@@ -191,19 +197,13 @@ impl Callouts {
         };
         let token = claims.encode(&self.server_key, now_s)?;
         let Some(recipient) = &delegation.xkey else {
-            return Ok(EncodedRequest {
-                headers: Vec::new(),
-                payload: token.into_bytes(),
-            });
+            return Ok((Vec::new(), token.into_bytes()));
         };
         let payload = self
             .xkey
             .seal(token.as_bytes(), recipient, rand::random())?;
         let headers = format!("NATS/1.0\r\n{XKEY_HEADER}: {}\r\n\r\n", self.xkey());
-        Ok(EncodedRequest {
-            headers: headers.into_bytes(),
-            payload,
-        })
+        Ok((headers.into_bytes(), payload))
     }
 
     fn asking_server(&self, hub: &Hub, delegation: &Delegation) -> AskingServer {
@@ -223,26 +223,10 @@ impl Callouts {
     }
 }
 
-struct EncodedRequest {
-    headers: Vec<u8>,
-    payload: Vec<u8>,
-}
-
 /// Removes a pending request when dropped, however the wait ends.
 struct PendingGuard<'a> {
     pending: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
     reply: &'a str,
-}
-
-impl<'a> PendingGuard<'a> {
-    fn new(
-        pending: &'a Mutex<HashMap<String, oneshot::Sender<Bytes>>>,
-        reply: &'a str,
-        requester: oneshot::Sender<Bytes>,
-    ) -> Self {
-        pending.lock().insert(reply.to_owned(), requester);
-        PendingGuard { pending, reply }
-    }
 }
 
 impl Drop for PendingGuard<'_> {

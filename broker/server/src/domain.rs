@@ -62,11 +62,8 @@ impl Domain {
             false => SUBJECTS,
         };
         for (call, subject) in subjects {
-            add(
-                &mut mappings,
-                format!("$JS.{domain}.API.{call}"),
-                (*subject).to_owned(),
-            );
+            let source = format!("$JS.{domain}.API.{call}");
+            add(&mut mappings, &source, subject);
         }
         mappings
     }
@@ -89,11 +86,7 @@ impl Domain {
             .filter(|domain| !domain.is_empty())
         {
             for (call, subject) in SUBJECTS {
-                add(
-                    &mut mappings,
-                    (*subject).to_owned(),
-                    format!("$JS.{domain}.API.{call}"),
-                );
+                add(&mut mappings, subject, &format!("$JS.{domain}.API.{call}"));
             }
         }
         mappings
@@ -101,12 +94,12 @@ impl Domain {
 }
 
 /// Adds a mapping unless the account has its own for `source`.
-fn add(mappings: &mut Vec<Mapping>, source: String, subject: String) {
+fn add(mappings: &mut Vec<Mapping>, source: &str, subject: &str) {
     if mappings.iter().all(|mapping| mapping.source != source) {
         mappings.push(Mapping {
-            source,
+            source: source.to_owned(),
             destinations: vec![Destination {
-                subject,
+                subject: subject.to_owned(),
                 weight_percent: 100,
                 cluster: None,
             }],

@@ -1,7 +1,7 @@
 //! The pid file and the ports file, for scripts and test harnesses.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use parking_lot::Mutex;
@@ -42,29 +42,7 @@ pub fn urls(scheme: &str, listener: SocketAddr) -> Vec<String> {
 /// The files this process has written. Both are removed when it ends.
 pub struct Files {
     ports: Ports,
-    written: Mutex<Written>,
-}
-
-#[derive(Default, PartialEq)]
-struct Written {
-    pid_file: Option<PathBuf>,
-    ports_file: Option<PathBuf>,
-}
-
-impl Written {
-    fn wanted(options: &Options) -> Self {
-        let ports_file = options.ports_file_dir.as_ref().map(|dir| {
-            // Launchers know the name they started, which may be a symbolic link.
-            let program = std::env::args_os().next().map(PathBuf::from);
-            let name = program.as_ref().and_then(|path| path.file_name());
-            let name = name.and_then(|name| name.to_str()).unwrap_or("nats-server");
-            dir.join(format!("{name}_{}.ports", std::process::id()))
-        });
-        Written {
-            pid_file: options.pid_file.clone(),
-            ports_file,
-        }
-    }
+    written: Mutex<Vec<PathBuf>>,
 }
 
 impl Files {
@@ -77,45 +55,42 @@ impl Files {
 
     /// Writes the files that the options name, and removes those they do not name any more.
     pub fn write(&self, options: &Options) -> anyhow::Result<()> {
-        let wanted = Written::wanted(options);
-        if let Some(file) = &wanted.pid_file {
+        let ports_file = options.ports_file_dir.as_deref().map(ports_file);
+        if let Some(file) = &options.pid_file {
             std::fs::write(file, std::process::id().to_string())
                 .with_context(|| format!("pid file {}", file.display()))?;
         }
-        if let Some(file) = &wanted.ports_file {
+        if let Some(file) = &ports_file {
             let ports = serde_json::to_string(&self.ports)?;
             // Not fatal: a launcher that waits for the file notices, and clients do not need it.
             if let Err(error) = std::fs::write(file, ports) {
                 tracing::error!("Error writing ports file {}: {error}", file.display());
             }
         }
-        let before = std::mem::replace(&mut *self.written.lock(), wanted);
-        let now = self.written.lock();
-        remove(
-            before
-                .pid_file
-                .filter(|file| now.pid_file.as_ref() != Some(file)),
-        );
-        remove(
-            before
-                .ports_file
-                .filter(|file| now.ports_file.as_ref() != Some(file)),
-        );
+        self.keep_only(options.pid_file.iter().cloned().chain(ports_file).collect());
         Ok(())
     }
 
     pub fn remove(&self) {
-        let written = std::mem::take(&mut *self.written.lock());
-        remove(written.pid_file);
-        remove(written.ports_file);
+        self.keep_only(Vec::new());
+    }
+
+    fn keep_only(&self, files: Vec<PathBuf>) {
+        let mut written = self.written.lock();
+        for file in written.iter().filter(|file| !files.contains(file)) {
+            // The file may already be gone.
+            std::fs::remove_file(file).ok();
+        }
+        *written = files;
     }
 }
 
-fn remove(file: Option<PathBuf>) {
-    if let Some(file) = file {
-        // The file may already be gone.
-        std::fs::remove_file(file).ok();
-    }
+fn ports_file(dir: &Path) -> PathBuf {
+    // Launchers know the name they started, which may be a symbolic link.
+    let program = std::env::args_os().next().map(PathBuf::from);
+    let name = program.as_ref().and_then(|path| path.file_name());
+    let name = name.and_then(|name| name.to_str()).unwrap_or("nats-server");
+    dir.join(format!("{name}_{}.ports", std::process::id()))
 }
 
 #[cfg(test)]
@@ -145,7 +120,7 @@ mod tests {
         files.write(&options).unwrap();
         let pid = std::fs::read_to_string(dir.join("one.pid")).unwrap();
         assert_eq!(pid, std::process::id().to_string());
-        let ports_file = files.written.lock().ports_file.clone().unwrap();
+        let ports_file = files.written.lock().last().cloned().unwrap();
         let ports = std::fs::read_to_string(&ports_file).unwrap();
         let wanted = r#"{"nats":["nats://127.0.0.1:4222"],"monitoring":["http://[::1]:8222"]}"#;
         assert_eq!(ports, wanted);

@@ -1,15 +1,12 @@
 //! Converts the `gateway` block into the hub's types.
 
-use std::sync::Arc;
-
 use anyhow::Context;
-use hub::{ClientTls, GatewayOptions, GatewayRemote, Hub, RouteUrl, host_and_port};
+use hub::{ClientTls, GatewayOptions, GatewayRemote, RouteUrl};
 use pki::tls;
 use settings::{Options, options};
-use tokio::net::TcpListener;
 
 use crate::server_url::ServerUrl;
-use crate::{routes, transport};
+use crate::transport;
 
 /// The port of gateways whose URL names none.
 const DEFAULT_PORT: u16 = 7222;
@@ -17,19 +14,6 @@ const DEFAULT_PORT: u16 = 7222;
 /// The host that the gateway listener binds to.
 pub fn host(options: &Options) -> &str {
     options.gateway.host.as_deref().unwrap_or("0.0.0.0")
-}
-
-/// Accepts and dials gateway connections until the hub stops.
-pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
-    let address = host_and_port(host(options), listener.local_addr()?.port());
-    tracing::info!("Gateway name is {}", routes::cluster_name(options));
-    tracing::info!("Listening for gateways connections on {address}");
-    let hub = hub.clone();
-    task_cpu::spawn(
-        "listener",
-        async move { hub.gateways.serve(listener).await },
-    );
-    Ok(())
 }
 
 /// `None` if this server is not part of a super-cluster. Reads the certificates.

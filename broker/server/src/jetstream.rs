@@ -97,7 +97,7 @@ impl JetStream {
             max_file_store: options.jetstream.max_store_bytes,
         };
         let max_rtt = options.jetstream.max_rtt.unwrap_or(Timing::DEFAULT_RTT);
-        let log = OpenLog::open(options, sizing, &fs, &store_dir)?;
+        let log = OpenLog::start(open_wal(options, sizing, &fs, &store_dir)?)?;
         engine::encrypt_files(&*fs, &store_dir).context("cannot encrypt existing store files")?;
         let level = ActiveLevel::default();
         let links = Links::new(
@@ -232,13 +232,7 @@ struct OpenLog {
 }
 
 impl OpenLog {
-    fn open(
-        options: &Options,
-        sizing: Sizing,
-        fs: &Arc<dyn FileSystem>,
-        store_dir: &Path,
-    ) -> anyhow::Result<OpenLog> {
-        let wal = open_wal(options, sizing, fs, store_dir)?;
+    fn start(wal: Wal) -> anyhow::Result<OpenLog> {
         let writing = wal.clone();
         let writer = std::thread::Builder::new()
             .name("wal".to_owned())

@@ -5,22 +5,12 @@ mod remotes;
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Hub, LeafListener, LeafOptions, host_and_port};
+use hub::{LeafListener, LeafOptions};
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::Options;
-use tokio::net::TcpListener;
 
 use crate::transport;
-
-/// Accepts leafnodes until the hub stops.
-pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
-    let address = host_and_port(options.leafnodes.host(), listener.local_addr()?.port());
-    tracing::info!("Listening for leafnode connections on {address}");
-    let hub = hub.clone();
-    task_cpu::spawn("listener", async move { hub.leaves.serve(listener).await });
-    Ok(())
-}
 
 /// Reads the certificates. Credentials files are read at each connect.
 pub fn hub_options(

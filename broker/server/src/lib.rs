@@ -67,32 +67,35 @@ const THREADS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Runs the server with the given command line (without the program's name) until it is stopped.
 pub fn run(arguments: impl IntoIterator<Item = String>) -> ExitCode {
-    let action = match flags::parse(arguments) {
-        Ok(action) => action,
-        Err(error) => return fail(&error.to_string()),
-    };
-    match action {
-        Action::Help => say(&flags::help("weir-server")),
-        Action::HelpTls => say(flags::help_tls()),
-        Action::Version => say(&format!("nats-server: v{NATS_VERSION}")),
-        Action::Signal(signal) => match signals::send(&signal) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => fail(&format!("{error:#}")),
-        },
-        Action::Test(flags) => match with_source(|source| check::configuration(&flags, source)) {
-            Ok(valid) => report_valid(&flags, &valid),
-            Err(error) => fail(&format!("{error:#}")),
-        },
+    execute(arguments).unwrap_or_else(|error| {
+        eprintln!("weir-server: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn execute(arguments: impl IntoIterator<Item = String>) -> anyhow::Result<ExitCode> {
+    match flags::parse(arguments)? {
+        Action::Help => println!("{}", flags::help("weir-server")),
+        Action::HelpTls => println!("{}", flags::help_tls()),
+        Action::Version => println!("nats-server: v{NATS_VERSION}"),
+        Action::Signal(signal) => signals::send(&signal)?,
+        Action::Test(flags) => {
+            let valid = with_source(|source| check::configuration(&flags, source))?;
+            report_valid(&flags, &valid);
+        }
         Action::Run(flags) => {
-            match with_source(|source| Options::from_flags_and_file(&flags, source)) {
-                Ok(options) => serve(flags, options),
-                Err(problems) => fail(&problems.to_string()),
+            let options = with_source(|source| Options::from_flags_and_file(&flags, source))?;
+            let log = logging::start(&options.logging)?;
+            if let Err(error) = serve(flags, options, log) {
+                tracing::error!(fatal = true, "{error:#}");
+                return Ok(ExitCode::FAILURE);
             }
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
-fn report_valid(flags: &Flags, valid: &check::Valid) -> ExitCode {
+fn report_valid(flags: &Flags, valid: &check::Valid) {
     for warning in &valid.warnings {
         eprintln!("weir-server: warning: {warning}");
     }
@@ -109,14 +112,9 @@ fn report_valid(flags: &Flags, valid: &check::Valid) -> ExitCode {
             file.display()
         );
     }
-    ExitCode::SUCCESS
 }
 
-fn serve(flags: Flags, options: Options) -> ExitCode {
-    let log = match logging::start(&options.logging) {
-        Ok(log) => log,
-        Err(error) => return fail(&format!("{error:#}")),
-    };
+fn serve(flags: Flags, options: Options, log: logging::Log) -> anyhow::Result<()> {
     std::panic::set_hook(Box::new(|panic| {
         let backtrace = std::backtrace::Backtrace::capture();
         tracing::error!(%backtrace, "{panic}");
@@ -128,27 +126,13 @@ fn serve(flags: Flags, options: Options) -> ExitCode {
     if cores < WORKERS_MIN && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(WORKERS_MIN);
     }
-    let runtime = builder.enable_all().build().and_then(|runtime| {
-        // If the stuck worker was the one that polled sockets and timers, the others sleep until they get a task.
-        let handle = runtime.handle().clone();
-        storage::fs::start_watchdog(move || drop(handle.spawn(async {})))?;
-        Ok(runtime)
-    });
-    let outcome = match runtime {
-        Ok(runtime) => {
-            let outcome = runtime.block_on(start::serve(flags, options, log));
-            runtime.shutdown_timeout(THREADS_TIMEOUT);
-            outcome
-        }
-        Err(error) => Err(error.into()),
-    };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            tracing::error!(fatal = true, "{error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let runtime = builder.enable_all().build()?;
+    // If the stuck worker was the one that polled sockets and timers, the others sleep until they get a task.
+    let handle = runtime.handle().clone();
+    storage::fs::start_watchdog(move || drop(handle.spawn(async {})))?;
+    let outcome = runtime.block_on(start::serve(flags, options, log));
+    runtime.shutdown_timeout(THREADS_TIMEOUT);
+    outcome
 }
 
 /// Calls `read` with access to the file system and this process's environment.
@@ -159,14 +143,4 @@ fn with_source<T>(read: impl FnOnce(&Source<'_>) -> T) -> T {
         read_file: &read_file,
         environment: &environment,
     })
-}
-
-fn say(text: &str) -> ExitCode {
-    println!("{text}");
-    ExitCode::SUCCESS
-}
-
-fn fail(text: &str) -> ExitCode {
-    eprintln!("weir-server: {text}");
-    ExitCode::FAILURE
 }

@@ -13,8 +13,7 @@ use consensus::{BoxFuture, NodeId};
 use engine::Engine;
 use engine::foreign::{ForeignStore, StoreState};
 use engine::level::{ActiveLevel, Level, LevelRange};
-use engine::peer::PeerCalls;
-use engine::peer::{Hello, Lineage, UnsupportedRpc};
+use engine::peer::{Hello, Lineage, PeerCalls, UnsupportedRpc};
 use hub::{Hub, PeerHello, RouteEvent, WatchId};
 use parking_lot::RwLock;
 use peers::failure_detector::FailureDetector;
@@ -245,20 +244,15 @@ impl Links {
     /// Notifies JetStream of peers that connect and disconnect.
     fn on_route_event(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
         match Hello::decode(&event.extra) {
-            Some(Hello {
-                node,
-                levels,
-                lineage,
-                store,
-            }) if event.up => {
-                let (server_id, address) = (event.server_id.clone(), event.address.clone());
+            Some(hello) if event.up => {
+                let node = hello.node;
                 let entry = PeerEntry {
-                    server_id,
-                    address,
-                    levels,
-                    lineage,
+                    server_id: event.server_id.clone(),
                     server_name: event.server_name.clone(),
-                    store,
+                    address: event.address.clone(),
+                    levels: hello.levels,
+                    lineage: hello.lineage,
+                    store: hello.store,
                 };
                 // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
                 let mut table = self.table.write();
@@ -322,12 +316,6 @@ impl Links {
             engine.peer_changed(node, is_up);
         });
         self.detector.watch(node, probe, on_change);
-    }
-
-    /// Whether a server is connected and answers.
-    fn is_online(&self, node: NodeId) -> bool {
-        let is_connected = self.table.read().connected.contains_key(&node);
-        node == self.local_node || is_connected && !self.detector.is_suspected(node)
     }
 }
 
@@ -440,7 +428,8 @@ impl PeerCalls for RpcClient {
     }
 
     fn is_online(&self, node: NodeId) -> bool {
-        self.links.is_online(node)
+        let is_connected = self.links.table.read().connected.contains_key(&node);
+        node == self.links.local_node || is_connected && !self.links.detector.is_suspected(node)
     }
 
     fn online(&self) -> Vec<NodeId> {

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 
 use crate::files::{self, Ports};
 use crate::listen::Reserved;
-use crate::{gateways, leafnodes, listen, mqtt, routes, websocket};
+use crate::{gateways, listen, mqtt, routes, websocket};
 
 /// The listeners that carry messages; monitoring has its own.
 pub struct Listeners<Socket> {
@@ -97,10 +97,17 @@ impl Listeners<TcpListener> {
     /// Accepts connections until the hub stops, and dials the other servers.
     pub fn serve(self, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
         if let Some(listener) = self.gateways {
-            gateways::serve(listener, options, hub)?;
+            let address = address_of(gateways::host(options), &listener)?;
+            tracing::info!("Gateway name is {}", routes::cluster_name(options));
+            tracing::info!("Listening for gateways connections on {address}");
+            let gateways = hub.gateways.clone();
+            task_cpu::spawn("listener", async move { gateways.serve(listener).await });
         }
         if let Some(listener) = self.leafnodes {
-            leafnodes::serve(listener, options, hub)?;
+            let address = address_of(options.leafnodes.host(), &listener)?;
+            tracing::info!("Listening for leafnode connections on {address}");
+            let leaves = hub.leaves.clone();
+            task_cpu::spawn("listener", async move { leaves.serve(listener).await });
         }
         if let Some(listener) = self.routes {
             serve_routes(listener, options, hub)?;
@@ -109,12 +116,13 @@ impl Listeners<TcpListener> {
             websocket::serve(listener, options, hub);
         }
         if let Some(listener) = self.mqtt {
-            mqtt::serve(listener, options, hub)?;
+            let address = address_of(options.mqtt.host(), &listener)?;
+            let (scheme, mqtt) = (mqtt::scheme(options), hub.mqtt.clone());
+            tracing::info!("Listening for MQTT clients on {scheme}://{address}");
+            task_cpu::spawn("listener", async move { mqtt.serve(listener).await });
         }
-        tracing::info!(
-            "Listening for client connections on {}",
-            host_and_port(&options.host, port_of(&self.clients)?)
-        );
+        let address = address_of(&options.host, &self.clients)?;
+        tracing::info!("Listening for client connections on {address}");
         log_client_tls(options);
         if options.proxy_protocol {
             tracing::info!("PROXY protocol enabled for client connections");
@@ -127,15 +135,10 @@ impl Listeners<TcpListener> {
 
 fn serve_routes(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
     tracing::info!("Cluster name is {}", routes::cluster_name(options));
-    tracing::info!(
-        "Listening for route connections on {}",
-        host_and_port(routes::host(options), port_of(&listener)?)
-    );
-    let serving = hub.clone();
-    task_cpu::spawn(
-        "listener",
-        async move { serving.routes.serve(listener).await },
-    );
+    let address = address_of(routes::host(options), &listener)?;
+    tracing::info!("Listening for route connections on {address}");
+    let serving = hub.routes.clone();
+    task_cpu::spawn("listener", async move { serving.serve(listener).await });
     hub.routes.set_routes(&routes::urls(options)?);
     Ok(())
 }
@@ -173,6 +176,6 @@ fn scheme(tls: &Option<Tls>) -> &'static str {
     if tls.is_some() { "tls" } else { "nats" }
 }
 
-fn port_of(listener: &TcpListener) -> std::io::Result<u16> {
-    Ok(listener.local_addr()?.port())
+fn address_of(host: &str, listener: &TcpListener) -> std::io::Result<String> {
+    Ok(host_and_port(host, listener.local_addr()?.port()))
 }

@@ -18,7 +18,7 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -170,7 +170,7 @@ pub fn start(options: &Logging) -> anyhow::Result<Log> {
     let lines = tracing_subscriber::fmt::layer()
         .event_format(Lines(log.style.clone()))
         .with_ansi(colours)
-        .with_writer(log.clone());
+        .with_writer(Arc::new(log.clone()));
     // A second start in one process keeps the first one's logging.
     tracing_subscriber::registry()
         .with(levels)
@@ -188,20 +188,10 @@ pub fn check(options: &Logging) -> anyhow::Result<()> {
     Ok(())
 }
 
-impl<'a> MakeWriter<'a> for Log {
-    type Writer = LogWriter;
-
-    fn make_writer(&'a self) -> LogWriter {
-        LogWriter(self.target.clone())
-    }
-}
-
 /// Writes one line at a time.
-pub struct LogWriter(Arc<Mutex<Target>>);
-
-impl Write for LogWriter {
+impl Write for &Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        match &mut *self.0.lock() {
+        match &mut *self.target.lock() {
             Target::Stderr => io::stderr().write_all(line)?,
             Target::File(file) => file.write(line)?,
             Target::Syslog(syslog) => syslog.write(line),
@@ -300,14 +290,11 @@ impl Visit for Fields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        // Writing to a string cannot fail.
-        let _ = match field.name() {
-            "message" => write!(self.message, "{value}"),
-            name => write!(self.rest, " {name}={value}"),
-        };
+        self.record_debug(field, &format_args!("{value}"));
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        // Writing to a string cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.rest, " {name}={value:?}"),

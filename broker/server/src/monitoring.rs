@@ -13,8 +13,8 @@ use hub::{Hub, Phase, host_and_port};
 use identity::creds::token_in;
 use jetstream::ApiError;
 use monitor::{
-    CertificateEnds, JetStreamFacts, JetStreamLimits, Listener, ServerFacts, Sources, Unready,
-    claims,
+    CertificateEnds, JetStreamConfig, JetStreamFacts, JetStreamLimits, Listener, ServerFacts,
+    Sources, Unready, claims,
 };
 use pki::ocsp;
 use pki::tls;
@@ -29,20 +29,12 @@ use crate::{listen, mqtt, routes, websocket};
 /// The monitoring listener.
 pub struct Endpoint {
     listener: TcpListener,
-    port: u16,
+    pub address: SocketAddr,
     /// `None` without TLS.
-    certificates: Option<Certificates>,
+    pub certificates: Option<Certificates>,
 }
 
 impl Endpoint {
-    pub fn certificates(&self) -> Option<Certificates> {
-        self.certificates.clone()
-    }
-
-    pub fn address(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
-    }
-
     pub fn scheme(&self) -> &'static str {
         match self.certificates {
             Some(_) => "https",
@@ -60,7 +52,7 @@ pub fn sources(
 ) -> Arc<Sources> {
     let port = |scheme: &str| {
         let of_scheme = endpoint.filter(|endpoint| endpoint.scheme() == scheme);
-        of_scheme.map_or(0, |endpoint| endpoint.port)
+        of_scheme.map_or(0, |endpoint| endpoint.address.port())
     };
     let running = jetstream.running().clone();
     let facts = ServerFacts {
@@ -147,17 +139,22 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
 fn jetstream_facts(options: &Options, engine: &Engine) -> JetStreamFacts {
     let env = engine.env();
     let (offered, offer) = (&env.options, env.offer());
-    JetStreamFacts {
+    let sync_interval = match options.jetstream.sync_interval {
+        SyncInterval::Unset | SyncInterval::Always => Duration::ZERO,
+        SyncInterval::Every(interval) => interval,
+    };
+    let config = JetStreamConfig {
         store_dir: offered.store_dir.display().to_string(),
-        max_memory_bytes: offer.max_memory_bytes,
-        max_store_bytes: offer.max_file_bytes,
-        sync_interval: match options.jetstream.sync_interval {
-            SyncInterval::Unset | SyncInterval::Always => Duration::ZERO,
-            SyncInterval::Every(interval) => interval,
-        },
+        max_memory: offer.max_memory_bytes,
+        max_storage: offer.max_file_bytes,
+        sync_interval: i64::try_from(sync_interval.as_nanos()).unwrap_or(i64::MAX),
+        sync_always: sync_interval.is_zero(),
         strict: options.jetstream.strict,
         domain: offered.domain.clone(),
         unique_tag: offered.unique_tag.clone().unwrap_or_default(),
+    };
+    JetStreamFacts {
+        config,
         limits: limits(&options.jetstream.limits),
     }
 }
@@ -209,7 +206,7 @@ pub async fn bind(options: &Options) -> anyhow::Result<Option<Endpoint>> {
     };
     let listener = listen::bind(&http_host(options), port, "monitoring").await?;
     Ok(Some(Endpoint {
-        port: listener.local_addr()?.port(),
+        address: listener.local_addr()?,
         listener,
         certificates,
     }))
@@ -233,7 +230,7 @@ pub fn serve(
     tracing::info!(
         "Starting {} monitor on {}",
         endpoint.scheme(),
-        host_and_port(&http_host(options), endpoint.port)
+        host_and_port(&http_host(options), endpoint.address.port())
     );
     let base_path = options.monitoring.base_path.clone();
     match endpoint.certificates {

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Hub, MqttOptions, host_and_port};
+use hub::MqttOptions;
 use mqtt::limits::Limits;
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{MqttLimits, Tls};
-use tokio::net::TcpListener;
 
 use crate::{transport, varz};
 
@@ -22,18 +21,6 @@ pub fn tls(options: &Options) -> Option<&Tls> {
 /// `mqtt`, or `tls` with TLS.
 pub fn scheme(options: &Options) -> &'static str {
     tls(options).map_or("mqtt", |_| "tls")
-}
-
-/// Serves clients until the hub stops.
-pub fn serve(listener: TcpListener, options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
-    let address = host_and_port(options.mqtt.host(), listener.local_addr()?.port());
-    tracing::info!(
-        "Listening for MQTT clients on {}://{address}",
-        scheme(options)
-    );
-    let hub = hub.clone();
-    task_cpu::spawn("listener", async move { hub.mqtt.serve(listener).await });
-    Ok(())
 }
 
 /// The hub's options for this listener.

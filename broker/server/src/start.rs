@@ -1,6 +1,5 @@
 //! Assembles a server, runs it until it is stopped, and shuts it down in order.
 
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,11 +14,10 @@ use system::{self, SystemServices};
 use tokio::time::timeout;
 
 use crate::claims::Claims;
-use crate::files::{self, Files, Ports};
+use crate::files::{self, Files};
 use crate::import::{Import, Outcome};
 use crate::listeners::Listeners;
 use crate::logging::Log;
-use crate::monitoring::Endpoint;
 use crate::reload::{Bound, Parts, Reloader};
 use crate::signals::{Action, Signals};
 use crate::switch::Switch;
@@ -62,7 +60,11 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let sources = monitoring::sources(&options, &hub, &jetstream, endpoint.as_ref());
     trust.expose_to(&sources);
     let profiles = monitoring::profile(&options, &sources, &hub).await?;
-    let ports = ports(listeners.ports(&options), endpoint.as_ref(), profiles)?;
+    let mut ports = listeners.ports(&options);
+    if let Some(endpoint) = &endpoint {
+        ports.monitoring = files::urls(endpoint.scheme(), endpoint.address);
+    }
+    ports.profile = profiles.map_or(Vec::new(), |address| files::urls("http", address));
     let parts = Parts {
         hub: hub.clone(),
         trust,
@@ -71,7 +73,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         sources: sources.clone(),
         files: Files::new(ports),
         log,
-        monitoring: endpoint.as_ref().and_then(Endpoint::certificates),
+        monitoring: endpoint.as_ref().and_then(|it| it.certificates.clone()),
     };
     let reloader = Reloader::new(flags, configured, Bound::of(&options), parts);
     let system = OnceLock::new();
@@ -111,11 +113,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     tokio::spawn(crate::resident::charge_excess(pool, limit_bytes));
     tracing::info!("Server is ready");
 
-    let handler = SignalHandler {
-        system: &system,
-        reloader: &reloader,
-    };
-    handler.run(&mut signals).await;
+    handle_signals(&mut signals, &system, &reloader).await;
     shut_down(&system, reloader.parts()).await;
     Ok(())
 }
@@ -221,28 +219,11 @@ fn log_banner(options: &Options, server_id: &str) {
     }
 }
 
-/// Adds the monitoring and profiling URLs to those of the message listeners.
-fn ports(
-    of_messages: Ports,
-    monitoring: Option<&Endpoint>,
-    profiles: Option<SocketAddr>,
-) -> anyhow::Result<Ports> {
-    Ok(Ports {
-        monitoring: match monitoring {
-            Some(endpoint) => files::urls(endpoint.scheme(), endpoint.address()?),
-            None => Vec::new(),
-        },
-        profile: profiles.map_or(Vec::new(), |address| files::urls("http", address)),
-        ..of_messages
-    })
-}
-
 /// Starts the system services, if there is a system account and they are not running yet.
 fn start_services(system: &OnceLock<SystemServices>, options: &Options, reloader: &Arc<Reloader>) {
-    if !system_account::is_enabled(options) {
-        return;
+    if system_account::is_enabled(options) {
+        system.get_or_init(|| services(options, reloader));
     }
-    system.get_or_init(|| services(options, reloader));
 }
 
 fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
@@ -271,77 +252,69 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
 }
 
 /// Acts on signals and on fencing reports until the server must stop.
-struct SignalHandler<'a> {
-    system: &'a OnceLock<SystemServices>,
-    reloader: &'a Arc<Reloader>,
+async fn handle_signals(
+    signals: &mut Signals,
+    system: &OnceLock<SystemServices>,
+    reloader: &Arc<Reloader>,
+) {
+    let parts = reloader.parts();
+    let mut superseded = parts.jetstream.superseded().subscribe();
+    // A peer may have reported fencing since the routes were opened.
+    if !superseded.borrow().is_empty() {
+        superseded.mark_changed();
+    }
+    let mut is_lame_duck = false;
+    let mut lame_duck = pin!(run_lame_duck(system, parts));
+    loop {
+        let action = tokio::select! {
+            action = signals.next() => action,
+            () = parts.trust.revoked.notified() => Action::Stop,
+            () = &mut lame_duck, if is_lame_duck => Action::Quit,
+            Ok(()) = superseded.changed() => {
+                let reloader = reloader.clone();
+                tokio::task::spawn_blocking(move || reloader.apply_recovery()).await.ok();
+                continue;
+            }
+        };
+        match action {
+            Action::Stop if is_lame_duck => {}
+            Action::Stop | Action::Quit => {
+                tracing::info!("Initiating Shutdown...");
+                return;
+            }
+            Action::Reopen => match parts.log.reopen() {
+                Ok(()) => tracing::info!("File log re-opened"),
+                Err(error) => tracing::error!(%error, "cannot reopen log file"),
+            },
+            Action::Reload => {
+                let reloading = reloader.clone();
+                // Reloading reads files, so it blocks. It logs its own outcome.
+                let reloaded = tokio::task::spawn_blocking(move || {
+                    reloading.reload().ok();
+                    reloading.current_options()
+                });
+                // The reload may have turned JetStream on, which brings a system account.
+                if let Ok(options) = reloaded.await {
+                    start_services(system, &options, reloader);
+                }
+            }
+            Action::LameDuck => is_lame_duck = true,
+        }
+    }
 }
 
-impl SignalHandler<'_> {
-    async fn run(&self, signals: &mut Signals) {
-        let Parts {
-            trust,
-            log,
-            jetstream,
-            ..
-        } = self.reloader.parts();
-        let mut superseded = jetstream.superseded().subscribe();
-        // A peer may have reported fencing since the routes were opened.
-        if !superseded.borrow().is_empty() {
-            superseded.mark_changed();
-        }
-        let mut is_lame_duck = false;
-        let mut lame_duck = pin!(self.run_lame_duck());
-        loop {
-            let action = tokio::select! {
-                action = signals.next() => action,
-                () = trust.revoked.notified() => Action::Stop,
-                () = &mut lame_duck, if is_lame_duck => Action::Quit,
-                Ok(()) = superseded.changed() => {
-                    let reloader = self.reloader.clone();
-                    tokio::task::spawn_blocking(move || reloader.apply_recovery()).await.ok();
-                    continue;
-                }
-            };
-            match action {
-                Action::Stop if is_lame_duck => {}
-                Action::Stop | Action::Quit => {
-                    tracing::info!("Initiating Shutdown...");
-                    return;
-                }
-                Action::Reopen => match log.reopen() {
-                    Ok(()) => tracing::info!("File log re-opened"),
-                    Err(error) => tracing::error!(%error, "cannot reopen log file"),
-                },
-                Action::Reload => {
-                    let reloader = self.reloader.clone();
-                    // Reloading reads files, so it blocks. It logs its own outcome.
-                    let reloaded = tokio::task::spawn_blocking(move || {
-                        reloader.reload().ok();
-                        reloader.current_options()
-                    });
-                    // The reload may have turned JetStream on, which brings a system account.
-                    if let Ok(options) = reloaded.await {
-                        start_services(self.system, &options, self.reloader);
-                    }
-                }
-                Action::LameDuck => is_lame_duck = true,
-            }
-        }
+/// Runs lame duck mode to completion.
+async fn run_lame_duck(system: &OnceLock<SystemServices>, parts: &Parts) {
+    tracing::info!("Entering lame duck mode, stop accepting new clients");
+    if let Some(system) = system.get() {
+        system.announce_lame_duck();
     }
-
-    /// Runs lame duck mode to completion.
-    async fn run_lame_duck(&self) {
-        tracing::info!("Entering lame duck mode, stop accepting new clients");
-        if let Some(system) = self.system.get() {
-            system.announce_lame_duck();
-        }
-        let Parts { hub, jetstream, .. } = self.reloader.parts();
-        hub.stop_accepting();
-        if let Some(engine) = jetstream.running().get() {
-            engine.leave().await;
-        }
-        hub.lame_duck().await;
+    let Parts { hub, jetstream, .. } = parts;
+    hub.stop_accepting();
+    if let Some(engine) = jetstream.running().get() {
+        engine.leave().await;
     }
+    hub.lame_duck().await;
 }
 
 #[cfg(test)]

@@ -140,13 +140,14 @@ pub fn named(id: &str, name: &str) -> hub::Options {
 
 fn jetstream_facts() -> JetStreamFacts {
     JetStreamFacts {
-        store_dir: "jetstream".to_owned(),
-        max_memory_bytes: 1 << 20,
-        max_store_bytes: 1 << 30,
-        sync_interval: Duration::from_secs(120),
-        strict: true,
-        domain: String::new(),
-        unique_tag: String::new(),
+        config: monitor::JetStreamConfig {
+            store_dir: "jetstream".to_owned(),
+            max_memory: 1 << 20,
+            max_storage: 1 << 30,
+            sync_interval: 120_000_000_000,
+            strict: true,
+            ..Default::default()
+        },
         limits: monitor::JetStreamLimits {
             default_max_consumers: 1000,
             ..Default::default()
