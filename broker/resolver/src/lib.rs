@@ -265,13 +265,10 @@ impl Resolver {
     }
 
     /// [`Resolver::save`] for a pushed JWT that has been decoded into `claims`.
-    fn save_decoded(
-        &self,
-        text: &str,
-        claims: AccountClaims,
-    ) -> anyhow::Result<Arc<AccountClaims>> {
+    fn save_decoded(&self, text: &str, claims: AccountClaims) -> anyhow::Result<()> {
         let claims = self.rules.load().accept_account(claims, now_s())?;
-        self.save_verified(text, Arc::new(claims), Replace::UnlessOlder)
+        self.save_verified(text, Arc::new(claims), Replace::UnlessOlder)?;
+        Ok(())
     }
 
     fn save_verified(
@@ -519,17 +516,10 @@ impl AccountLookup for Resolver {
             let mut store = store.lock();
             // Other servers also send accounts that are unused here, so a cache stores on first
             // use.
-            let saved = match store.contains(public_key) {
-                true => {
-                    store.touch(public_key, now_s());
-                    Ok(())
-                }
-                false => {
-                    let expires_at_s = jwt.claims.expires_at_s;
-                    store.write(public_key, &jwt.text, expires_at_s, now_s())
-                }
-            };
-            if let Err(error) = saved {
+            let expires_at_s = jwt.claims.expires_at_s;
+            if store.contains(public_key) {
+                store.touch(public_key, now_s());
+            } else if let Err(error) = store.write(public_key, &jwt.text, expires_at_s, now_s()) {
                 tracing::warn!(account = public_key, "cannot store account JWT: {error:#}");
             }
         }

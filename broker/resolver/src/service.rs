@@ -210,11 +210,8 @@ impl ClaimsService {
         let watch = self.hub.upgrade().map(watch);
         let mut trigger = ARRIVED;
         while self.is_current() {
-            self.send(
-                SYNC_SUBJECT,
-                &format!("{inbox}.{trigger}"),
-                &self.resolver.hash(),
-            );
+            let (reply, hash) = (format!("{inbox}.{trigger}"), self.resolver.hash());
+            self.publish(SYNC_SUBJECT.as_bytes(), reply.as_bytes(), &hash);
             trigger = tokio::select! {
                 is_active = self.sleep_while_active(self.resolver.sync_interval()) => if is_active { ROUTINE } else { break },
                 () = interest_changed.notified() => ARRIVED,
@@ -405,29 +402,19 @@ impl ClaimsService {
             Err((account, reason)) => tracing::error!(account, "{reason}"),
         }
         let Some(server) = self.server() else { return };
-        let (data, error) = match &outcome {
-            Ok((account, message)) => (
-                Some(Success {
-                    account,
-                    code: STATUS_OK,
-                    message,
-                }),
-                None,
-            ),
-            Err((account, description)) => (
-                None,
-                Some(Failure {
-                    account,
-                    code: STATUS_ERROR,
-                    description,
-                }),
-            ),
+        let result = match &outcome {
+            Ok((account, message)) => Status::Data {
+                account,
+                code: STATUS_OK,
+                message,
+            },
+            Err((account, description)) => Status::Error {
+                account,
+                code: STATUS_ERROR,
+                description,
+            },
         };
-        let report = Report {
-            server: &server,
-            data,
-            error,
-        };
+        let report = Report { server, result };
         self.reply(reply, &json(&report));
     }
 
@@ -439,10 +426,6 @@ impl ClaimsService {
         if !subject.is_empty() {
             self.publish(subject, b"", payload);
         }
-    }
-
-    fn send(&self, subject: &str, reply: &str, payload: &[u8]) {
-        self.publish(subject.as_bytes(), reply.as_bytes(), payload);
     }
 
     fn publish(&self, subject: &[u8], reply: &[u8], payload: &[u8]) {
@@ -490,27 +473,26 @@ fn account_in(subject: &str) -> Option<&str> {
 
 #[derive(Serialize)]
 struct Report<'a> {
-    server: &'a ServerInfo,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Success<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<Failure<'a>>,
+    server: ServerInfo,
+    #[serde(flatten)]
+    result: Status<'a>,
 }
 
 #[derive(Serialize)]
-struct Success<'a> {
-    #[serde(skip_serializing_if = "str::is_empty")]
-    account: &'a str,
-    code: u16,
-    message: &'a str,
-}
-
-#[derive(Serialize)]
-struct Failure<'a> {
-    #[serde(skip_serializing_if = "str::is_empty")]
-    account: &'a str,
-    code: u16,
-    description: &'a str,
+#[serde(rename_all = "lowercase")]
+enum Status<'a> {
+    Data {
+        #[serde(skip_serializing_if = "str::is_empty")]
+        account: &'a str,
+        code: u16,
+        message: &'a str,
+    },
+    Error {
+        #[serde(skip_serializing_if = "str::is_empty")]
+        account: &'a str,
+        code: u16,
+        description: &'a str,
+    },
 }
 
 #[derive(Serialize)]

@@ -9,6 +9,7 @@ use monitor::accountz::{AccountStat, DataStats};
 use monitor::statsz::{self, ServerInfo, ServerStats};
 use pki::ocsp::clients::Rejection;
 use pki::tls;
+use rand::distr::{Alphanumeric, SampleString};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -97,11 +98,6 @@ pub fn identity(server: &ServerInfo) -> Vec<u8> {
         host: &server.host,
         id: &server.id,
     })
-}
-
-/// The full server identity, without an envelope.
-pub fn server(server: &ServerInfo) -> Vec<u8> {
-    json(server)
 }
 
 /// A message trace event.
@@ -271,8 +267,7 @@ pub fn ocsp_rejection(server: &ServerInfo, rejection: &Rejection) -> Vec<u8> {
 /// A unique event ID.
 pub fn event_id() -> String {
     const LETTERS: usize = 22;
-    let letters = rand::Rng::sample_iter(rand::rng(), rand::distr::Alphanumeric);
-    letters.take(LETTERS).map(char::from).collect()
+    Alphanumeric.sample_string(&mut rand::rng(), LETTERS)
 }
 
 pub fn json(message: &impl Serialize) -> Vec<u8> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, FinishedTrace, Publish};
+use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, Publish};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use monitor::accountz::{self, AccountStat};
 use monitor::statsz;
@@ -154,23 +154,19 @@ pub async fn publish_traces(shared: Arc<Shared>) {
             tracing::debug!("message trace event dropped: queue is full");
         }
     }));
-    while let Some(FinishedTrace {
-        account,
-        subject,
-        report,
-    }) = reports.recv().await
-    {
+    while let Some(trace) = reports.recv().await {
+        let report = trace.report;
         let server = statsz::server_info(&shared.sources);
         let message = envelope::trace(&server, &report);
         let (headers, payload) =
             encoding::encode_payload(message, report.header(encoding::ACCEPT_ENCODING));
         let publish = Publish {
-            subject: &subject,
+            subject: &trace.subject,
             headers: &headers,
             payload: &payload,
             ..Publish::default()
         };
-        shared.hub.router.publish(&account, &publish);
+        shared.hub.router.publish(&trace.account, &publish);
     }
 }
 
@@ -291,7 +287,7 @@ pub fn connections_subject(account: &str) -> String {
 
 /// Publishes an event that contains only this server's identity.
 pub fn publish_server_event(shared: &Shared, event: &str) {
-    let message = envelope::server(&statsz::server_info(&shared.sources));
+    let message = envelope::json(&statsz::server_info(&shared.sources));
     shared.publish(&shared.system, subject(shared, event).as_bytes(), &message);
 }
 

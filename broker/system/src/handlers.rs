@@ -2,11 +2,7 @@
 
 use std::sync::Arc;
 
-use monitor::options::{
-    AccountStatzOptions, AccountzOptions, ConnzOptions, GatewayzOptions, HealthzOptions,
-    IpqueueszOptions, JszOptions, LeafzOptions, ProfilezOptions, RaftzOptions, RoutezOptions,
-    SubszOptions,
-};
+use monitor::options::{AccountStatzOptions, ConnzOptions, JszOptions, LeafzOptions, SubszOptions};
 use monitor::safez::{self, SafezOptions};
 use monitor::statsz::{self, ServerInfo};
 use monitor::{
@@ -78,29 +74,15 @@ async fn server_response(
         ServerEndpoint::Idz => envelope::identity(server),
         ServerEndpoint::Statsz => envelope::statistics(server, sources),
         ServerEndpoint::Varz => envelope::data(server, varz::varz(sources)),
-        ServerEndpoint::Subsz => {
-            let options: SubszOptions = options(body)?;
-            envelope::result(server, subsz::subsz(sources, &options))
-        }
-        ServerEndpoint::Connz => {
-            let options: ConnzOptions = options(body)?;
-            envelope::result(server, connz::connz(sources, &options))
-        }
-        ServerEndpoint::Routez => {
-            let options: RoutezOptions = options(body)?;
-            envelope::data(server, routez::routez(sources, &options))
-        }
+        ServerEndpoint::Subsz => envelope::result(server, subsz::subsz(sources, &options(body)?)),
+        ServerEndpoint::Connz => envelope::result(server, connz::connz(sources, &options(body)?)),
+        ServerEndpoint::Routez => envelope::data(server, routez::routez(sources, &options(body)?)),
         ServerEndpoint::Gatewayz => {
-            let options: GatewayzOptions = options(body)?;
-            envelope::data(server, gatewayz::gatewayz(sources, &options))
+            envelope::data(server, gatewayz::gatewayz(sources, &options(body)?))
         }
-        ServerEndpoint::Leafz => {
-            let options: LeafzOptions = options(body)?;
-            envelope::data(server, leafz::leafz(sources, &options))
-        }
+        ServerEndpoint::Leafz => envelope::data(server, leafz::leafz(sources, &options(body)?)),
         ServerEndpoint::Accountz => {
-            let options: AccountzOptions = options(body)?;
-            envelope::result(server, accountz::accountz(sources, &options))
+            envelope::result(server, accountz::accountz(sources, &options(body)?))
         }
         ServerEndpoint::Jsz => {
             let options: JszOptions = options(body)?;
@@ -110,8 +92,7 @@ async fn server_response(
             envelope::result(server, jsz::jsz(sources, &options))
         }
         ServerEndpoint::Healthz => {
-            let options: HealthzOptions = options(body)?;
-            envelope::data(server, healthz::healthz(sources, &options))
+            envelope::data(server, healthz::healthz(sources, &options(body)?))
         }
         ServerEndpoint::Safez => {
             let options: SafezOptions = options(body)?;
@@ -120,18 +101,15 @@ async fn server_response(
             envelope::result(server, page.ok_or_else(unknown))
         }
         ServerEndpoint::Profilez => {
-            let options: ProfilezOptions = options(body)?;
-            envelope::data(server, profilez::profilez(&options).await)
+            envelope::data(server, profilez::profilez(&options(body)?).await)
         }
         ServerEndpoint::Diagz => envelope::data(server, diagz::diagz(sources, &options(body)?)),
         ServerEndpoint::Expvarz => envelope::data(server, expvarz::expvarz(sources)),
         ServerEndpoint::Ipqueuesz => {
-            let options: IpqueueszOptions = options(body)?;
-            envelope::data(server, ipqueuesz::ipqueuesz(sources, &options))
+            envelope::data(server, ipqueuesz::ipqueuesz(sources, &options(body)?))
         }
         ServerEndpoint::Raftz => {
-            let options: RaftzOptions = options(body)?;
-            let groups = raftz::raftz(sources, &options);
+            let groups = raftz::raftz(sources, &options(body)?);
             envelope::data(server, groups.unwrap_or_default())
         }
     }))

@@ -16,7 +16,6 @@ mod servers;
 mod subscribers;
 mod user;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,8 +62,7 @@ struct Shared {
     sequence_order: Mutex<()>,
     /// How many of the router's accounts have their services.
     served_accounts: Mutex<usize>,
-    /// Subscriptions by account.
-    subscriptions: Mutex<BTreeMap<String, Vec<SubscriptionId>>>,
+    subscriptions: Mutex<Vec<SubscriptionId>>,
 }
 
 /// See [`start`].
@@ -211,10 +209,7 @@ impl Drop for SystemServices {
         for task in &self.tasks {
             task.abort();
         }
-        for id in std::mem::take(&mut *self.shared.subscriptions.lock())
-            .into_values()
-            .flatten()
-        {
+        for id in std::mem::take(&mut *self.shared.subscriptions.lock()) {
             self.shared.hub.router.unsubscribe(id);
         }
     }
@@ -222,38 +217,31 @@ impl Drop for SystemServices {
 
 impl Shared {
     /// Subscribes the system account's services, which cover every server and account.
-    fn serve_system(self: &Arc<Self>) {
-        let id = &self.hub.shared.options().server.server_id;
-        let mut ids = Vec::new();
+    fn serve_system(&self) {
+        let (id, system) = (
+            &self.hub.shared.options().server.server_id,
+            self.system.name(),
+        );
+        let serve = |subject: &str, kind| self.serve(system, subject, kind);
         for (name, endpoint) in ServerEndpoint::ALL {
             let kind = RequestKind::Server(*endpoint);
             for target in ["PING", id.as_str()] {
-                ids.push(self.subscribe(&format!("$SYS.REQ.SERVER.{target}.{name}"), kind));
+                serve(&format!("$SYS.REQ.SERVER.{target}.{name}"), kind);
             }
         }
-        ids.push(self.subscribe(
-            "$SYS.REQ.SERVER.PING",
-            RequestKind::Server(ServerEndpoint::Statsz),
-        ));
+        let statsz = RequestKind::Server(ServerEndpoint::Statsz);
+        serve("$SYS.REQ.SERVER.PING", statsz);
         for (name, command) in request::Command::ALL {
             let subject = format!("$SYS.REQ.SERVER.{id}.{name}");
-            ids.push(self.subscribe(&subject, RequestKind::Command(*command)));
+            serve(&subject, RequestKind::Command(*command));
         }
-        ids.push(self.subscribe("$SYS.REQ.ACCOUNT.NSUBS", RequestKind::LocalSubscribers));
-        let cluster_subscribers = RequestKind::ClusterSubscribers;
-        ids.push(self.subscribe_local(
-            self.system.name(),
-            "$SYS.DEBUG.SUBSCRIBERS",
-            cluster_subscribers,
-        ));
+        serve("$SYS.REQ.ACCOUNT.NSUBS", RequestKind::LocalSubscribers);
+        serve("$SYS.DEBUG.SUBSCRIBERS", RequestKind::ClusterSubscribers);
         for (name, endpoint) in AccountEndpoint::ALL {
             let kind = RequestKind::Account(*endpoint);
-            ids.push(self.subscribe(&format!("$SYS.REQ.ACCOUNT.*.{name}"), kind));
+            serve(&format!("$SYS.REQ.ACCOUNT.*.{name}"), kind);
         }
-        ids.push(self.subscribe_local(self.system.name(), "$SYS.REQ.USER.INFO", RequestKind::User));
-        self.subscriptions
-            .lock()
-            .insert(self.system.name().to_owned(), ids);
+        serve("$SYS.REQ.USER.INFO", RequestKind::User);
     }
 
     /// Subscribes the services of every other account, which cover only the requester and its
@@ -266,72 +254,39 @@ impl Shared {
             if name == self.system.name() {
                 continue;
             }
-            let own = |endpoint| RequestKind::OwnAccount(endpoint);
-            let ids = vec![
-                self.subscribe_in(
-                    name,
-                    "$SYS.REQ.SERVER.PING.DIAGZ",
-                    own(AccountEndpoint::Diagz),
-                ),
-                self.subscribe_local(name, "$SYS.REQ.USER.INFO", RequestKind::User),
-                self.subscribe_in(
-                    name,
-                    "$SYS.REQ.ACCOUNT.PING.CONNZ",
-                    own(AccountEndpoint::Connz),
-                ),
-                self.subscribe_in(
-                    name,
-                    "$SYS.REQ.SERVER.PING.CONNZ",
-                    own(AccountEndpoint::Connz),
-                ),
-                self.subscribe_in(
-                    name,
-                    "$SYS.REQ.ACCOUNT.PING.STATZ",
-                    own(AccountEndpoint::Statz),
-                ),
-            ];
-            self.subscriptions.lock().insert(name.to_owned(), ids);
+            let own = RequestKind::OwnAccount;
+            for (subject, kind) in [
+                ("$SYS.REQ.SERVER.PING.DIAGZ", own(AccountEndpoint::Diagz)),
+                ("$SYS.REQ.USER.INFO", RequestKind::User),
+                ("$SYS.REQ.ACCOUNT.PING.CONNZ", own(AccountEndpoint::Connz)),
+                ("$SYS.REQ.SERVER.PING.CONNZ", own(AccountEndpoint::Connz)),
+                ("$SYS.REQ.ACCOUNT.PING.STATZ", own(AccountEndpoint::Statz)),
+            ] {
+                self.serve(name, subject, kind);
+            }
         }
     }
 
-    fn subscribe(self: &Arc<Self>, subject: &str, kind: RequestKind) -> SubscriptionId {
-        self.subscribe_in(self.system.name(), subject, kind)
-    }
-
-    fn subscribe_in(
-        self: &Arc<Self>,
-        account: &str,
-        subject: &str,
-        kind: RequestKind,
-    ) -> SubscriptionId {
-        self.hub
-            .router
-            .subscribe(account, subject, None, self.handler(account, kind))
-    }
-
-    /// Receives requests only from this server's own clients.
-    fn subscribe_local(
-        self: &Arc<Self>,
-        account: &str,
-        subject: &str,
-        kind: RequestKind,
-    ) -> SubscriptionId {
-        self.hub
-            .router
-            .subscribe_local(account, subject, None, self.handler(account, kind))
-    }
-
-    fn handler(&self, account: &str, kind: RequestKind) -> Arc<dyn hub::Handler> {
+    fn serve(&self, account: &str, subject: &str, kind: RequestKind) {
         let requests = match kind.is_user_request() {
             true => self.user_queue.clone(),
             false => self.system_queue.clone(),
         };
         let queue = Queue::new(&self.hub.router.memory().share(account), WINDOW_BYTES);
-        Arc::new(Enqueuer {
+        let handler = Arc::new(Enqueuer {
             kind,
             requests,
             queue,
-        })
+        });
+        let router = &self.hub.router;
+        let id = match kind {
+            // These are answered only for this server's own clients.
+            RequestKind::User | RequestKind::ClusterSubscribers => {
+                router.subscribe_local(account, subject, None, handler)
+            }
+            _ => router.subscribe(account, subject, None, handler),
+        };
+        self.subscriptions.lock().push(id);
     }
 
     /// Whether the system account may reach servers beyond this server's routes.

@@ -21,12 +21,7 @@ const ACCOUNTS_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_QUEUED_UPDATES: usize = 4096;
 
 enum Update {
-    Counts {
-        account: String,
-        server_id: String,
-        count: usize,
-        leafnodes: usize,
-    },
+    Counts(ConnsEvent),
     /// Another server may have subscribed to this account's counts.
     InterestChanged(String),
     ServerDown {
@@ -111,13 +106,7 @@ fn subscribe(shared: &Shared, sender: &mpsc::Sender<Update>, account: &str) -> S
     let handler = move |delivery: &Delivery<'_>| {
         let event = serde_json::from_slice::<ConnsEvent>(delivery.payload()).ok();
         if let Some(event) = event.filter(|event| event.server.id != own_id) {
-            let update = Update::Counts {
-                account: event.acc,
-                server_id: event.server.id,
-                count: event.conns,
-                leafnodes: event.leafnodes,
-            };
-            count_sender.try_send(update).ok();
+            count_sender.try_send(Update::Counts(event)).ok();
         }
     };
     let watcher = move || {
@@ -135,20 +124,14 @@ fn subscribe(shared: &Shared, sender: &mpsc::Sender<Update>, account: &str) -> S
 
 fn apply(shared: &Shared, update: Update) {
     match update {
-        Update::Counts {
-            account,
-            server_id,
-            count,
-            leafnodes,
-        } => {
+        Update::Counts(event) => {
+            let (hub, server_id) = (&shared.hub, &event.server.id);
             // The count must expire with its server, even if that never sends a heartbeat.
             if shared.may_have_links() {
-                shared.sources.servers.hear(&server_id, Instant::now());
+                shared.sources.servers.hear(server_id, Instant::now());
             }
-            shared.hub.set_remote_clients(&account, &server_id, count);
-            shared
-                .hub
-                .set_remote_leafnodes(&account, &server_id, leafnodes);
+            hub.set_remote_clients(&event.acc, server_id, event.conns);
+            hub.set_remote_leafnodes(&event.acc, server_id, event.leafnodes);
         }
         Update::InterestChanged(account) => events::publish_account_connections(shared, &account),
         Update::ServerDown { server_id } => servers::forget(shared, &server_id),

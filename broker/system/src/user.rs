@@ -1,10 +1,9 @@
 //! The response to `$SYS.REQ.USER.INFO`.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use hub::OriginKind;
 use identity::{PermissionRules, ResponseRules, SubjectRules};
 use serde::Serialize;
+use wire::SubjectPermission;
 
 use super::{Request, Shared};
 
@@ -24,18 +23,10 @@ pub struct UserInfo {
 
 #[derive(Debug, Serialize)]
 struct Permissions {
-    publish: Subjects,
-    subscribe: Subjects,
+    publish: SubjectPermission,
+    subscribe: SubjectPermission,
     #[serde(skip_serializing_if = "Option::is_none")]
     responses: Option<Responses>,
-}
-
-#[derive(Debug, Serialize)]
-struct Subjects {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    allow: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    deny: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -61,11 +52,8 @@ pub(super) fn info(shared: &Shared, request: &Request) -> Option<UserInfo> {
             .and_then(|login| login.permissions.rules())
             .map(permissions),
         expires: login.and_then(|login| login.expires_at_s).map(|at_s| {
-            let now = SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default();
             let at_ns = at_s.saturating_mul(1_000_000_000);
-            at_ns.saturating_sub(i64::try_from(now.as_nanos()).unwrap_or(i64::MAX))
+            at_ns.saturating_sub(monitor::now().0)
         }),
     })
 }
@@ -78,8 +66,8 @@ fn permissions(rules: &PermissionRules) -> Permissions {
     }
 }
 
-fn subjects(rules: &SubjectRules) -> Subjects {
-    Subjects {
+fn subjects(rules: &SubjectRules) -> SubjectPermission {
+    SubjectPermission {
         allow: rules.allow.clone().unwrap_or_default(),
         deny: rules.deny.clone(),
     }
