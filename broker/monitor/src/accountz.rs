@@ -29,6 +29,8 @@ pub struct Accountz {
     pub account_detail: Option<AccountInfo>,
 }
 
+#[serde_with::apply(BTreeMap => #[serde(skip_serializing_if = "BTreeMap::is_empty")])]
+#[serde_with::apply(Vec => #[serde(skip_serializing_if = "Vec::is_empty")])]
 #[derive(Debug, Serialize)]
 pub struct AccountInfo {
     pub account_name: String,
@@ -41,11 +43,8 @@ pub struct AccountInfo {
     pub leafnode_connections: usize,
     pub client_connections: usize,
     pub subscriptions: usize,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub mappings: BTreeMap<String, Vec<MappedTo>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exports: Vec<ExportInfo>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub imports: Vec<ImportInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jwt: Option<String>,
@@ -53,20 +52,16 @@ pub struct AccountInfo {
     pub issuer_key: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name_tag: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
     /// The claims in `jwt`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decoded_jwt: Option<Value>,
     /// The reasons why `jwt` is not valid now.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub validation_result_jwt: Vec<Issue>,
     /// Keys of users, and up to when their tokens are revoked.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub revoked_user: BTreeMap<String, Timestamp>,
     pub sublist_stats: SublistStats,
     /// The responses that the account owes to other accounts, by reply subject.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub responses: BTreeMap<String, ImportInfo>,
 }
 
@@ -82,14 +77,8 @@ pub fn accountz(sources: &Sources, options: &AccountzOptions) -> Result<Accountz
     let hub = &sources.hub;
     let (accounts, account_detail) = match options.account.as_str() {
         "" => {
-            let accounts = hub.router.accounts();
-            (
-                accounts
-                    .iter()
-                    .map(|account| account.name().to_owned())
-                    .collect(),
-                None,
-            )
+            let accounts = hub.router.accounts().into_iter();
+            (accounts.map(|it| it.name().to_owned()).collect(), None)
         }
         name => (Vec::new(), Some(account_info(sources, name)?)),
     };
@@ -143,7 +132,7 @@ pub fn account_info(sources: &Sources, name: &str) -> Result<AccountInfo, BadReq
         leafnode_connections: snapshot.leafnodes,
         client_connections: snapshot.connections,
         subscriptions: snapshot.subscriptions,
-        mappings: shared::mappings(hub, name),
+        mappings: shared::mappings(&account),
         exports,
         imports,
         jwt: token.map(|token| token.text),

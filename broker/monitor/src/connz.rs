@@ -1,7 +1,6 @@
 //! `connz`: the client and leafnode connections.
 
 use std::cmp::Reverse;
-use std::time::{Duration, SystemTime};
 
 use hub::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
@@ -32,6 +31,7 @@ pub struct Connz {
     pub connections: Vec<ConnInfo>,
 }
 
+#[serde_with::apply(Vec => #[serde(skip_serializing_if = "Vec::is_empty")])]
 #[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub struct ConnInfo {
@@ -66,7 +66,6 @@ pub struct ConnInfo {
     pub version: String,
     pub tls_version: Option<&'static str>,
     pub tls_cipher_suite: Option<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tls_peer_certs: Vec<PeerCertificate>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_first: bool,
@@ -74,16 +73,13 @@ pub struct ConnInfo {
     pub authorized_user: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub account: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions_list: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subscriptions_list_detail: Vec<SubDetail>,
     pub jwt: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub issuer_key: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name_tag: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub mqtt_client: String,
@@ -131,6 +127,7 @@ pub(crate) fn of_account(hub: &Hub, account: Option<&str>) -> Vec<ConnectionSnap
         ..ConnzOptions::default()
     };
     let mut found = candidates(hub, &options);
+    // In `options`, an empty name would select every account.
     found.retain(|connection| account.is_none_or(|account| connection.account == account));
     found
 }
@@ -233,6 +230,11 @@ fn info(
         true => subscriptions(hub, leaves, &connection),
         false => Vec::new(),
     };
+    let (detailed, short): (Vec<_>, Vec<_>) = subscriptions.into_iter().partition(|_| detailed);
+    let detail = match connection.closed_record {
+        Some(_) => SubDetail::new,
+        None => SubDetail::of_connection,
+    };
     let (certificates, jwt) = match (options.auth, &connection.closed_record) {
         (false, _) => Default::default(),
         (true, Some(closed_record)) => (Vec::new(), closed_record.jwt.clone()),
@@ -258,7 +260,9 @@ fn info(
         }
     }
     let idle = match connection.stop {
-        Some(stop) => since(connection.last_activity, stop),
+        Some(stop) => stop
+            .duration_since(connection.last_activity)
+            .unwrap_or_default(),
         None => connection.idle,
     };
     let proxy = connection.login.as_ref();
@@ -300,23 +304,8 @@ fn info(
             .unwrap_or_default(),
         name_tag,
         tags: login.map(|login| login.tags.clone()).unwrap_or_default(),
-        subscriptions_list: match detailed {
-            true => Vec::new(),
-            false => subscriptions
-                .iter()
-                .map(|sub| sub.subject.clone())
-                .collect(),
-        },
-        subscriptions_list_detail: match detailed {
-            true => subscriptions
-                .into_iter()
-                .map(match connection.closed_record {
-                    Some(_) => SubDetail::new,
-                    None => SubDetail::of_connection,
-                })
-                .collect(),
-            false => Vec::new(),
-        },
+        subscriptions_list: short.into_iter().map(|sub| sub.subject).collect(),
+        subscriptions_list_detail: detailed.into_iter().map(detail).collect(),
         name: connection.name,
         lang: connection.lang,
         version: connection.version,
@@ -325,8 +314,4 @@ fn info(
         authorized_user,
         account,
     }
-}
-
-fn since(earlier: SystemTime, later: SystemTime) -> Duration {
-    later.duration_since(earlier).unwrap_or_default()
 }

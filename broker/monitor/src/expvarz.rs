@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{Sources, process};
+use crate::process;
 
 #[derive(Debug, Serialize)]
 pub struct Expvarz {
@@ -73,7 +73,7 @@ pub struct BySize {
     pub frees: u64,
 }
 
-pub fn expvarz(_sources: &Sources) -> Expvarz {
+pub fn expvarz() -> Expvarz {
     let memory = process::memory_bytes();
     Expvarz {
         cmdline: command_line(),

@@ -75,14 +75,9 @@ pub fn healthz(sources: &Sources, options: &HealthzOptions) -> HealthStatus {
         (false, false, UNAVAILABLE | NOT_FOUND) => "unavailable",
         (false, _, _) => "error",
     };
-    let error = match details {
-        true => String::new(),
-        false => problems
-            .first()
-            .map_or(String::new(), |problem| problem.error.clone()),
-    };
-    if !details {
-        problems.clear();
+    let mut error = String::new();
+    if !details && let Some(first) = std::mem::take(&mut problems).into_iter().next() {
+        error = first.error;
     }
     HealthStatus {
         status,
@@ -100,22 +95,22 @@ struct Found {
 }
 
 impl Found {
-    fn add(&mut self, code: u16, problem: Problem) {
+    fn add(&mut self, code: u16, kind: ProblemKind, names: [&str; 3], error: String) {
+        let [account, stream, consumer] = names.map(str::to_owned);
         self.code.get_or_insert(code);
         if self.problems.len() < MAX_PROBLEMS {
-            self.problems.push(problem);
+            self.problems.push(Problem {
+                kind,
+                account,
+                stream,
+                consumer,
+                error,
+            });
         }
     }
 
     fn add_plain(&mut self, code: u16, kind: ProblemKind, error: impl Into<String>) {
-        self.add(
-            code,
-            Problem {
-                kind,
-                error: error.into(),
-                ..Problem::default()
-            },
-        );
+        self.add(code, kind, [""; 3], error.into());
     }
 }
 
@@ -165,13 +160,7 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
                 true => format!("JetStream account {account:?} is expired"),
                 false => format!("JetStream account '{account}' is expired"),
             };
-            let problem = Problem {
-                kind: ProblemKind::Account,
-                account: account.to_owned(),
-                error,
-                ..Problem::default()
-            };
-            found.add(UNAVAILABLE, problem);
+            found.add(UNAVAILABLE, ProblemKind::Account, [account, "", ""], error);
         }
         _ => look_at_one(&engine, options, found),
     }
@@ -279,15 +268,8 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
         ..
     } = options;
     if engine.accounts().account_limits(account).is_none() {
-        return found.add(
-            NOT_FOUND,
-            Problem {
-                kind: ProblemKind::Account,
-                account: account.clone(),
-                error: format!("JetStream account {account:?} not found"),
-                ..Problem::default()
-            },
-        );
+        let error = format!("JetStream account {account:?} not found");
+        return found.add(NOT_FOUND, ProblemKind::Account, [account, "", ""], error);
     }
     if stream.is_empty() {
         let problems = engine.replica_problems().into_iter();
@@ -311,16 +293,8 @@ fn look_at_one(engine: &Engine, options: &HealthzOptions, found: &mut Found) {
         let error = format!(
             "JetStream consumer {consumer:?} not found for stream {stream:?} on account {account:?}"
         );
-        found.add(
-            NOT_FOUND,
-            Problem {
-                kind: ProblemKind::Consumer,
-                account: account.clone(),
-                stream: stream.clone(),
-                consumer: consumer.clone(),
-                error,
-            },
-        );
+        let names = [account, stream, consumer].map(String::as_str);
+        found.add(NOT_FOUND, ProblemKind::Consumer, names, error);
     }
 }
 
@@ -343,14 +317,7 @@ fn report(
             format!("JetStream stream '{account} > {stream}' {problem}"),
         ),
     };
-    let problem = Problem {
-        kind: ProblemKind::Stream,
-        account: account.to_owned(),
-        stream: stream.to_owned(),
-        error,
-        ..Problem::default()
-    };
-    found.add(status, problem);
+    found.add(status, ProblemKind::Stream, [account, stream, ""], error);
 }
 
 #[cfg(test)]

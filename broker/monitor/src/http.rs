@@ -7,6 +7,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderValue, Response, StatusCode, Uri, header};
+use axum::response::IntoResponse;
 use axum::routing::any;
 use axum::serve::Listener;
 use serde::Serialize;
@@ -50,10 +51,8 @@ const PAGES: &[(&str, Page)] = &[
         Ok(json(&jsz::jsz(sources, &JszOptions::from_query(query)?)?))
     }),
     ("/connz", |sources, query| {
-        Ok(json(&connz::connz(
-            sources,
-            &ConnzOptions::from_query(query)?,
-        )?))
+        let options = ConnzOptions::from_query(query)?;
+        Ok(json(&connz::connz(sources, &options)?))
     }),
     ("/accountz", |sources, query| {
         let options = AccountzOptions {
@@ -72,10 +71,8 @@ const PAGES: &[(&str, Page)] = &[
     ("/subsz", subscriptions),
     ("/subscriptionsz", subscriptions),
     ("/routez", |sources, query| {
-        Ok(json(&routez::routez(
-            sources,
-            &RoutezOptions::from_query(query)?,
-        )))
+        let options = RoutezOptions::from_query(query)?;
+        Ok(json(&routez::routez(sources, &options)))
     }),
     ("/leafz", |sources, query| {
         let options = LeafzOptions::from_query(query)?;
@@ -90,10 +87,8 @@ const PAGES: &[(&str, Page)] = &[
     ("/quorumz", quorum),
     ("/diagz", |sources, query| {
         let metrics = query.flag("metrics")?;
-        Ok(json(&diagz::diagz(
-            sources,
-            &diagz::DiagzOptions { metrics },
-        )))
+        let options = diagz::DiagzOptions { metrics };
+        Ok(json(&diagz::diagz(sources, &options)))
     }),
     ("/ipqueuesz", |sources, query| {
         let options = IpqueueszOptions {
@@ -104,11 +99,9 @@ const PAGES: &[(&str, Page)] = &[
     }),
     ("/stacksz", |_, _| {
         let threads = threads::text(&threads::all());
-        Ok(answer(StatusCode::OK, TEXT, threads.into_bytes()))
+        Ok(answer(StatusCode::OK, TEXT, threads))
     }),
-    ("/debug/vars", |sources, _| {
-        Ok(json(&expvarz::expvarz(sources)))
-    }),
+    ("/debug/vars", |_, _| Ok(json(&expvarz::expvarz()))),
     ("/metrics", |sources, _| Ok(prometheus(sources))),
 ];
 
@@ -139,11 +132,7 @@ pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
     let index = |State(sources): State<Arc<Sources>>| async move {
         sources.count_request("/");
         let page = index::page(&sources.hub.shared.options().server.version);
-        answer(
-            StatusCode::OK,
-            "text/html; charset=utf-8",
-            page.into_bytes(),
-        )
+        answer(StatusCode::OK, "text/html; charset=utf-8", page)
     };
     if !base.is_empty() {
         router = router.route(&base, any(index));
@@ -164,8 +153,7 @@ fn elsewhere(uri: &Uri) -> Response<Body> {
         path.push('/');
     }
     if path == uri.path() {
-        let text = b"404 page not found\n".to_vec();
-        return answer(StatusCode::NOT_FOUND, TEXT, text);
+        return answer(StatusCode::NOT_FOUND, TEXT, "404 page not found\n");
     }
     if let Some(query) = uri.query() {
         path.extend(["?", query]);
@@ -178,10 +166,8 @@ fn elsewhere(uri: &Uri) -> Response<Body> {
 }
 
 fn subscriptions(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
-    Ok(json(&subsz::subsz(
-        sources,
-        &SubszOptions::from_query(query)?,
-    )?))
+    let options = SubszOptions::from_query(query)?;
+    Ok(json(&subsz::subsz(sources, &options)?))
 }
 
 fn groups(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
@@ -191,11 +177,7 @@ fn groups(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
     };
     Ok(match raftz::raftz(sources, &options) {
         Some(groups) => json(&groups),
-        None => answer(
-            StatusCode::NOT_FOUND,
-            TEXT,
-            b"No Raft nodes registered".to_vec(),
-        ),
+        None => answer(StatusCode::NOT_FOUND, TEXT, "No Raft nodes registered"),
     })
 }
 
@@ -230,7 +212,7 @@ async fn safety(sources: &Sources, query: &Query) -> Response<Body> {
     let options = SafezOptions { server };
     let Some(safety) = safez::safez(sources, &options).await else {
         let text = format!("server {:?} not found in the cluster\n", options.server);
-        return answer(StatusCode::NOT_FOUND, TEXT, text.into_bytes());
+        return answer(StatusCode::NOT_FOUND, TEXT, text);
     };
     let mut response = json(&safety);
     if !safety.safe {
@@ -241,11 +223,10 @@ async fn safety(sources: &Sources, query: &Query) -> Response<Body> {
 
 fn prometheus(sources: &Arc<Sources>) -> Response<Body> {
     match metrics::page(sources) {
-        Ok(page) => answer(StatusCode::OK, metrics::CONTENT_TYPE, page.into_bytes()),
+        Ok(page) => answer(StatusCode::OK, metrics::CONTENT_TYPE, page),
         Err(error) => {
             tracing::error!(%error, "cannot encode metrics");
-            let text = error.to_string().into_bytes();
-            answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, text)
+            answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string())
         }
     }
 }
@@ -255,28 +236,21 @@ pub(crate) fn json(page: &impl Serialize) -> Response<Body> {
         Ok(body) => for_everyone(answer(StatusCode::OK, "application/json", body)),
         Err(error) => {
             tracing::error!(%error, "cannot encode monitoring response");
-            let text = error.to_string().into_bytes();
-            answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, text)
+            answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string())
         }
     }
 }
 
 fn refusal(error: &BadRequest) -> Response<Body> {
-    let text = error.to_string().into_bytes();
-    answer(StatusCode::BAD_REQUEST, TEXT, text)
+    answer(StatusCode::BAD_REQUEST, TEXT, error.to_string())
 }
 
 pub(crate) fn answer(
     status: StatusCode,
     content_type: &'static str,
-    body: Vec<u8>,
+    body: impl Into<Body>,
 ) -> Response<Body> {
-    let mut response = Response::new(Body::from(body));
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
+    (status, [(header::CONTENT_TYPE, content_type)], body.into()).into_response()
 }
 
 /// Adds the CORS header that lets any origin read the response.

@@ -18,7 +18,7 @@ mod sheet;
 mod tasks;
 mod wal;
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -47,12 +47,12 @@ const MAX_CLASSES: usize = 1000;
 /// The page.
 pub(crate) fn page(sources: &Arc<Sources>) -> Result<String, prometheus::Error> {
     let registry = Registry::new();
-    registry.register(Box::new(ServerCollector(Arc::downgrade(sources))))?;
+    registry.register(Box::new(ServerCollector(sources.clone())))?;
     TextEncoder::new().encode_to_string(&registry.gather())
 }
 
 /// Everything there is to know about one server.
-struct ServerCollector(Weak<Sources>);
+struct ServerCollector(Arc<Sources>);
 
 impl Collector for ServerCollector {
     fn desc(&self) -> Vec<&Desc> {
@@ -60,20 +60,18 @@ impl Collector for ServerCollector {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let mut sheet = Sheet::default();
-        if let Some(sources) = self.0.upgrade() {
-            process::fill(&sources, &mut sheet);
-            tasks::fill(&mut sheet);
-            connections::fill(&sources, &mut sheet);
-            limits::fill(&sources, &mut sheet);
-            if let Some(engine) = sources.engine() {
-                jetstream::fill(&engine, &mut sheet);
-                mqtt::fill(engine.mqtt_stats(), &mut sheet);
-                disk::fill(engine.env(), &mut sheet);
-                wal::fill(&engine.env().wal, &mut sheet);
-            }
-            connections::fill_account_names(&sources, &mut sheet);
+        let (sources, mut sheet) = (&self.0, Sheet::default());
+        process::fill(sources, &mut sheet);
+        tasks::fill(&mut sheet);
+        connections::fill(sources, &mut sheet);
+        limits::fill(sources, &mut sheet);
+        if let Some(engine) = sources.engine() {
+            jetstream::fill(&engine, &mut sheet);
+            mqtt::fill(engine.mqtt_stats(), &mut sheet);
+            disk::fill(engine.env(), &mut sheet);
+            wal::fill(&engine.env().wal, &mut sheet);
         }
+        connections::fill_account_names(sources, &mut sheet);
         sheet.families()
     }
 }

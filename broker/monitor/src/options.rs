@@ -8,9 +8,11 @@ use crate::query::{BadRequest, Query};
 pub const DEFAULT_LIMIT: usize = 1024;
 
 /// How connections are ordered.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Sort {
     #[default]
+    #[serde(alias = "")]
     Cid,
     Start,
     Subs,
@@ -25,28 +27,6 @@ pub enum Sort {
     Stop,
     Reason,
     Rtt,
-}
-
-impl Sort {
-    fn parse(text: &str) -> Result<Sort, BadRequest> {
-        Ok(match text {
-            "" | "cid" => Sort::Cid,
-            "start" => Sort::Start,
-            "subs" => Sort::Subs,
-            "pending" => Sort::Pending,
-            "msgs_to" => Sort::MsgsTo,
-            "msgs_from" => Sort::MsgsFrom,
-            "bytes_to" => Sort::BytesTo,
-            "bytes_from" => Sort::BytesFrom,
-            "last" => Sort::Last,
-            "idle" => Sort::Idle,
-            "uptime" => Sort::Uptime,
-            "stop" => Sort::Stop,
-            "reason" => Sort::Reason,
-            "rtt" => Sort::Rtt,
-            _ => return Err(BadRequest::new(format!("invalid sorting option: {text}"))),
-        })
-    }
 }
 
 /// Which connections are listed.
@@ -135,17 +115,13 @@ impl ConnzOptions {
 
     /// The sort order, if it is valid for the requested connection state.
     pub fn sort(&self) -> Result<Sort, BadRequest> {
-        let sort = Sort::parse(&self.sort)?;
-        let open_too = self.state != ConnectionState::Closed;
-        match sort {
-            Sort::Stop if open_too => Err(BadRequest::new(
-                "sort by stop only valid on closed connections",
-            )),
-            Sort::Reason if open_too => Err(BadRequest::new(
-                "sort by reason only valid on closed connections",
-            )),
-            sort => Ok(sort),
+        let sort = serde_json::from_value(self.sort.as_str().into())
+            .map_err(|_| BadRequest::new(format!("invalid sorting option: {}", self.sort)))?;
+        if matches!(sort, Sort::Stop | Sort::Reason) && self.state != ConnectionState::Closed {
+            let text = format!("sort by {} only valid on closed connections", self.sort);
+            return Err(BadRequest::new(text));
         }
+        Ok(sort)
     }
 }
 

@@ -1,19 +1,18 @@
 //! The HTTP service of the profiling port, for `go tool pprof`.
 
 use std::fmt::Debug;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{Path, RawQuery};
 use axum::http::{Response, StatusCode};
 use axum::routing::get;
 use axum::serve::Listener;
 
 use crate::http::{TEXT, answer, json};
 use crate::query::{BadRequest, Query};
-use crate::{Sources, expvarz, profilez};
+use crate::{expvarz, profilez};
 
 /// The default duration of a CPU profile, in seconds.
 const DEFAULT_SECONDS: u64 = 30;
@@ -31,16 +30,12 @@ const PROFILES: &[(&str, &str)] = &[
 /// Serves profiles until `shutdown` resolves.
 pub async fn serve_profiles<L: Listener<Addr: Debug>>(
     listener: L,
-    sources: Arc<Sources>,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    let variables =
-        |State(sources): State<Arc<Sources>>| async move { json(&expvarz::expvarz(&sources)) };
     let router = Router::new()
-        .route("/debug/vars", get(variables))
+        .route("/debug/vars", get(async || json(&expvarz::expvarz())))
         .route("/debug/pprof/", get(async || index()))
-        .route("/debug/pprof/{name}", get(profile))
-        .with_state(sources);
+        .route("/debug/pprof/{name}", get(profile));
     axum::serve(crate::limits::LimitedListener::new(listener), router)
         .with_graceful_shutdown(shutdown)
         .await
@@ -52,11 +47,7 @@ fn index() -> Response<Body> {
         page.push_str(&format!("<p><a href=\"{path}\">{path}</a>: {about}</p>\n"));
     }
     page.push_str("</body>\n</html>\n");
-    answer(
-        StatusCode::OK,
-        "text/html; charset=utf-8",
-        page.into_bytes(),
-    )
+    answer(StatusCode::OK, "text/html; charset=utf-8", page)
 }
 
 async fn profile(Path(name): Path<String>, RawQuery(query): RawQuery) -> Response<Body> {

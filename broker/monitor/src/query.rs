@@ -48,16 +48,12 @@ impl Query {
     }
 
     pub fn number(&self, name: &str) -> Result<i64, BadRequest> {
-        let Some(text) = self.get(name) else {
-            return Ok(0);
-        };
+        let text = self.get(name).unwrap_or("0");
         text.parse().map_err(|_| invalid(name, text, "a number"))
     }
 
     pub fn unsigned(&self, name: &str) -> Result<u64, BadRequest> {
-        let Some(text) = self.get(name) else {
-            return Ok(0);
-        };
+        let text = self.get(name).unwrap_or("0");
         text.parse()
             .map_err(|_| invalid(name, text, "a non-negative number"))
     }

@@ -17,6 +17,8 @@ use crate::trust::TrustStats;
 use crate::{FeatureFlags, Sources, process, text};
 pub use links::{GatewayVarz, LeafVarz};
 
+#[serde_with::apply(bool => #[serde(skip_serializing_if = "std::ops::Not::not")])]
+#[serde_with::apply(Vec => #[serde(skip_serializing_if = "Vec::is_empty")])]
 #[serde_with::skip_serializing_none]
 #[derive(Debug, Serialize)]
 pub struct Varz {
@@ -27,17 +29,11 @@ pub struct Varz {
     pub go: String,
     pub host: String,
     pub port: u16,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub auth_required: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_required: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_verify: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub tls_ocsp_peer_verify: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub connect_urls: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ws_connect_urls: Vec<String>,
     pub max_connections: usize,
     #[serde(skip_serializing_if = "is_empty")]
@@ -97,14 +93,11 @@ pub struct Varz {
     pub http_req_stats: BTreeMap<&'static str, u64>,
     pub config_load_time: Timestamp,
     pub config_digest: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
     pub feature_flags: FeatureFlags,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_operators_jwt: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub trusted_operators_claim: Vec<Value>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub system_account: String,

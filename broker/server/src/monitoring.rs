@@ -258,20 +258,16 @@ fn spawn(
 }
 
 /// Serves profiles until the hub stops, if a port is configured for them. Returns its address.
-pub async fn profile(
-    options: &Options,
-    sources: &Arc<Sources>,
-    hub: &Arc<Hub>,
-) -> anyhow::Result<Option<SocketAddr>> {
+pub async fn profile(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<Option<SocketAddr>> {
     let Some(port) = options.profile_port else {
         return Ok(None);
     };
     let listener = listen::bind(&options.host, port, "profiling").await?;
     let address = listener.local_addr()?;
     tracing::info!("profiling port: {}", address.port());
-    let (sources, stopped) = (sources.clone(), stopped(hub));
+    let stopped = stopped(hub);
     task_cpu::spawn("monitor", async move {
-        if let Err(error) = monitor::serve_profiles(listener, sources, stopped).await {
+        if let Err(error) = monitor::serve_profiles(listener, stopped).await {
             tracing::error!(%error, "profiling server failed");
         }
     });

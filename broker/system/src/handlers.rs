@@ -104,7 +104,7 @@ async fn server_response(
             envelope::data(server, profilez::profilez(&options(body)?).await)
         }
         ServerEndpoint::Diagz => envelope::data(server, diagz::diagz(sources, &options(body)?)),
-        ServerEndpoint::Expvarz => envelope::data(server, expvarz::expvarz(sources)),
+        ServerEndpoint::Expvarz => envelope::data(server, expvarz::expvarz()),
         ServerEndpoint::Ipqueuesz => {
             envelope::data(server, ipqueuesz::ipqueuesz(sources, &options(body)?))
         }

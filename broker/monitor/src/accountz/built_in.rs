@@ -1,7 +1,5 @@
 //! Services that every account has without being configured: nats-server shares them from the system account.
 
-use std::collections::BTreeMap;
-
 use hub::ShareKind;
 
 use super::shared::{ExportInfo, ImportInfo, kind_name};
@@ -36,11 +34,8 @@ pub(super) fn exports(has_jetstream: bool) -> impl Iterator<Item = ExportInfo> {
     offered.map(|(subject, is_of_many)| ExportInfo {
         subject: (*subject).to_owned(),
         kind: kind_name(ShareKind::Service),
-        token_req: false,
         response_type: Some(if *is_of_many { "Streamed" } else { "Singleton" }),
-        service_latency: None,
-        account_token_position: 0,
-        approved_accounts: Vec::new(),
+        ..ExportInfo::default()
     })
 }
 
@@ -62,10 +57,7 @@ pub(super) fn imports(
         to: Some((*local).to_owned()),
         local_subject: (*local).to_owned(),
         kind: kind_name(ShareKind::Service),
-        invalid: false,
         share: *share,
-        tracking: false,
-        tracking_header: BTreeMap::new(),
-        latency: None,
+        ..ImportInfo::default()
     })
 }

@@ -17,7 +17,7 @@ pub struct MappedTo {
 }
 
 #[serde_with::apply(_ => #[serde(skip_serializing_if = "is_empty")])]
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct ExportInfo {
     #[serde_with(skip_apply)]
     pub subject: String,
@@ -39,7 +39,7 @@ pub struct LatencyInfo {
     pub results: String,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct ImportInfo {
     pub subject: String,
     pub account: String,
@@ -97,10 +97,7 @@ impl From<&Export> for ExportInfo {
     }
 }
 
-pub(super) fn mappings(hub: &Hub, account: &str) -> BTreeMap<String, Vec<MappedTo>> {
-    let Some(account) = hub.router.existing_account(account) else {
-        return BTreeMap::new();
-    };
+pub(super) fn mappings(account: &Account) -> BTreeMap<String, Vec<MappedTo>> {
     let shown = account.mappings().into_iter().map(|mapping| {
         let destinations = mapping.destinations.into_iter().map(|to| MappedTo {
             subject: to.subject,

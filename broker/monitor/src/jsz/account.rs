@@ -25,6 +25,7 @@ pub struct AccountDetail {
     pub stream_detail: Vec<StreamDetail>,
 }
 
+#[serde_with::apply(Vec => #[serde(skip_serializing_if = "Vec::is_empty")])]
 #[derive(Debug, Serialize)]
 pub struct StreamDetail {
     pub name: String,
@@ -33,18 +34,14 @@ pub struct StreamDetail {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<StreamConfig>,
     pub state: StreamState,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub consumer_detail: Vec<ConsumerInfo<ClusterInfo>>,
     /// The consumers through which other streams copy this one.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub direct_consumer_detail: Vec<ConsumerInfo<ClusterInfo>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirror: Option<SourceInfo>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sources: Vec<SourceInfo>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub stream_raft_group: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub consumer_raft_groups: Vec<RaftGroupDetail>,
 }
 

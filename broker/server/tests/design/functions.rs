@@ -25,7 +25,6 @@ const EXCEPTIONS: List<'_> = &[
         "scenarios/backups.rs:back_up_under_load scenarios/mqtt.rs:session scenarios/platform.rs:pod_template \
          scenarios/shared_backups.rs:with_tenant scenarios/tls.rs:renewed scenarios/token_login.rs:rotated",
     ),
-    ("monitor", "connz.rs:info"),
     ("routing", "deliver/service.rs:deliver"),
     ("server", "jetstream.rs:start"),
     ("settings", "reload.rs:take_reloadable"),
