@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use primitives::varint;
+use prost::Message;
 
 pub struct Profile<'a> {
     /// What the values of each sample are, and their unit.
@@ -21,111 +21,125 @@ pub struct Sample {
     pub values: Vec<i64>,
 }
 
-// Numbers of the fields of `Profile`.
-const SAMPLE_TYPE: u64 = 1;
-const SAMPLE: u64 = 2;
-const LOCATION: u64 = 4;
-const FUNCTION: u64 = 5;
-const STRING_TABLE: u64 = 6;
-const TIME_NANOS: u64 = 9;
-const DURATION_NANOS: u64 = 10;
-const PERIOD_TYPE: u64 = 11;
-const PERIOD: u64 = 12;
-
 pub fn encode(profile: &Profile<'_>) -> Vec<u8> {
     let mut strings = Strings::default();
-    let mut message = Message::default();
+    // The format requires the first string to be empty.
+    strings.index("");
+    let taken = profile.taken.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (kind, unit, period) = profile.period;
+    let mut message = ProfileMessage {
+        time_nanos: taken.as_nanos() as i64,
+        duration_nanos: profile.duration.as_nanos() as i64,
+        period_type: Some(strings.value_type(kind, unit)),
+        period,
+        ..ProfileMessage::default()
+    };
     for (kind, unit) in &profile.types {
-        message.message(SAMPLE_TYPE, &value_type(&mut strings, kind, unit));
+        message.sample_type.push(strings.value_type(kind, unit));
     }
     // Each name is one function at one location of the same number.
     let mut functions: HashMap<&str, u64> = HashMap::new();
     for sample in &profile.samples {
-        let mut encoded = Message::default();
-        for name in &sample.stack {
+        let ids = sample.stack.iter().map(|name| {
             let next = functions.len() as u64 + 1;
-            let id = *functions.entry(name).or_insert(next);
-            encoded.number(1, id);
-        }
-        for value in &sample.values {
-            encoded.number(2, *value as u64);
-        }
-        message.message(SAMPLE, &encoded);
+            *functions.entry(name).or_insert(next)
+        });
+        message.sample.push(SampleMessage {
+            location_id: ids.collect(),
+            value: sample.values.clone(),
+        });
     }
     for (name, id) in functions {
-        let (mut line, mut location, mut function) = <(Message, Message, Message)>::default();
-        line.number(1, id);
-        location.number(1, id);
-        location.message(4, &line);
-        message.message(LOCATION, &location);
-        function.number(1, id);
-        function.number(2, strings.index(name));
-        message.message(FUNCTION, &function);
+        let line = vec![Line { function_id: id }];
+        message.location.push(Location { id, line });
+        let name = strings.index(name);
+        message.function.push(Function { id, name });
     }
-    let taken = profile.taken.duration_since(UNIX_EPOCH).unwrap_or_default();
-    message.number(TIME_NANOS, taken.as_nanos() as u64);
-    message.number(DURATION_NANOS, profile.duration.as_nanos() as u64);
-    let (kind, unit, period) = profile.period;
-    message.message(PERIOD_TYPE, &value_type(&mut strings, kind, unit));
-    message.number(PERIOD, period as u64);
-    for text in &strings.all {
-        message.bytes(STRING_TABLE, text.as_bytes());
-    }
-    message.0
+    message.string_table = strings.all;
+    message.encode_to_vec()
 }
 
-fn value_type(strings: &mut Strings, kind: &str, unit: &str) -> Message {
-    let mut encoded = Message::default();
-    encoded.number(1, strings.index(kind));
-    encoded.number(2, strings.index(unit));
-    encoded
-}
-
-/// The string table, which messages refer to by index. The first string is always empty.
+/// The string table, which messages refer to by index.
+#[derive(Default)]
 struct Strings {
     all: Vec<String>,
-    places: HashMap<String, u64>,
-}
-
-impl Default for Strings {
-    fn default() -> Strings {
-        Strings {
-            all: vec![String::new()],
-            places: HashMap::new(),
-        }
-    }
+    places: HashMap<String, i64>,
 }
 
 impl Strings {
-    fn index(&mut self, text: &str) -> u64 {
-        if let Some(place) = self.places.get(text) {
-            return *place;
+    fn index(&mut self, text: &str) -> i64 {
+        *self.places.entry(text.to_owned()).or_insert_with(|| {
+            self.all.push(text.to_owned());
+            self.all.len() as i64 - 1
+        })
+    }
+
+    fn value_type(&mut self, kind: &str, unit: &str) -> ValueType {
+        ValueType {
+            kind: self.index(kind),
+            unit: self.index(unit),
         }
-        let place = self.all.len() as u64;
-        self.all.push(text.to_owned());
-        self.places.insert(text.to_owned(), place);
-        place
     }
 }
 
-/// An encoded message.
-#[derive(Default)]
-struct Message(Vec<u8>);
+#[derive(Message)]
+struct ProfileMessage {
+    #[prost(message, repeated, tag = "1")]
+    sample_type: Vec<ValueType>,
+    #[prost(message, repeated, tag = "2")]
+    sample: Vec<SampleMessage>,
+    #[prost(message, repeated, tag = "4")]
+    location: Vec<Location>,
+    #[prost(message, repeated, tag = "5")]
+    function: Vec<Function>,
+    #[prost(string, repeated, tag = "6")]
+    string_table: Vec<String>,
+    #[prost(int64, required, tag = "9")]
+    time_nanos: i64,
+    #[prost(int64, required, tag = "10")]
+    duration_nanos: i64,
+    #[prost(message, tag = "11")]
+    period_type: Option<ValueType>,
+    #[prost(int64, required, tag = "12")]
+    period: i64,
+}
 
-impl Message {
-    fn number(&mut self, field: u64, value: u64) {
-        varint::put(&mut self.0, field << 3);
-        varint::put(&mut self.0, value);
-    }
+#[derive(Message)]
+struct ValueType {
+    #[prost(int64, tag = "1")]
+    kind: i64,
+    #[prost(int64, tag = "2")]
+    unit: i64,
+}
 
-    fn bytes(&mut self, field: u64, bytes: &[u8]) {
-        varint::put(&mut self.0, field << 3 | 2);
-        varint::put_bytes(&mut self.0, bytes);
-    }
+#[derive(Message)]
+struct SampleMessage {
+    #[prost(uint64, repeated, packed = "false", tag = "1")]
+    location_id: Vec<u64>,
+    #[prost(int64, repeated, packed = "false", tag = "2")]
+    value: Vec<i64>,
+}
 
-    fn message(&mut self, field: u64, message: &Message) {
-        self.bytes(field, &message.0);
-    }
+#[derive(Message)]
+struct Location {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    #[prost(message, repeated, tag = "4")]
+    line: Vec<Line>,
+}
+
+#[derive(Message)]
+struct Line {
+    #[prost(uint64, tag = "1")]
+    function_id: u64,
+}
+
+#[derive(Message)]
+struct Function {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    #[prost(int64, tag = "2")]
+    name: i64,
 }
 
 #[cfg(test)]
@@ -149,10 +163,10 @@ mod tests {
             &[0x12, 5, 8, 1, 16, 0xac, 2],
             &[0x22, 6, 8, 1, 0x22, 2, 8, 1],
             &[0x2a, 4, 8, 1, 16, 3],
-            &[0x48, 0, 0x50, 5],
-            &[0x5a, 4, 8, 1, 16, 2, 0x60, 1],
             &[0x32, 0, 0x32, 3, b'c', b'p', b'u', 0x32, 2, b'n', b's'],
             &[0x32, 3, b'w', b'a', b'l'],
+            &[0x48, 0, 0x50, 5],
+            &[0x5a, 4, 8, 1, 16, 2, 0x60, 1],
         ];
         assert_eq!(encode(&profile), expected.concat());
     }
