@@ -33,26 +33,10 @@ struct Traced {
 /// One event of a trace. Empty optional fields are left out.
 #[derive(Debug, Serialize)]
 pub(super) struct Event {
-    r#type: Kind,
+    r#type: &'static str,
     ts: String,
     #[serde(flatten)]
     details: Details,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-enum Kind {
-    #[serde(rename = "in")]
-    Ingress,
-    #[serde(rename = "sm")]
-    SubjectMapping,
-    #[serde(rename = "se")]
-    StreamExport,
-    #[serde(rename = "si")]
-    ServiceImport,
-    #[serde(rename = "js")]
-    JetStream,
-    #[serde(rename = "eg")]
-    Egress,
 }
 
 #[derive(Debug, Serialize)]
@@ -138,58 +122,53 @@ impl Report {
 }
 
 impl Event {
-    fn new(kind: Kind, details: Details) -> Event {
+    fn new(details: Details) -> Event {
         Event {
-            r#type: kind,
+            r#type: match details {
+                Details::Ingress { .. } => "in",
+                Details::SubjectMapping { .. } => "sm",
+                Details::StreamExport { .. } => "se",
+                Details::ServiceImport { .. } => "si",
+                Details::JetStream { .. } => "js",
+                Details::Egress { .. } => "eg",
+            },
             ts: now(),
             details,
         }
     }
 
     pub fn ingress(from: &Connection, account: &Account, subject: &[u8]) -> Event {
-        Event::new(
-            Kind::Ingress,
-            Details::Ingress {
-                kind: number(from.kind),
-                cid: from.id,
-                name: from.facts.lock().name.clone(),
-                acc: account.name().to_owned(),
-                subj: text(subject),
-                error: String::new(),
-            },
-        )
+        Event::new(Details::Ingress {
+            kind: number(from.kind),
+            cid: from.id,
+            name: from.facts.lock().name.clone(),
+            acc: account.name().to_owned(),
+            subj: text(subject),
+            error: String::new(),
+        })
     }
 
     pub fn mapping(to: &[u8]) -> Event {
-        Event::new(
-            Kind::SubjectMapping,
-            Details::SubjectMapping { to: text(to) },
-        )
+        Event::new(Details::SubjectMapping { to: text(to) })
     }
 
     pub fn stream_export(importer: &Account, to: &[u8]) -> Event {
         let (acc, to) = (importer.name().to_owned(), text(to));
-        Event::new(Kind::StreamExport, Details::StreamExport { acc, to })
+        Event::new(Details::StreamExport { acc, to })
     }
 
     pub fn service_import(by: &Account, from: &[u8], to: &[u8]) -> Event {
         let (acc, from, to) = (by.name().to_owned(), text(from), text(to));
-        Event::new(
-            Kind::ServiceImport,
-            Details::ServiceImport { acc, from, to },
-        )
+        Event::new(Details::ServiceImport { acc, from, to })
     }
 
     pub fn stream(name: &str) -> Event {
-        Event::new(
-            Kind::JetStream,
-            Details::JetStream {
-                stream: name.to_owned(),
-                subject: String::new(),
-                no_interest: false,
-                error: String::new(),
-            },
-        )
+        Event::new(Details::JetStream {
+            stream: name.to_owned(),
+            subject: String::new(),
+            no_interest: false,
+            error: String::new(),
+        })
     }
 
     /// Records a stream's outcome; see [`super::StreamEntry::decide`].
@@ -218,22 +197,19 @@ impl Event {
     ) -> Event {
         let facts = to.facts.lock();
         let account = facts.account.as_ref().map(|account| account.name());
-        Event::new(
-            Kind::Egress,
-            Details::Egress {
-                kind: number(to.kind),
-                cid: to.id,
-                name: facts.name.clone(),
-                hop: String::new(),
-                acc: account
-                    .filter(|name| *name != publisher.name())
-                    .unwrap_or_default()
-                    .to_owned(),
-                sub: text(sub.subject()),
-                queue: text(sub.queue().unwrap_or_default()),
-                error: missed.map_or("", Missed::text),
-            },
-        )
+        Event::new(Details::Egress {
+            kind: number(to.kind),
+            cid: to.id,
+            name: facts.name.clone(),
+            hop: String::new(),
+            acc: account
+                .filter(|name| *name != publisher.name())
+                .unwrap_or_default()
+                .to_owned(),
+            sub: text(sub.subject()),
+            queue: text(sub.queue().unwrap_or_default()),
+            error: missed.map_or("", Missed::text),
+        })
     }
 
     /// See [`super::Trace::set_exported_subject`].
@@ -244,19 +220,16 @@ impl Event {
     }
 
     pub fn server(route: &Connection, hop: String) -> Event {
-        Event::new(
-            Kind::Egress,
-            Details::Egress {
-                kind: number(route.kind),
-                cid: route.id,
-                name: route.facts.lock().name.clone(),
-                hop,
-                acc: String::new(),
-                sub: String::new(),
-                queue: String::new(),
-                error: "",
-            },
-        )
+        Event::new(Details::Egress {
+            kind: number(route.kind),
+            cid: route.id,
+            name: route.facts.lock().name.clone(),
+            hop,
+            acc: String::new(),
+            sub: String::new(),
+            queue: String::new(),
+            error: "",
+        })
     }
 }
 
