@@ -69,7 +69,7 @@ pub fn domain_leader_elected(servers: &Servers) {
 }
 
 /// Notifies the system account that a server was removed from the cluster.
-pub fn server_removed(servers: &Servers, server: String, node: NodeId) {
+pub(crate) fn server_removed(servers: &Servers, server: String, node: NodeId) {
     let event = ServerEvent {
         server,
         // A removed server cannot be asked for its public key, so use its node ID.

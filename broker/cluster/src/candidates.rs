@@ -82,7 +82,7 @@ impl Candidates {
     }
 
     /// Places a stream for a client's request. Servers in `keep` stay if they qualify. A minority may be offline.
-    pub fn place_requested(
+    pub(crate) fn place_requested(
         &mut self,
         config: &StreamConfig,
         keep: &[NodeId],
@@ -202,7 +202,7 @@ impl Candidates {
     }
 
     /// Whether a server can reserve this many more bytes. Always true for a server that is being removed or replaced.
-    pub fn has_space(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
+    pub(crate) fn has_space(&self, node: NodeId, storage: Storage, bytes: u64) -> bool {
         let candidate = self.by_node.get(&node);
         candidate.is_none_or(|candidate| self.free_bytes(candidate, storage) >= bytes)
     }

@@ -11,7 +11,7 @@ use crate::Servers;
 use crate::candidates::{Candidates, desired_replicas, fitting};
 
 /// The stream's desired placement and the step that it waits for; `None` if it is already in place.
-pub fn describe(
+pub(crate) fn describe(
     servers: &Servers,
     stream: &Assignment,
     members: &Members,

@@ -236,14 +236,14 @@ pub fn tag_mismatch(have: &[String], required: &[String]) -> Option<Reason> {
 }
 
 /// The values of `unique_tag` that a stream's replicas have taken.
-pub struct Spread<'a> {
+pub(crate) struct Spread<'a> {
     prefix: Option<&'a str>,
     taken: BTreeSet<String>,
 }
 
 impl<'a> Spread<'a> {
     /// If the stream's tags require one value of the unique tag, such as one zone, its replicas need not differ in that tag.
-    pub fn new(unique_tag: Option<&'a str>, required: &[String]) -> Self {
+    pub(crate) fn new(unique_tag: Option<&'a str>, required: &[String]) -> Self {
         Spread {
             prefix: unique_tag.filter(|prefix| unique_value(required, prefix).is_none()),
             taken: BTreeSet::new(),
@@ -251,7 +251,7 @@ impl<'a> Spread<'a> {
     }
 
     /// Records a server's value of the unique tag. Returns false if it has none, or another replica already has that value.
-    pub fn insert(&mut self, tags: &[String]) -> bool {
+    pub(crate) fn insert(&mut self, tags: &[String]) -> bool {
         let Some(prefix) = self.prefix else {
             return true;
         };

@@ -32,15 +32,15 @@ mod workers;
 
 use std::sync::Arc;
 
-pub use admission::try_restore;
+pub(crate) use admission::try_restore;
 use budget::Purpose;
 use bytes::Bytes;
-pub use changes::check_consumers_here;
+pub(crate) use changes::check_consumers_here;
 use cluster::accounts::Accounts;
 use cluster::membership::MembershipChanges;
 use cluster::{Cluster, assignment};
 use consensus::BoxFuture;
-pub use consumers::limits as consumer_limits;
+pub(crate) use consumers::limits as consumer_limits;
 use federation::Federation;
 use jetstream::ApiError;
 use jetstream::api::{self, ApiRequest, Verb};
@@ -53,14 +53,14 @@ use replicas::replica::{Replica, Undecided};
 use serde::Serialize;
 pub(crate) use streams::Infos;
 use tokio::sync::{Notify, Semaphore};
-pub use unarchive::{capacity, recall_segments};
+pub(crate) use unarchive::{capacity, recall_segments};
 pub(crate) use workers::start as serve_requests;
 
 use crate::recovery::streams::Losses;
 use crate::router::{Admission, Job, RequestQueue, Router, lookup};
 
 /// The request handlers, and the state that dispatching needs.
-pub struct Api {
+pub(crate) struct Api {
     pub cluster: Arc<Cluster>,
     pub accounts: Arc<Accounts>,
     pub router: Arc<Router>,
@@ -80,7 +80,7 @@ pub struct Api {
 }
 
 impl Api {
-    pub fn new(storage: &Arc<StorageEnv>, cluster: Arc<Cluster>) -> Arc<Api> {
+    pub(crate) fn new(storage: &Arc<StorageEnv>, cluster: Arc<Cluster>) -> Arc<Api> {
         let (accounts, losses) = (Arc::<Accounts>::default(), Arc::<Losses>::default());
         let infos = Arc::new(Infos::new(&cluster));
         let membership = Arc::new(MembershipChanges::new(&cluster));
@@ -115,7 +115,7 @@ impl Api {
 }
 
 /// Sends an API response to the request's reply subject.
-pub fn answer(env: &Env, reply: Option<ReplyTo>, response: Vec<u8>) {
+pub(crate) fn answer(env: &Env, reply: Option<ReplyTo>, response: Vec<u8>) {
     if let Some(reply) = reply {
         let response = Bytes::from(response);
         let message = Outgoing::new(reply.subject.clone(), response.clone());
@@ -125,7 +125,7 @@ pub fn answer(env: &Env, reply: Option<ReplyTo>, response: Vec<u8>) {
 }
 
 /// How a request ends on this server.
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The response, complete with its type.
     Response(Vec<u8>),
     /// The response about a created or updated consumer, which stays locked until this is sent.
@@ -166,7 +166,7 @@ impl From<Undecided> for Outcome {
 }
 
 impl Outcome {
-    pub fn respond<T: Serialize>(verb: Verb, body: &T) -> Self {
+    pub(crate) fn respond<T: Serialize>(verb: Verb, body: &T) -> Self {
         Outcome::Response(api::respond(verb.response_name(), body))
     }
 }
@@ -215,13 +215,17 @@ const MOVING: &str = "moving to another cluster";
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
 
 /// Listens for the API requests of one account.
-pub fn subscribe(env: &Env, account: &str, queue: &RequestQueue) -> Vec<SubscriptionId> {
+pub(crate) fn subscribe(env: &Env, account: &str, queue: &RequestQueue) -> Vec<SubscriptionId> {
     listen(env, account, queue, SUBJECTS)
 }
 
 /// Subscribes to the system account's API subjects. The regular subjects are included, so that requests on them get the
 /// error that JetStream is not enabled for the account.
-pub fn subscribe_system(env: &Env, account: &str, queue: &RequestQueue) -> Vec<SubscriptionId> {
+pub(crate) fn subscribe_system(
+    env: &Env,
+    account: &str,
+    queue: &RequestQueue,
+) -> Vec<SubscriptionId> {
     listen(env, account, queue, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
 }
 
@@ -240,7 +244,7 @@ fn listen(
 }
 
 /// Handles one request, now or once there is a leader.
-pub async fn serve(api: &Arc<Api>, job: Job) {
+pub(crate) async fn serve(api: &Arc<Api>, job: Job) {
     let Some(mut job) = api.router.park(job) else {
         return;
     };

@@ -36,7 +36,11 @@ pub fn load_identity(fs: &dyn FileSystem, dir: &Path, node: u64) -> io::Result<I
 }
 
 /// Stores the identity durably.
-pub fn store_identity(fs: &dyn FileSystem, dir: &Path, identity: &Identity) -> io::Result<()> {
+pub(crate) fn store_identity(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    identity: &Identity,
+) -> io::Result<()> {
     write_file_twice(fs, &dir.join(FILE), &identity.encode())
 }
 

@@ -22,13 +22,13 @@ use std::time::Duration;
 
 use cluster::Cluster;
 use consensus::NodeId;
-pub use job::Job;
-pub use queue::{Lane, RequestQueue};
+pub(crate) use job::Job;
+pub(crate) use queue::{Lane, RequestQueue};
 use replicas::env::Env;
 use replicas::listening::Listening;
 use replicas::peer::{Rpc, rpc};
-pub use requests::Admission;
-pub use stream::StreamRoutes;
+pub(crate) use requests::Admission;
+pub(crate) use stream::StreamRoutes;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
@@ -39,7 +39,7 @@ const OFFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of forwarded requests that wait for their reply subject to have a subscriber.
 const AWAITING_INTEREST_MAX: usize = 16 * 1024;
 
-pub struct Router {
+pub(crate) struct Router {
     cluster: Arc<Cluster>,
     /// API requests for this server's workers.
     pub queue: RequestQueue,
@@ -51,7 +51,7 @@ pub struct Router {
 }
 
 impl Router {
-    pub fn new(cluster: Arc<Cluster>) -> Arc<Router> {
+    pub(crate) fn new(cluster: Arc<Cluster>) -> Arc<Router> {
         Arc::new(Router {
             queue: RequestQueue::new(Arc::downgrade(&cluster)),
             cluster,

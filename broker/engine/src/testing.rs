@@ -25,7 +25,7 @@ pub fn lone_server_on(bus: Arc<dyn replicas::bus::Bus>) -> (Engine, Start) {
 
 /// A request without a body for this call of the API, `STREAM.LIST`.
 #[cfg(test)]
-pub fn job(call: &str) -> Job {
+pub(crate) fn job(call: &str) -> Job {
     Job {
         account: ACCOUNT.into(),
         subject: format!("$JS.API.{call}"),

@@ -41,7 +41,7 @@ use wire::{Call, Envelope, Heartbeat, Method};
 
 /// The maximum number of other clusters, including leafnodes that extend the domain. The number is limited because each
 /// cluster receives from all the others.
-pub const MEMBERS_MAX: usize = 64;
+pub(crate) const MEMBERS_MAX: usize = 64;
 /// A cluster that has been silent for this long is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long another cluster may take to answer.
@@ -141,7 +141,7 @@ impl Federation {
         self.env.level.get()
     }
 
-    pub fn votes(&self) -> bool {
+    pub(crate) fn votes(&self) -> bool {
         self.membership().is_none_or(|membership| membership.votes)
     }
 
@@ -163,7 +163,7 @@ impl Federation {
         true
     }
 
-    pub fn has_met_any(&self) -> bool {
+    pub(crate) fn has_met_any(&self) -> bool {
         !self.peers.lock().is_empty()
     }
 

@@ -104,7 +104,7 @@ fn entry_of(stream: &Assignment, domain: &str) -> Entry {
 }
 
 /// The listing that a cluster sends to the others: its streams and its pending claims.
-pub fn listing<'a>(
+pub(crate) fn listing<'a>(
     meta: &MetaState,
     domain: &str,
     pending: impl Iterator<Item = &'a Claim>,
@@ -126,7 +126,7 @@ pub fn listing<'a>(
     listing
 }
 
-pub fn digests(listing: &Listing) -> Digests {
+pub(crate) fn digests(listing: &Listing) -> Digests {
     let mut digests = Digests::new();
     for (account, name, entry) in entries(listing) {
         let sum = digests.entry(bucket(account, name)).or_default();
@@ -140,7 +140,7 @@ pub fn digest(listing: &Listing) -> u64 {
 }
 
 /// The part of a listing that a cluster with these digests lacks.
-pub fn difference(listing: &Listing, theirs: &Digests) -> Difference {
+pub(crate) fn difference(listing: &Listing, theirs: &Digests) -> Difference {
     let ours = digests(listing);
     let differing = (0..=u8::MAX).filter(|bucket| ours.get(bucket) != theirs.get(bucket));
     let mut buckets: BTreeMap<u8, Vec<_>> = differing.map(|at| (at, Vec::new())).collect();
@@ -204,7 +204,7 @@ impl Claim {
     }
 
     /// The claimant's directory entry once this claim is granted.
-    pub fn granted(&self, before: Option<&Entry>) -> Entry {
+    pub(crate) fn granted(&self, before: Option<&Entry>) -> Entry {
         let mut entry = before.cloned().unwrap_or_default();
         self.add_to(&mut entry);
         entry.digest = UNSYNCED;
@@ -212,11 +212,11 @@ impl Claim {
     }
 
     /// Whether it is for the stream with this name and creation time.
-    pub fn is_for(&self, name: &str, created_ns: i64) -> bool {
+    pub(crate) fn is_for(&self, name: &str, created_ns: i64) -> bool {
         self.name == name && self.created_ns == Some(created_ns)
     }
 
-    pub fn contends_with(&self, other: &Claim) -> bool {
+    pub(crate) fn contends_with(&self, other: &Claim) -> bool {
         let is_same = other
             .created_ns
             .is_some_and(|at| self.is_for(&other.name, at));
@@ -226,7 +226,7 @@ impl Claim {
     }
 
     /// The conflicts with the entries of all clusters but the claimant, the strongest first.
-    pub fn objections(&self, directory: &Directory, claimant: &str) -> Vec<Verdict> {
+    pub(crate) fn objections(&self, directory: &Directory, claimant: &str) -> Vec<Verdict> {
         let (mut taken, mut contended) = (BTreeSet::new(), BTreeSet::new());
         for (cluster, name, entry) in directory.of(&self.account) {
             if cluster == claimant || self.is_for(name, entry.created_ns) {
@@ -248,7 +248,7 @@ impl Claim {
 /// Whether a claim is won. `verdicts` has every other cluster: whether it votes, and its answer if it gave one.
 ///
 /// Any two majorities share a cluster, and a cluster durably grants a name or subject to one claimant only.
-pub fn tally(votes_here: bool, verdicts: &[(bool, Option<Verdict>)]) -> Result<(), Refusal> {
+pub(crate) fn tally(votes_here: bool, verdicts: &[(bool, Option<Verdict>)]) -> Result<(), Refusal> {
     let answers = || verdicts.iter().filter_map(|(_, verdict)| verdict.as_ref());
     if let Some(Verdict::Taken(holder)) = answers().find(|one| matches!(one, Verdict::Taken(_))) {
         return Err(Refusal::Rival(holder.clone()));
@@ -275,14 +275,14 @@ pub fn tally(votes_here: bool, verdicts: &[(bool, Option<Verdict>)]) -> Result<(
 
 /// A stream of another cluster that a local one has to yield to.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Conflict {
+pub(crate) struct Conflict {
     pub cluster: String,
     pub stream: String,
 }
 
 /// The local streams that share a name or subjects with an older stream elsewhere. Such conflicts arise only between
 /// clusters that did not know of each other. Both sides compute the same winner.
-pub fn conflicts(meta: &MetaState, here: &str) -> BTreeMap<StreamKey, Conflict> {
+pub(crate) fn conflicts(meta: &MetaState, here: &str) -> BTreeMap<StreamKey, Conflict> {
     let mut found = BTreeMap::new();
     for (cluster, member) in meta.directory().members() {
         for (account, name, entry) in entries(&member.streams) {

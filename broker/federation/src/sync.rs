@@ -38,7 +38,7 @@ impl Federation {
     }
 
     /// This cluster's own listing.
-    pub fn listing(&self) -> Arc<Listing> {
+    pub(crate) fn listing(&self) -> Arc<Listing> {
         let (meta, mut cached) = (&self.meta, self.listing.lock());
         // Hold the lock throughout. A claim that ended in between would be missing from both the streams and the claims.
         let pending = self.claims.lock();
@@ -80,7 +80,7 @@ impl Federation {
     }
 
     /// Whether the sender's entries are out of date here, and no sync is running.
-    pub fn needs_sync(&self, heartbeat: &Heartbeat) -> bool {
+    pub(crate) fn needs_sync(&self, heartbeat: &Heartbeat) -> bool {
         let votes = self.directory(|it| Some(it.members().get(&heartbeat.cluster)?.votes));
         let known = votes.and_then(|votes| Some((votes, self.known_digest(&heartbeat.cluster)?)));
         known != Some((heartbeat.votes, heartbeat.digest))

@@ -18,10 +18,10 @@ use super::CALL_TIMEOUT;
 pub use super::rules::json;
 use super::rules::{Claim, Difference, Digests, Verdict, checksum};
 
-pub const HEARTBEATS: &str = "$JS.FED.ALL";
+pub(crate) const HEARTBEATS: &str = "$JS.FED.ALL";
 
 /// The subject on which a cluster's meta leader receives [`Call`]s.
-pub fn calls_subject(cluster: &str) -> String {
+pub(crate) fn calls_subject(cluster: &str) -> String {
     format!("$JS.FED.META.{:016x}", checksum(cluster.as_bytes()))
 }
 
@@ -31,11 +31,11 @@ pub fn relay_subject(cluster: &str) -> String {
 }
 
 /// The subject on which the leader of an arriving stream receives its copy.
-pub fn transfer_subject(id: u64) -> String {
+pub(crate) fn transfer_subject(id: u64) -> String {
     format!("$JS.FED.MOVE.{id:016x}")
 }
 
-pub fn reply_prefix(start_id: u64) -> String {
+pub(crate) fn reply_prefix(start_id: u64) -> String {
     format!("$JS.FED.REPLY.{start_id:016x}.")
 }
 
@@ -52,7 +52,7 @@ pub struct Heartbeat {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Envelope {
+pub(crate) struct Envelope {
     pub from: String,
     pub votes: bool,
     pub call: Call,

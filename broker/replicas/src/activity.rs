@@ -81,7 +81,7 @@ impl Activity {
         queues.push_all(group);
     }
 
-    pub fn dequeue(&self, duty: Duty) {
+    pub(crate) fn dequeue(&self, duty: Duty) {
         self.queued.fetch_and(!duty.bit(), Ordering::SeqCst);
     }
 
@@ -120,7 +120,7 @@ pub(crate) struct Tracked<T> {
 }
 
 impl<T> Tracked<T> {
-    pub fn new(value: T, activity: Arc<Activity>) -> Self {
+    pub(crate) fn new(value: T, activity: Arc<Activity>) -> Self {
         Tracked { value, activity }
     }
 

@@ -59,7 +59,7 @@ impl Batches {
     }
 
     /// The maximum number of messages in an atomic batch.
-    pub fn messages_max(&self) -> usize {
+    pub(crate) fn messages_max(&self) -> usize {
         let messages = self.limits.read().messages.unwrap_or(MESSAGES);
         messages.min(MAX_ATOMIC_MESSAGES as u64) as usize
     }
@@ -86,7 +86,7 @@ pub(crate) struct OpenBatches {
 
 impl OpenBatches {
     /// Sets the stream's current number of open batches.
-    pub fn set(&self, count: usize) {
+    pub(crate) fn set(&self, count: usize) {
         self.own.set(count as u64);
     }
 

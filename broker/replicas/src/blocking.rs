@@ -43,7 +43,7 @@ pub async fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static)
 }
 
 /// Starts `work` on a blocking thread, and does not wait for it.
-pub fn detach(work: impl FnOnce() + Send + 'static) {
+pub(crate) fn detach(work: impl FnOnce() + Send + 'static) {
     match has_threads() {
         true => drop(tokio::task::spawn_blocking(work)),
         false => work(),
@@ -51,7 +51,7 @@ pub fn detach(work: impl FnOnce() + Send + 'static) {
 }
 
 /// False in the simulation, which must stay on one thread.
-pub fn has_threads() -> bool {
+pub(crate) fn has_threads() -> bool {
     Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 pub const HUNG_AFTER: Duration = Duration::from_secs(5);
 /// A disk request is abandoned once it has waited this long and the disk is hung. It may take longer on a disk that
 /// makes progress.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A disk that has not synced anything for this long is probed.
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// A fault lasts this long after its last symptom, so that a disk which works now and then gets no leadership.

@@ -154,7 +154,7 @@ impl Replica {
         self.log.sink.get().is_some()
     }
 
-    pub fn this(&self) -> Option<Arc<Replica>> {
+    pub(crate) fn this(&self) -> Option<Arc<Replica>> {
         self.this.upgrade()
     }
 
@@ -243,7 +243,7 @@ impl Replica {
     }
 
     /// Extends the lease, if a quorum confirms that this replica leads.
-    pub async fn renew_lease(&self) -> bool {
+    pub(crate) async fn renew_lease(&self) -> bool {
         match self.group() {
             Some(group) => group.renew_lease().await,
             None => true,
@@ -289,7 +289,7 @@ impl Replica {
     }
 
     /// An upper bound on the publishes that are proposed but not applied, not counting atomic batches.
-    pub fn publishes_in_flight(&self) -> usize {
+    pub(crate) fn publishes_in_flight(&self) -> usize {
         self.log.proposals.lock().len() * jetstream::command::MAX_BATCH_MESSAGES
     }
 
@@ -335,7 +335,7 @@ impl Replica {
     }
 
     /// Whether all that this replica has proposed or deferred has been completed.
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.log.unproposed.is_empty() && self.log.proposals.lock().is_empty()
     }
 
@@ -365,7 +365,7 @@ impl Replica {
     }
 
     /// Replaces a corrupt message with another replica's copy.
-    pub fn repair(&self, message: StoredMessage) -> Result<(), messages::Error> {
+    pub(crate) fn repair(&self, message: StoredMessage) -> Result<(), messages::Error> {
         self.owner.repair(message)
     }
 

@@ -88,7 +88,7 @@ pub enum DirectoryChange {
 }
 
 impl Directory {
-    pub fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         *self == Directory::default()
     }
 

@@ -33,7 +33,7 @@ impl Standing {
     }
 
     /// The store that has taken over the server name of `node`, or is being admitted under it.
-    pub fn successor(&self, meta: &MetaState, node: NodeId) -> Option<NodeId> {
+    pub(crate) fn successor(&self, meta: &MetaState, node: NodeId) -> Option<NodeId> {
         let rank = |node: NodeId| (self.online.contains(&node), self.is_voter(node));
         let namesakes = meta.namesakes(node);
         let best = namesakes.max_by_key(|other| rank(*other))?;

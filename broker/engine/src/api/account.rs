@@ -24,7 +24,7 @@ use crate::api::Api;
 /// How long other servers are waited for.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn info(api: &Api, job: &Job) -> Outcome {
+pub(crate) async fn info(api: &Api, job: &Job) -> Outcome {
     let Some(allowance) = api.accounts.allowance(&job.account) else {
         return ApiError::NOT_ENABLED_FOR_ACCOUNT.into();
     };
@@ -126,13 +126,18 @@ pub(super) fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
 }
 
 /// The account's limits for streams with this replica count; unlimited if the account is unknown.
-pub fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLimits {
+pub(crate) fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLimits {
     let allowance = allowance_of(accounts, account);
     allowance.of(replicas).cloned().unwrap_or_default()
 }
 
 /// The limits that a stream's configuration is checked against.
-pub fn config_limits(env: &Env, accounts: &Accounts, account: &str, replicas: u64) -> Limits {
+pub(crate) fn config_limits(
+    env: &Env,
+    accounts: &Accounts,
+    account: &str,
+    replicas: u64,
+) -> Limits {
     let limits = limits_of(accounts, account, replicas);
     Limits {
         max_duplicate_window_ns: env.offer().ceilings.duplicate_window_ns,

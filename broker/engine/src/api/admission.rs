@@ -35,7 +35,7 @@ struct Capacity {
 }
 
 /// Whether the account has a tier for the stream's number of replicas.
-pub fn check_tier(
+pub(crate) fn check_tier(
     accounts: &Accounts,
     account: &str,
     config: &StreamConfig,
@@ -48,7 +48,7 @@ pub fn check_tier(
 
 impl changes::StreamChanges {
     /// Whether the account may have this stream, new or in place of `old`. Pending proposals count.
-    pub fn admit(
+    pub(crate) fn admit(
         &self,
         plan: &Plan<'_>,
         account: &str,
@@ -100,7 +100,7 @@ impl changes::StreamChanges {
 
 /// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are
 /// in `earlier`. Adds the stream to those, and returns the limits of its consumers. It reserves nothing.
-pub fn try_restore(
+pub(crate) fn try_restore(
     api: &Api,
     account: &str,
     config: &StreamConfig,

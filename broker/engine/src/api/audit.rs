@@ -20,12 +20,12 @@ const SUBJECT: &str = "$JS.EVENT.ADVISORY.API";
 const CALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Whether the advisory has a subscriber.
-pub fn has_subscriber(env: &Env, account: &str) -> bool {
+pub(crate) fn has_subscriber(env: &Env, account: &str) -> bool {
     env.bus.has_interest(account, SUBJECT)
 }
 
 /// Describes the client that sent the request, even if it is connected to another server.
-pub async fn client(cluster: &Cluster, job: &Job) -> Value {
+pub(crate) async fn client(cluster: &Cluster, job: &Job) -> Value {
     let shared = wire::headers::request_info(&job.headers, job.reply.as_bytes());
     if let Some(Ok(info)) = shared.map(serde_json::from_slice) {
         return info;
@@ -42,7 +42,7 @@ pub async fn client(cluster: &Cluster, job: &Job) -> Value {
 }
 
 /// Describes the local client that sent this request; null if no local client did.
-pub fn client_here(env: &Env, router: &Router, query: &rpc::DescribeRequester) -> Value {
+pub(crate) fn client_here(env: &Env, router: &Router, query: &rpc::DescribeRequester) -> Value {
     let connection = router.queue.requester(&query.reply, &query.request);
     connection.map_or(Value::Null, |connection| env.bus.client(connection))
 }
@@ -68,7 +68,13 @@ async fn client_elsewhere(cluster: &Cluster, job: &Job) -> Value {
     answers.recv().await.unwrap_or_default()
 }
 
-pub fn publish_advisory(env: &Env, account: &str, asked: &Audit, client: &Value, response: &[u8]) {
+pub(crate) fn publish_advisory(
+    env: &Env,
+    account: &str,
+    asked: &Audit,
+    client: &Value,
+    response: &[u8],
+) {
     let event = ApiAudit {
         server: env.options.server_name.clone(),
         client: client.clone(),
@@ -81,7 +87,7 @@ pub fn publish_advisory(env: &Env, account: &str, asked: &Audit, client: &Value,
 }
 
 /// Reports a response that was sent after the meta group had applied the request.
-pub fn publish_late(env: &Env, reply: &ReplyTo, response: &[u8]) {
+pub(crate) fn publish_late(env: &Env, reply: &ReplyTo, response: &[u8]) {
     if let Some(request) = reply.request {
         env.latencies.record_late_response(request);
     }

@@ -19,7 +19,7 @@ use super::messages::stated;
 use super::{Handled, Job, Outcome, changes};
 use crate::api::{Api, backup};
 
-pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled {
+pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled {
     let request: SnapshotRequest = stated(job)?;
     let deliver = request.deliver_subject.as_bytes();
     if !subject::is_valid_publish(deliver) || wire::reserved::is_destination(deliver) {
@@ -56,7 +56,7 @@ pub fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled 
 }
 
 impl StreamChanges {
-    pub async fn restore(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn restore(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         self.wait_for_backup(&job.account, request.stream).await;
         if self.accounts.allowance(&job.account).is_none() {
             return Err(ApiError::NOT_ENABLED_FOR_ACCOUNT.into());

@@ -68,7 +68,7 @@ impl StreamChanges {
         }
     }
 
-    pub fn context(
+    pub(crate) fn context(
         &self,
         plan: &Plan<'_>,
         account: &str,
@@ -83,7 +83,7 @@ impl StreamChanges {
         }
     }
 
-    pub async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         self.wait_for_backup(&job.account, request.stream).await;
         Ok(match self.propose_new(job, request)? {
             New::Proposed(outcome) => outcome,
@@ -95,7 +95,7 @@ impl StreamChanges {
     }
 
     /// Waits until a restore of this stream has completed or been aborted.
-    pub async fn wait_for_backup(&self, account: &str, stream: &str) {
+    pub(crate) async fn wait_for_backup(&self, account: &str, stream: &str) {
         let until_ns = self.env.clock.monotonic_ns() + RESTORING_MAX_NS;
         while self.awaits_backup(account, stream).await && self.env.clock.monotonic_ns() < until_ns
         {
@@ -163,7 +163,7 @@ impl StreamChanges {
         Ok(New::Proposed(propose(&mut plan, &command)))
     }
 
-    pub async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         let mut known = Known::default();
         for _ in 0..UPDATE_TRIES {
             match self.propose_update(job, request, &known)? {
@@ -364,7 +364,7 @@ enum Update {
 }
 
 /// Checks the consumers of the local replica against new limits.
-pub fn check_consumers_here(
+pub(crate) fn check_consumers_here(
     registry: &Registry,
     query: &rpc::CheckConsumerLimits,
 ) -> Option<ApiError> {
@@ -377,7 +377,7 @@ pub fn check_consumers_here(
 }
 
 /// Proposes a change. The response is sent when the command is applied.
-pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
+pub(crate) fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
     if !command.is_readable() {
         return ApiError::BAD_REQUEST.into();
     }
@@ -391,13 +391,13 @@ pub fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
 
 /// Waits until a change is applied, for a handler that sends its own response. So success is never reported for a
 /// change that a new leader could lose.
-pub async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ApiError> {
+pub(crate) async fn committed(commit: Result<Commit, ProposeError>) -> Result<(), ApiError> {
     let commit = commit.map_err(|_| ApiError::CLUSTER_NOT_AVAIL)?;
     let is_applied = commit.applied().await;
     is_applied.then_some(()).ok_or(ApiError::CLUSTER_NOT_AVAIL)
 }
 
-pub fn checked_config(
+pub(crate) fn checked_config(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<(StreamConfig, bool), ApiError> {

@@ -13,7 +13,7 @@ use super::Infos;
 type Info = ConsumerInfo<ClusterInfo>;
 
 impl Infos {
-    pub fn consumer_info(&self, local: &LocalStream, name: &str) -> Option<Info> {
+    pub(crate) fn consumer_info(&self, local: &LocalStream, name: &str) -> Option<Info> {
         let replica = &local.replica;
         let info = match local.leadership() {
             Some(leadership) => leadership.with_settled_consumers(replica, |consumers| {

@@ -49,7 +49,7 @@ impl ConsumerRequests {
         }
     }
 
-    pub async fn create(
+    pub(crate) async fn create(
         &self,
 
         local: &Arc<LocalStream>,
@@ -116,7 +116,7 @@ impl ConsumerRequests {
         Ok(())
     }
 
-    pub fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
+    pub(crate) fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
         let request: ListRequest = job.read_if_any()?;
         let (paged, page) = public_names(&local.replica, &request, LIST_PAGE);
         let consumers = page
@@ -131,7 +131,7 @@ impl ConsumerRequests {
         Ok(Outcome::respond(Verb::ConsumerList, &response))
     }
 
-    pub fn info(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) fn info(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
         if !jetstream::json::says_nothing(&job.payload) {
             return self.info_with_unacked(local, job, request.consumer);
         }
@@ -162,7 +162,12 @@ impl ConsumerRequests {
 
     /// Resets a consumer to another start sequence. The response is sent once the reset is committed, so that no new
     /// leader can undo it.
-    pub async fn reset(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn reset(
+        &self,
+        local: &LocalStream,
+        job: &Job,
+        request: &ApiRequest<'_>,
+    ) -> Handled {
         let body = match jetstream::json::says_nothing(&job.payload) {
             true => ResetRequest::default(),
             false => job.read(jetstream::json::parse_document)?,
@@ -372,7 +377,7 @@ fn chosen_name(random: &Random) -> String {
 }
 
 /// The limits that apply to a consumer with this number of replicas.
-pub fn limits(
+pub(crate) fn limits(
     env: &Env,
     accounts: &Accounts,
     account: &str,
@@ -393,7 +398,7 @@ pub fn limits(
     }
 }
 
-pub fn names(replica: &Replica, job: &Job) -> Handled {
+pub(crate) fn names(replica: &Replica, job: &Job) -> Handled {
     let request: ListRequest = job.read_if_any()?;
     let (paged, consumers) = public_names(replica, &request, NAMES_PAGE);
     let response = NamesResponse { paged, consumers };
@@ -408,7 +413,11 @@ fn public_names(replica: &Replica, request: &ListRequest, limit: usize) -> (Page
     })
 }
 
-pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Handled {
+pub(crate) async fn delete(
+    local: &Arc<LocalStream>,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Handled {
     if !jetstream::json::says_nothing(&job.payload) {
         return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
@@ -420,7 +429,7 @@ pub async fn delete(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_
     Ok(Outcome::respond(request.verb, &SUCCESS))
 }
 
-pub async fn pause(
+pub(crate) async fn pause(
     env: &Env,
     local: &Arc<LocalStream>,
     job: &Job,
@@ -466,7 +475,7 @@ pub(super) fn read_unpin(job: &Job) -> Result<UnpinRequest, ApiError> {
 }
 
 /// Unpins the client of a priority group, so that another can be served.
-pub fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Handled {
+pub(crate) fn unpin(local: &Arc<LocalStream>, job: &Job, request: &ApiRequest<'_>) -> Handled {
     let body = read_unpin(job)?;
     let leadership = local.leadership().ok_or(Outcome::Silent)?;
     let mut out = Vec::new();

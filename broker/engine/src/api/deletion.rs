@@ -26,7 +26,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Streams that an account purge removes at a time.
 const PURGE_BATCH: usize = 64;
 
-pub async fn delete(env: &Env, meta: &MetaGroup, job: &Job, request: &ApiRequest<'_>) -> Handled {
+pub(crate) async fn delete(
+    env: &Env,
+    meta: &MetaGroup,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Handled {
     if !jetstream::json::says_nothing(&job.payload) {
         return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
@@ -43,7 +48,11 @@ pub async fn delete(env: &Env, meta: &MetaGroup, job: &Job, request: &ApiRequest
 }
 
 /// Deletes all streams of an account.
-pub async fn purge_account(env: &Env, meta: &MetaGroup, request: &ApiRequest<'_>) -> Handled {
+pub(crate) async fn purge_account(
+    env: &Env,
+    meta: &MetaGroup,
+    request: &ApiRequest<'_>,
+) -> Handled {
     let account = request.rest;
     if account.contains(['/', '\\']) {
         let text = "account name can not contain path separators";

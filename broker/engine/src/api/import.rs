@@ -10,12 +10,12 @@ use serde::Deserialize;
 use super::Api;
 
 /// Whether this server is importing nats-server's store, and so has no clients.
-pub fn is_running(env: &Env) -> bool {
+pub(crate) fn is_running(env: &Env) -> bool {
     env.opened_ns.load(Ordering::Relaxed) == i64::MAX
 }
 
 /// Waits until no import is running. Whatever would change an imported stream before its comparison waits here.
-pub async fn finished(api: &Api) {
+pub(crate) async fn finished(api: &Api) {
     let finished = api.import_finished.notified();
     if is_running(&api.cluster.env) {
         finished.await;
@@ -31,7 +31,7 @@ pub(super) struct Inherited {
 
 impl Inherited {
     /// Only the import itself chooses servers, and no stream was created in the future.
-    pub fn read(env: &Env, request: &[u8]) -> Inherited {
+    pub(crate) fn read(env: &Env, request: &[u8]) -> Inherited {
         #[derive(Default, Deserialize)]
         struct Request {
             state: Inherited,

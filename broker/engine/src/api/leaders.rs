@@ -14,7 +14,7 @@ use replicas::leader::LocalStream;
 
 use super::{Handled, Job, Outcome};
 
-pub async fn step_down(
+pub(crate) async fn step_down(
     meta: &MetaGroup,
     servers: &Servers,
     local: &Arc<LocalStream>,
@@ -49,7 +49,7 @@ pub async fn step_down(
     Ok(outcome)
 }
 
-pub async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> Handled {
+pub(crate) async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> Handled {
     let group = meta.group().ok_or(ApiError::CLUSTER_REQUIRED)?;
     let body: StepDownRequest = job.read_if_any()?;
     let target = target(meta, servers, body.placement, &group)?;

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Handled, Job, Outcome};
 
-pub async fn get(local: &LocalStream, job: &Job) -> Handled {
+pub(crate) async fn get(local: &LocalStream, job: &Job) -> Handled {
     let replica = &*local.replica;
     let request: MsgGetRequest = stated(job)?;
     // Another server may be the leader by now, and have stored messages that this one lacks.
@@ -63,7 +63,7 @@ async fn read_local(replica: &Replica, request: &MsgGetRequest) -> Result<Outcom
     })
 }
 
-pub async fn delete(replica: &Replica, job: &Job) -> Handled {
+pub(crate) async fn delete(replica: &Replica, job: &Job) -> Handled {
     let request: MsgDeleteRequest = stated(job)?;
     let action = Action::DeleteMsg {
         seq: request.seq,

@@ -41,7 +41,7 @@ impl Moves {
 
     /// Replaces one of a stream's servers with another. Peer removal and evacuation work alike here: the old replica is
     /// dropped once the stream has a new one.
-    pub async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         let commit = {
             let peer = named_peer(job)?.peer;
             let mut plan = self.meta.plan();
@@ -65,7 +65,7 @@ impl Moves {
 
     /// The system account's request to move one replica of a stream off a server, or all replicas whose servers lack
     /// the given tags.
-    pub fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
         let mut plan = self.meta.plan();
         let body: StreamMoveRequest = job.read(jetstream::json::parse)?;
         if !self.accounts.knows_account(request.rest) {
@@ -80,7 +80,7 @@ impl Moves {
     }
 
     /// The stream's configuration with a move request's tags, if no servers of this cluster can serve that request.
-    pub fn unmet_placement(&self, job: &Job, stream: &Assignment) -> Option<StreamConfig> {
+    pub(crate) fn unmet_placement(&self, job: &Job, stream: &Assignment) -> Option<StreamConfig> {
         let body: StreamMoveRequest = job.read(jetstream::json::parse).ok()?;
         let is_unmet = !self.env.is_clustered()
             || self
@@ -136,7 +136,7 @@ impl Moves {
     }
 
     /// Cancels a move. `account` is that of the stream.
-    pub async fn cancel_move(&self, account: &str, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn cancel_move(&self, account: &str, request: &ApiRequest<'_>) -> Handled {
         let name = request.stream;
         if !self.accounts.knows_account(account) {
             return Err(ApiError::NO_ACCOUNT.into());
@@ -168,7 +168,7 @@ impl Moves {
 
 /// Handles a peer removal for a consumer. Consumers share their stream's servers, so a consumer alone cannot be moved
 /// off one.
-pub fn remove_consumer_peer(
+pub(crate) fn remove_consumer_peer(
     servers: &Servers,
     replica: &Replica,
     job: &Job,
@@ -198,7 +198,7 @@ pub(super) fn others(stream: &Assignment, leaving: Option<NodeId>) -> Vec<NodeId
 }
 
 /// The body of a request that has to name a server.
-pub fn named_peer(job: &Job) -> Result<PeerRequest, ApiError> {
+pub(crate) fn named_peer(job: &Job) -> Result<PeerRequest, ApiError> {
     let body: PeerRequest = stated(job)?;
     if body.peer.is_empty() && body.peer_id.is_empty() {
         return Err(ApiError::BAD_REQUEST);

@@ -24,7 +24,7 @@ struct SessionsRequest {
     filter: String,
 }
 
-pub async fn list(
+pub(crate) async fn list(
     stores: &Stores,
     local: &LocalStream,
     job: &Job,

@@ -16,12 +16,12 @@ use super::{Job, Outcome, answer};
 use crate::api::Api;
 
 /// The maximum number of requests whose refusal is delayed. Further ones are refused at once.
-pub const MAX_WAITING: usize = 1024;
+pub(crate) const MAX_WAITING: usize = 1024;
 /// Delays the refusal, so that a real response arrives first if only this server has lost contact with the stream.
 const REFUSAL_DELAY: Duration = Duration::from_millis(500);
 
 /// Refuses a request about a stream of this server that is out of service.
-pub fn refusal(verb: Verb, reason: &str) -> ApiError {
+pub(crate) fn refusal(verb: Verb, reason: &str) -> ApiError {
     match verb {
         Verb::ConsumerInfo => ApiError::consumer_offline_reason(reason),
         _ => ApiError::stream_offline_reason(reason),
@@ -30,7 +30,7 @@ pub fn refusal(verb: Verb, reason: &str) -> ApiError {
 
 /// Why a stream is offline, if this server is the one to report that. This server reports it if it has the only
 /// replica, or the first replica of a stream that a newer release wrote.
-pub fn reason(cluster: &Cluster, job: &Job, stream: &str) -> Option<String> {
+pub(crate) fn reason(cluster: &Cluster, job: &Job, stream: &str) -> Option<String> {
     let key = (job.account.clone(), stream.to_owned());
     let assignment = cluster.meta.assignment(&key)?;
     let here = cluster.env.node();
@@ -49,7 +49,7 @@ pub fn reason(cluster: &Cluster, job: &Job, stream: &str) -> Option<String> {
 }
 
 /// Whether all servers that hold the stream are offline.
-pub fn is_absent(servers: &Servers, stream: &Assignment) -> bool {
+pub(crate) fn is_absent(servers: &Servers, stream: &Assignment) -> bool {
     stream.holders().all(|node| !servers.is_online(node))
 }
 
@@ -61,7 +61,7 @@ fn absent(meta: &MetaGroup, servers: &Servers, account: &str, stream: &str) -> O
 }
 
 /// Refuses a request about a stream whose servers are all offline.
-pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
+pub(crate) fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome {
     let Cluster { meta, servers, .. } = &*api.cluster;
     let Some(stream) = absent(meta, servers, &job.account, request.stream) else {
         return Outcome::Silent;
@@ -89,7 +89,7 @@ pub fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Out
 }
 
 /// The list entry of a stream whose servers are all offline.
-pub fn absent_info(
+pub(crate) fn absent_info(
     env: &Env,
     meta: &MetaGroup,
     servers: &Servers,

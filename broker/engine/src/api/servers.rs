@@ -48,7 +48,7 @@ impl ServerRequests {
     }
 
     /// Removes a server from the cluster. A running server hands over its replicas first.
-    pub async fn remove(&self, job: &Job) -> Handled {
+    pub(crate) async fn remove(&self, job: &Job) -> Handled {
         let node = self.member(&moves::named_peer(job)?)?;
         if node == self.env.node() {
             // The meta leader cannot remove itself. It transfers the leadership, and the client retries with the next
@@ -77,7 +77,7 @@ impl ServerRequests {
     }
 
     /// Every server answers `META.RESCUE`.
-    pub async fn rescue(&self, job: &Job) -> Outcome {
+    pub(crate) async fn rescue(&self, job: &Job) -> Outcome {
         let Some(group) = self.meta.group() else {
             return Outcome::Silent;
         };
@@ -95,7 +95,7 @@ impl ServerRequests {
     }
 
     /// Fences lost stores, so that the streams which wait for them continue without them.
-    pub async fn fence(&self, job: &Job) -> Handled {
+    pub(crate) async fn fence(&self, job: &Job) -> Handled {
         let body = job.read(jetstream::json::parse)?;
         let nodes = self.lost_stores(&body)?;
         let commit = self.meta.plan().commit(&MetaCommand::FenceStores { nodes });
@@ -140,7 +140,7 @@ impl ServerRequests {
 
     /// Moves all replicas and leaderships off a server, which gets no new ones until it restarts or the evacuation is
     /// cancelled. Refused if the other servers cannot hold them.
-    pub async fn evacuate(&self, job: &Job) -> Handled {
+    pub(crate) async fn evacuate(&self, job: &Job) -> Handled {
         let body: EvacuateRequest = stated(job)?;
         let peer = PeerRequest {
             peer: body.peer,

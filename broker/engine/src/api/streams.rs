@@ -36,7 +36,7 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
 
-pub async fn names(meta: &MetaGroup, federation: &Federation, job: &Job) -> Handled {
+pub(crate) async fn names(meta: &MetaGroup, federation: &Federation, job: &Job) -> Handled {
     let request: ListRequest = job.read_if_any()?;
     let names = names_matching(meta, federation, &job.account, &request.subject).await;
     let (paged, streams) = Paged::slice(&names, request.offset, NAMES_PAGE);
@@ -78,7 +78,7 @@ impl Infos {
         }
     }
 
-    pub async fn list(&self, federation: &Federation, job: &Job) -> Handled {
+    pub(crate) async fn list(&self, federation: &Federation, job: &Job) -> Handled {
         let request: ListRequest = job.read_if_any()?;
         let names = names_matching(&self.meta, federation, &job.account, &request.subject).await;
         let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
@@ -114,7 +114,7 @@ impl Infos {
         Ok(Outcome::respond(Verb::StreamList, &response))
     }
 
-    pub fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
+    pub(crate) fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
         let request: InfoRequest = job.read_if_any()?;
         let (paged, state) = local.replica.query(|machine| machine.info_state(&request));
         let mut info = self.stream_info(local);
@@ -159,7 +159,7 @@ impl Infos {
     }
 
     /// The full stream info of a stream that this server leads.
-    pub fn stream_info(&self, local: &LocalStream) -> StreamInfo {
+    pub(crate) fn stream_info(&self, local: &LocalStream) -> StreamInfo {
         let group = cluster::info::cluster_info(&self.servers, local);
         let group = group.or_else(|| {
             // A standalone server that shares its namespace reports the stream's location.
@@ -198,7 +198,7 @@ impl Infos {
     }
 
     /// Answers the requests that created the stream, now that it has a leader.
-    pub fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
+    pub(crate) fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
         let replies = local.replica.take_creations();
         let (account, stream) = local.replica.key();
         cluster::advisory::leader_elected(&self.servers, local);
@@ -222,7 +222,7 @@ impl Infos {
 
     /// The infos of those of an account's streams that this server leads; all of them if `names` is
     /// empty.
-    pub fn local_stream_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
+    pub(crate) fn local_stream_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
         let named = names
             .iter()
             .filter_map(|name| self.registry.get(account, name));
@@ -276,7 +276,7 @@ impl Infos {
     }
 
     /// The infos of streams led anywhere in the cluster, in the order of their names.
-    pub async fn gather_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
+    pub(crate) async fn gather_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
         let mut infos = self.local_stream_infos(account, names);
         let query = rpc::StreamInfos {
             account: account.to_owned(),
@@ -291,7 +291,7 @@ impl Infos {
     }
 
     /// The info of a stream, on whichever server it is led.
-    pub async fn gathered_info(&self, account: &str, name: &str, verb: Verb) -> Outcome {
+    pub(crate) async fn gathered_info(&self, account: &str, name: &str, verb: Verb) -> Outcome {
         let infos = self.gather_infos(account, &[name.to_owned()]).await;
         match infos.first() {
             Some(info) => Outcome::respond(verb, info),
@@ -300,7 +300,7 @@ impl Infos {
     }
 }
 
-pub async fn purge(replica: &Replica, job: &Job) -> Handled {
+pub(crate) async fn purge(replica: &Replica, job: &Job) -> Handled {
     let action = Action::Purge(job.read_if_any::<PurgeRequest>()?.command()?);
     let Answer::Purged { purged } = replica.execute(job.id(), action).await?? else {
         return Ok(Outcome::Silent);

@@ -35,7 +35,7 @@ pub(super) fn is_needed(old: &StreamConfig, new: &StreamConfig) -> bool {
 
 impl Preparation {
     /// Checks that every server has space for the stream, and recalls the segments if the update depends on them.
-    pub async fn run(&self, env: &StorageEnv, registry: &Registry) -> Result<(), ApiError> {
+    pub(crate) async fn run(&self, env: &StorageEnv, registry: &Registry) -> Result<(), ApiError> {
         let (peers, group) = (&*env.peers, self.group);
         let ask = async |node| match node == env.node() {
             true => Some(capacity(env, registry, group)),
@@ -101,7 +101,7 @@ fn explain(obstacle: &str) -> String {
 }
 
 /// Answers [`rpc::StreamCapacity`].
-pub fn capacity(env: &StorageEnv, registry: &Registry, group: u64) -> rpc::Capacity {
+pub(crate) fn capacity(env: &StorageEnv, registry: &Registry, group: u64) -> rpc::Capacity {
     let (local, all) = (registry.of_group(group), registry.all());
     let others = all
         .iter()
@@ -111,7 +111,7 @@ pub fn capacity(env: &StorageEnv, registry: &Registry, group: u64) -> rpc::Capac
 }
 
 /// Answers [`rpc::RecallSegments`].
-pub async fn recall_segments(registry: &Registry, group: u64) -> bool {
+pub(crate) async fn recall_segments(registry: &Registry, group: u64) -> bool {
     match registry.of_group(group) {
         Some(local) => recall::request(&local.replica).await,
         None => true,

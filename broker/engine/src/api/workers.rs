@@ -25,7 +25,7 @@ const SLOW_TURN_REQUESTS: usize = 16;
 const TURN_TIME: Duration = Duration::from_millis(10);
 
 /// Handles requests until JetStream stops.
-pub fn start(api: &Arc<Api>) {
+pub(crate) fn start(api: &Arc<Api>) {
     let (weak, runtime) = (Arc::downgrade(api), Handle::current());
     api.router.queue.start(move |lane| {
         if let Some(api) = weak.upgrade() {

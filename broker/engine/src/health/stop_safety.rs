@@ -24,7 +24,7 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(750);
 const CATCH_UP_POLL: Duration = Duration::from_millis(10);
 
 /// Checks the server of this name, or this one; `None` if the cluster has no such server.
-pub async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
+pub(crate) async fn check(cluster: &Cluster, server: Option<&str>) -> Option<StopSafety> {
     let node = match server {
         Some(name) if name != cluster.env.options.server_name => {
             cluster.servers.server_named(name)?

@@ -17,7 +17,7 @@ const LOOK: Duration = Duration::from_millis(250);
 const NEARLY_ALL: usize = 100;
 
 /// A follower's subscription to direct gets, which ends when this is dropped.
-pub struct FollowerGets(AbortHandle);
+pub(crate) struct FollowerGets(AbortHandle);
 
 impl Drop for FollowerGets {
     fn drop(&mut self) {
@@ -26,7 +26,7 @@ impl Drop for FollowerGets {
 }
 
 impl FollowerGets {
-    pub fn start(env: Arc<Env>, replica: &Arc<LocalStream>) -> FollowerGets {
+    pub(crate) fn start(env: Arc<Env>, replica: &Arc<LocalStream>) -> FollowerGets {
         FollowerGets(task_cpu::spawn("follower", run(env, replica.clone())).abort_handle())
     }
 }

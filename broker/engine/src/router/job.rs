@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// A request waiting for a worker.
 #[derive(Debug, Clone, Default)]
-pub struct Job {
+pub(crate) struct Job {
     pub account: String,
     pub subject: String,
     pub reply: String,
@@ -39,7 +39,7 @@ pub struct Job {
 
 /// The routing state of one copy of a request.
 #[derive(Debug, Clone, Copy, SmartDefault)]
-pub struct Routing {
+pub(crate) struct Routing {
     #[default(Instant::now())]
     pub arrived: Instant,
     /// The deadline for finding a leader, once the request was parked or forwarded.
@@ -80,7 +80,7 @@ impl Job {
         *until.get_or_insert(Instant::now() + limit)
     }
 
-    pub fn key(&self) -> RequestKey {
+    pub(crate) fn key(&self) -> RequestKey {
         RequestKey {
             account: self.account.clone(),
             subject: self.subject.clone(),
@@ -88,7 +88,7 @@ impl Job {
     }
 
     /// The request's fingerprint. It is unique because clients use a new reply subject for each request.
-    pub fn id(&self) -> RequestId {
+    pub(crate) fn id(&self) -> RequestId {
         RequestId::of(&[
             self.account.as_bytes(),
             self.subject.as_ref(),
@@ -97,7 +97,7 @@ impl Job {
         ])
     }
 
-    pub fn audit(&self) -> Audit {
+    pub(crate) fn audit(&self) -> Audit {
         Audit {
             subject: self.subject.clone(),
             // Only the advisory needs the request body. It is left out otherwise, because it would double the size of
@@ -110,7 +110,7 @@ impl Job {
     }
 
     /// The request for another cluster, which answers its client directly. `origin` needs feature level 3.
-    pub fn encode_relayed(&self, origin: Option<u64>) -> Bytes {
+    pub(crate) fn encode_relayed(&self, origin: Option<u64>) -> Bytes {
         let mut out = Writer::default();
         out.u8(self.routing.hops + 1);
         out.str(&self.account);
@@ -125,7 +125,7 @@ impl Job {
         out.finish()
     }
 
-    pub fn decode_relayed(encoded: Bytes) -> Option<Job> {
+    pub(crate) fn decode_relayed(encoded: Bytes) -> Option<Job> {
         let (limit, mut input) = (encoded.len(), Reader::new(encoded));
         let mut job = Job {
             routing: Routing {
@@ -148,7 +148,7 @@ impl Job {
     }
 
     /// The request's size in memory.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         size_of::<Job>()
             + self.subject.len()
             + self.reply.len()
@@ -156,7 +156,7 @@ impl Job {
             + self.payload.len()
     }
 
-    pub fn reply_to(&self) -> ReplyTo {
+    pub(crate) fn reply_to(&self) -> ReplyTo {
         ReplyTo {
             account: self.account.clone(),
             subject: self.reply.clone(),
@@ -167,7 +167,7 @@ impl Job {
     }
 
     /// Parses the request's body with a function that refuses unknown fields.
-    pub fn read<T: DeserializeOwned>(
+    pub(crate) fn read<T: DeserializeOwned>(
         &self,
         parse: impl Fn(&[u8]) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
@@ -175,7 +175,7 @@ impl Job {
     }
 
     /// Parses an optional body. A body that is not meant to be JSON counts as empty.
-    pub fn read_if_any<T: DeserializeOwned + Default>(&self) -> Result<T, ApiError> {
+    pub(crate) fn read_if_any<T: DeserializeOwned + Default>(&self) -> Result<T, ApiError> {
         match json::is_structured(&self.payload) {
             true => self.read(json::parse),
             false => Ok(T::default()),
@@ -183,7 +183,7 @@ impl Job {
     }
 
     /// Parses a request whose body is a stream's configuration.
-    pub fn read_config(&self) -> Result<ConfigRequest, ApiError> {
+    pub(crate) fn read_config(&self) -> Result<ConfigRequest, ApiError> {
         self.read_or(
             |text| ConfigRequest::parse(text, Unknown::Shown),
             |text| ConfigRequest::parse(text, Unknown::PassedOver),

@@ -18,7 +18,7 @@ const SKEW_MAX: Duration = Duration::from_secs(5);
 
 /// The key of the queue for a request: the stream that it names if that exists, and otherwise its account with an empty
 /// name.
-pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
+pub(crate) fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
     let stream = ApiRequest::parse(&job.subject)?.stream;
     let exists = meta.has_stream(&job.account, stream);
     let name = if exists { stream } else { "" };
@@ -26,7 +26,7 @@ pub fn stream_of(meta: &MetaGroup, job: &Job) -> Option<StreamKey> {
 }
 
 /// Whether this server can ignore the request, because only the stream's replicas and the meta leader can respond to it.
-pub fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
+pub(crate) fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
     let env = &cluster.env;
     if !env.is_clustered() || cluster.meta.is_leader() || job.account == env.system_account() {
         return false;
@@ -45,7 +45,7 @@ pub fn is_for_others(cluster: &Cluster, job: &Job) -> bool {
 }
 
 /// Whether a request may wait for the next leader. A request to step down may not.
-pub fn may_wait(verb: Verb) -> bool {
+pub(crate) fn may_wait(verb: Verb) -> bool {
     let is_for_leader = matches!(
         verb,
         Verb::StreamLeaderStepDown | Verb::ConsumerLeaderStepDown | Verb::StreamSnapshot
@@ -54,7 +54,7 @@ pub fn may_wait(verb: Verb) -> bool {
 }
 
 /// Whether a request changes nothing, so that it may be answered twice.
-pub fn is_read(verb: Verb) -> bool {
+pub(crate) fn is_read(verb: Verb) -> bool {
     use Verb::*;
     matches!(
         verb,
@@ -71,7 +71,7 @@ pub fn is_read(verb: Verb) -> bool {
 }
 
 /// Whether a stream's leader responds to this verb, as opposed to the meta leader.
-pub fn is_for_stream(verb: Verb) -> bool {
+pub(crate) fn is_for_stream(verb: Verb) -> bool {
     use Verb::*;
     matches!(
         verb,
@@ -94,7 +94,7 @@ pub fn is_for_stream(verb: Verb) -> bool {
 }
 
 /// The servers that could respond to the request now, from this server's view; none while there is no leader.
-pub fn answering(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
+pub(crate) fn answering(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> Vec<NodeId> {
     if !cluster.member.is_ready() {
         return Vec::new();
     }
@@ -127,7 +127,7 @@ pub fn answering(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> 
 
 /// The count of [`Group::taken`] for the local replica that handles this request: that of the stream, or else that of
 /// the meta group. It grows whenever a leader sends the replica data.
-pub fn taken(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> u64 {
+pub(crate) fn taken(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> u64 {
     let local = cluster.registry.get(account, request.stream);
     match local.filter(|_| is_for_stream(request.verb)) {
         Some(local) => local.replica.group().map_or(0, Group::taken),
@@ -136,7 +136,7 @@ pub fn taken(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> u64 
 }
 
 /// Whether this server was the responsible leader for this request until a moment ago.
-pub fn has_just_led(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> bool {
+pub(crate) fn has_just_led(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) -> bool {
     let Cluster { meta, registry, .. } = cluster;
     let ended = match is_for_stream(request.verb) && meta.has_stream(account, request.stream) {
         true => registry
@@ -149,7 +149,7 @@ pub fn has_just_led(cluster: &Cluster, account: &str, request: &ApiRequest<'_>) 
 
 /// Returns the election time and the possible earlier leaders, if this server was elected after a request arrived or
 /// shortly before.
-pub fn recent_predecessors(
+pub(crate) fn recent_predecessors(
     cluster: &Cluster,
     account: &str,
     request: &ApiRequest<'_>,

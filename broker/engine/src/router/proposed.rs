@@ -13,7 +13,7 @@ const PROPOSED_BYTES_MAX: usize = 64 * 1024;
 /// The latest stream changes that this server proposed as the meta leader. After it steps down, it still responds to
 /// those that are applied, and forwards those that its log refused.
 #[derive(Default)]
-pub struct Proposed(Mutex<VecDeque<Job>>);
+pub(crate) struct Proposed(Mutex<VecDeque<Job>>);
 
 impl Proposed {
     pub(super) fn add(&self, job: &Job) {
@@ -26,7 +26,7 @@ impl Proposed {
         }
     }
 
-    pub fn take(&self, account: &str, reply: &str) -> Option<Job> {
+    pub(crate) fn take(&self, account: &str, reply: &str) -> Option<Job> {
         let mut proposed = self.0.lock();
         let is_meant = |job: &Job| job.account == account && job.reply == reply;
         let place = proposed.iter().position(is_meant)?;

@@ -23,7 +23,7 @@ use super::{offer, retry};
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Forwards what was deferred, or puts it into this replica's own inbox if it leads again.
-pub async fn forward(env: &Env, local: &LocalStream, in_doubt: &mut Option<NodeId>) {
+pub(crate) async fn forward(env: &Env, local: &LocalStream, in_doubt: &mut Option<NodeId>) {
     let deadline = Instant::now() + WAIT_MAX;
     while let Some((id, messages)) = local.replica.next_deferred() {
         // The last known leader may be this replica, although it has stepped down.
@@ -59,7 +59,7 @@ pub async fn forward(env: &Env, local: &LocalStream, in_doubt: &mut Option<NodeI
 
 /// Queues forwarded publishes as if they came from their publishers, and ignores a duplicate batch. Returns false
 /// unless this replica leads.
-pub fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {
+pub(crate) fn accept(local: &LocalStream, id: Option<BatchId>, messages: &[Forwarded]) -> bool {
     let Some(leadership) = local.leadership() else {
         return false;
     };

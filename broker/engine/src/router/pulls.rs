@@ -44,7 +44,7 @@ pub(super) fn pull_subject(stream: &str) -> String {
 }
 
 /// Buffers pull requests until the stream has had a leader for a moment.
-pub struct PullBuffer {
+pub(crate) struct PullBuffer {
     hold: Arc<Hold>,
     task: JoinHandle<()>,
     local: Arc<LocalStream>,
@@ -59,7 +59,7 @@ struct Parked {
 
 impl PullBuffer {
     /// Starts buffering, or reuses `former` if it is still active.
-    pub fn start(
+    pub(crate) fn start(
         router: &Arc<Router>,
         local: &Arc<LocalStream>,
         former: Option<PullBuffer>,
@@ -92,12 +92,12 @@ impl PullBuffer {
     }
 
     /// Buffers a request that the local leader did not handle before it stepped down.
-    pub fn hold(&self, request: Request) {
+    pub(crate) fn hold(&self, request: Request) {
         self.hold.push(request);
     }
 
     /// Also buffers the stream's acks, until the other servers send them to the next leader.
-    pub fn hold_late_acks(&self, router: &Router) {
+    pub(crate) fn hold_late_acks(&self, router: &Router) {
         let local = self.local.clone();
         if local.replica.read(|machine| machine.consumers().is_empty()) {
             return;
@@ -256,7 +256,7 @@ fn refusal(request: Forwarded) -> Option<Outgoing> {
 }
 
 /// Queues requests as if they came from their clients. Returns false unless this replica leads.
-pub fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> bool {
+pub(crate) fn take(router: &Router, local: &LocalStream, requests: &[Forwarded]) -> bool {
     let Some(leadership) = local.leadership() else {
         return false;
     };

@@ -28,7 +28,7 @@ const REQUESTERS_MAX: usize = 1024;
 
 /// The queue of API requests. Cheap to clone.
 #[derive(Clone)]
-pub struct RequestQueue(Arc<Shared>);
+pub(crate) struct RequestQueue(Arc<Shared>);
 
 type Shard = Arc<Mutex<BTreeMap<StreamKey, Backlog>>>;
 type SpawnWorker = Box<dyn Fn(Lane) + Send + Sync>;
@@ -54,14 +54,14 @@ struct Backlog {
 
 /// Requests for which their lane had no space.
 #[derive(Default)]
-pub struct Overflow {
+pub(crate) struct Overflow {
     pub count: u64,
     /// The first [`SHED_MAX`] dropped requests, without their bodies.
     pub jobs: Vec<Job>,
 }
 
 /// A worker's end of one lane.
-pub struct Lane {
+pub(crate) struct Lane {
     shard: Shard,
     key: StreamKey,
     pub arrived: Arc<Notify>,
@@ -76,17 +76,17 @@ impl Lane {
         }
     }
 
-    pub fn account(&self) -> &str {
+    pub(crate) fn account(&self) -> &str {
         &self.key.0
     }
 
-    pub fn has_requests(&self) -> bool {
+    pub(crate) fn has_requests(&self) -> bool {
         let shard = self.shard.lock();
         shard.get(&self.key).is_some_and(|it| !it.jobs.is_empty())
     }
 
     /// The oldest request, and whether more wait.
-    pub fn pop(&self) -> Option<(Job, bool)> {
+    pub(crate) fn pop(&self) -> Option<(Job, bool)> {
         let mut shard = self.shard.lock();
         let backlog = shard.get_mut(&self.key)?;
         let job = backlog.jobs.pop_front()?;
@@ -96,7 +96,7 @@ impl Lane {
 
     /// Closes the lane, unless a request is waiting. If it returns true the worker must end, because the next request
     /// starts a new one.
-    pub fn try_close(&self) -> bool {
+    pub(crate) fn try_close(&self) -> bool {
         let mut shard = self.shard.lock();
         let is_empty = shard.get(&self.key).is_none_or(|it| it.jobs.is_empty());
         if is_empty {
@@ -107,7 +107,7 @@ impl Lane {
 }
 
 impl RequestQueue {
-    pub fn new(cluster: Weak<Cluster>) -> Self {
+    pub(crate) fn new(cluster: Weak<Cluster>) -> Self {
         RequestQueue(Arc::new(Shared {
             cluster,
             ..Shared::default()
@@ -115,7 +115,7 @@ impl RequestQueue {
     }
 
     /// Calls `spawn_worker` for each lane, now and whenever one is created. Call it once.
-    pub fn start(&self, spawn_worker: impl Fn(Lane) + Send + Sync + 'static) {
+    pub(crate) fn start(&self, spawn_worker: impl Fn(Lane) + Send + Sync + 'static) {
         // With all locks held, so that no lane gets two workers.
         let locked = self.0.shards.each_ref().map(|shard| (shard, shard.lock()));
         let spawn_worker = self.0.spawn_worker.get_or_init(|| Box::new(spawn_worker));
@@ -126,7 +126,7 @@ impl RequestQueue {
         }
     }
 
-    pub fn add(&self, job: Job) {
+    pub(crate) fn add(&self, job: Job) {
         let Some(cluster) = self.0.cluster.upgrade() else {
             return;
         };
@@ -179,7 +179,7 @@ impl RequestQueue {
     }
 
     /// Waits until requests have been dropped, and takes them.
-    pub async fn overflow(&self) -> Overflow {
+    pub(crate) async fn overflow(&self) -> Overflow {
         while self.0.overflow.lock().count == 0 {
             self.0.has_overflowed.notified().await;
         }
@@ -187,13 +187,13 @@ impl RequestQueue {
     }
 
     /// How many requests wait for a worker.
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         let count = |shard: &Shard| shard.lock().values().map(|it| it.jobs.len()).sum::<usize>();
         self.0.shards.iter().map(count).sum()
     }
 
     /// The connection of the local client that sent this request with this reply subject.
-    pub fn requester(&self, reply: &str, request: &RequestKey) -> Option<u64> {
+    pub(crate) fn requester(&self, reply: &str, request: &RequestKey) -> Option<u64> {
         let requesters = self.0.requesters.lock();
         let requester = requesters
             .iter()

@@ -19,7 +19,7 @@ const LOOK_MIN: Duration = Duration::from_millis(1);
 const LOOK_MAX: Duration = Duration::from_millis(50);
 
 /// Gives the leader a request that another replica forwarded, once a reply can reach the client.
-pub fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>) {
+pub(crate) fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>) {
     let bus = &router.cluster.env.bus;
     let place = match is_awaited(&**bus, message) {
         true => None,
@@ -41,7 +41,7 @@ pub fn take(router: &Router, handler: &Arc<dyn Handler>, message: &Incoming<'_>)
 }
 
 /// Returns once the reply subject has a subscriber, or the client is certainly gone.
-pub async fn until_awaited(bus: &dyn Bus, account: &str, reply: &str) {
+pub(crate) async fn until_awaited(bus: &dyn Bus, account: &str, reply: &str) {
     let end = Instant::now() + GRACE;
     let mut pause = LOOK_MIN;
     while !bus.has_interest(account, reply) && Instant::now() < end {

@@ -31,7 +31,7 @@ const FAILOVER_MIN: Duration = Duration::from_millis(50);
 
 /// What to do with a request that is not parked.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Admission {
+pub(crate) enum Admission {
     Serve,
     /// Another copy of the request was served.
     Duplicate,
@@ -45,7 +45,7 @@ pub enum Admission {
 
 impl Router {
     /// Parks a request that cannot be handled yet, to be queued again later. Returns the request if it can be handled now.
-    pub fn park(self: &Arc<Self>, mut job: Job) -> Option<Job> {
+    pub(crate) fn park(self: &Arc<Self>, mut job: Job) -> Option<Job> {
         let (cluster, request) = (&self.cluster, ApiRequest::parse(&job.subject)?);
         if !may_wait(request.verb) || !cluster.env.is_clustered() {
             return Some(job);
@@ -131,7 +131,7 @@ impl Router {
 
     /// Forwards a request to the next leader. The other servers ignored it when it arrived, because this server was the
     /// leader.
-    pub fn forward(self: &Arc<Self>, mut job: Job) {
+    pub(crate) fn forward(self: &Arc<Self>, mut job: Job) {
         if std::mem::take(&mut job.routing.is_claimed) {
             self.cluster.env.executions.replace(job.id(), false);
         } else if !job.routing.is_repeat && self.cluster.env.executions.contains(job.id()) {
@@ -168,7 +168,7 @@ impl Router {
     }
 
     /// Takes a request that another server forwards; false unless this one can answer it now.
-    pub fn accept(self: &Arc<Self>, request: &ForwardedRequest) -> bool {
+    pub(crate) fn accept(self: &Arc<Self>, request: &ForwardedRequest) -> bool {
         let Some(job) = Job::from_forwarded(request).filter(|job| self.answers(job)) else {
             return false;
         };
@@ -182,7 +182,7 @@ impl Router {
 
     /// Queues a request that another cluster has relayed. It may arrive before its client's subscription to the reply
     /// subject.
-    pub fn take_relayed(self: &Arc<Self>, job: Job) {
+    pub(crate) fn take_relayed(self: &Arc<Self>, job: Job) {
         let is_move =
             || ApiRequest::parse(&job.subject).is_some_and(|it| it.verb.is_account_move());
         if job.account == self.cluster.env.system_account() && !is_move() {
@@ -202,7 +202,7 @@ impl Router {
     }
 
     /// Whether this server knows that a request was executed. A new leader asks this before it executes the request.
-    pub fn has_executed(&self, request: &ForwardedRequest) -> bool {
+    pub(crate) fn has_executed(&self, request: &ForwardedRequest) -> bool {
         Job::from_forwarded(request)
             .is_some_and(|job| self.cluster.env.executions.contains(job.id()))
     }
@@ -235,7 +235,7 @@ impl Router {
     }
 
     /// Decides what becomes of a request, and claims it if it is executed here.
-    pub async fn admit(&self, job: &mut Job, request: &ApiRequest<'_>) -> Admission {
+    pub(crate) async fn admit(&self, job: &mut Job, request: &ApiRequest<'_>) -> Admission {
         let cluster = &self.cluster;
         if !cluster.env.is_clustered()
             || !may_wait(request.verb)
@@ -268,7 +268,7 @@ impl Router {
     }
 
     /// Refuses a request for which no queue has space, unless another server answers it.
-    pub fn shed(&self, job: &Job) {
+    pub(crate) fn shed(&self, job: &Job) {
         if self.answers(job) {
             self.refuse(job);
         }

@@ -13,7 +13,7 @@ use super::gets::FollowerGets;
 use super::pulls::{PULL_GROUP, PullBuffer, pull_subject};
 use super::{Listening, Router, publishes, reply, waiting_pulls};
 
-pub struct StreamRoutes {
+pub(crate) struct StreamRoutes {
     router: Arc<Router>,
     local: Arc<LocalStream>,
     /// Kept even while this replica leads, so that the other servers already know its subscription when it becomes a
@@ -26,7 +26,7 @@ pub struct StreamRoutes {
 }
 
 impl StreamRoutes {
-    pub fn new(router: Arc<Router>, local: Arc<LocalStream>) -> Self {
+    pub(crate) fn new(router: Arc<Router>, local: Arc<LocalStream>) -> Self {
         StreamRoutes {
             router,
             local,
@@ -38,7 +38,7 @@ impl StreamRoutes {
     }
 
     /// Directs pull requests, relayed gets and deferred publishes to the leader on this server.
-    pub async fn lead(&mut self, leadership: &Arc<Leadership>) {
+    pub(crate) async fn lead(&mut self, leadership: &Arc<Leadership>) {
         let bus = self.router.cluster.env.bus.clone();
         let (account, stream) = self.local.replica.key();
         let handler = |handler: Arc<dyn Handler>| {
@@ -62,7 +62,7 @@ impl StreamRoutes {
     }
 
     /// Ends a leadership, and buffers its unhandled requests for the next leader.
-    pub fn step_down(&mut self, leader: Leader, why: End) {
+    pub(crate) fn step_down(&mut self, leader: Leader, why: End) {
         let has_successor = why == End::LeadershipChange && !self.local.replica.has_ended();
         // Start buffering before the leader unsubscribes, so that pull requests have a subscriber at every moment.
         if has_successor {
@@ -89,7 +89,7 @@ impl StreamRoutes {
     }
 
     /// Directs everything to the leader on another server, once there is one. Never ends.
-    pub async fn follow(&mut self) {
+    pub(crate) async fn follow(&mut self) {
         self.gets.get_or_insert_with(|| {
             FollowerGets::start(self.router.cluster.env.clone(), &self.local)
         });

@@ -28,7 +28,7 @@ const REPORT_BURST: u32 = 32;
 const DISMISSAL_WAIT: Duration = Duration::from_millis(200);
 
 /// Stores a leader's reports.
-pub fn note(registry: &Registry, leader: NodeId, reports: Vec<WaitingPulls>) {
+pub(crate) fn note(registry: &Registry, leader: NodeId, reports: Vec<WaitingPulls>) {
     for waiting in reports {
         if let Some(local) = registry.of_group(waiting.group) {
             local.remote_pulls.note(leader, waiting);
@@ -37,7 +37,7 @@ pub fn note(registry: &Registry, leader: NodeId, reports: Vec<WaitingPulls>) {
 }
 
 /// Sends the reports of the streams that this server leads. Never ends.
-pub async fn run(router: Arc<Router>) {
+pub(crate) async fn run(router: Arc<Router>) {
     // The time at which the whole burst is available again.
     let mut refilled = Instant::now();
     loop {
@@ -80,7 +80,7 @@ fn send(router: &Router, node: NodeId, request: impl Rpc<Reply = ()> + 'static) 
 
 /// On a former leader that has ended its waiting pull requests: notifies the other replicas, so that the next leader
 /// does not continue them.
-pub fn dismissed(router: &Router, local: &LocalStream) {
+pub(crate) fn dismissed(router: &Router, local: &LocalStream) {
     local.remote_pulls.clear(router.cluster.env.node());
     let group = local.replica.id();
     for node in local.other_replicas() {
@@ -89,7 +89,7 @@ pub fn dismissed(router: &Router, local: &LocalStream) {
 }
 
 /// On a new leader, before its first round: continues the pulls of the previous one.
-pub fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leadership>) {
+pub(crate) fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leadership>) {
     let replica = &local.replica;
     let statuses = leadership.with_consumers(replica, |consumers| {
         consumers.resume_pulls(local, router.pulls_changed.clone())

@@ -7,7 +7,7 @@ use jetstream::command::Action;
 use serde::{Deserialize, Serialize};
 
 /// Parts that the source sends before it waits for a reply.
-pub const WINDOW: usize = 8;
+pub(crate) const WINDOW: usize = 8;
 
 /// Parts are numbered within a session. Part 0 opens the session, and any failure ends it, so no part is ever skipped.
 pub struct Part {
@@ -38,7 +38,7 @@ pub struct Progress {
     pub level: replicas::level::Level,
 }
 
-pub fn encode_action(action: Action) -> Bytes {
+pub(crate) fn encode_action(action: Action) -> Bytes {
     let command = Command {
         time_ns: 0,
         proposal: None,

@@ -43,7 +43,7 @@ struct Waiting {
 }
 
 impl Inbox {
-    pub fn new(share: &Arc<Share>) -> Inbox {
+    pub(crate) fn new(share: &Arc<Share>) -> Inbox {
         Inbox {
             waiting: Mutex::default(),
             pieces: share.holding(Purpose::Queues),
@@ -53,7 +53,7 @@ impl Inbox {
     }
 
     /// Moves all inputs into `inputs`, which must be empty. Returns how many messages were refused since the last call.
-    pub fn take(&self, inputs: &mut VecDeque<Input>) -> u64 {
+    pub(crate) fn take(&self, inputs: &mut VecDeque<Input>) -> u64 {
         let mut waiting = self.waiting.lock();
         *inputs = std::mem::take(&mut waiting.inputs);
         self.queue.set(std::mem::take(&mut waiting.bytes) as u64);
@@ -61,7 +61,7 @@ impl Inbox {
     }
 
     /// Waits for an input. It first releases the memory of the inputs that were taken last, so that their publishers resume.
-    pub async fn filled(&self) {
+    pub(crate) async fn filled(&self) {
         {
             let waiting = self.waiting.lock();
             self.queue.set(waiting.bytes as u64);

@@ -53,7 +53,7 @@ pub(super) struct Journal<'a> {
 
 impl<'a> Journal<'a> {
     /// Replays the stream. A record that cannot be read is never skipped.
-    pub async fn open(
+    pub(crate) async fn open(
         replica: &'a Arc<Replica>,
         role_count: u64,
     ) -> Result<(Journal<'a>, State), Failure> {
@@ -99,7 +99,7 @@ impl<'a> Journal<'a> {
 
     /// Appends the round's record, and returns when it is durable on a quorum. Quotas do not apply, because a full
     /// store must still be able to drain.
-    pub async fn append(&mut self, round: &mut Round) -> Result<(), Failure> {
+    pub(crate) async fn append(&mut self, round: &mut Round) -> Result<(), Failure> {
         if round.record.is_empty() {
             return Ok(());
         }

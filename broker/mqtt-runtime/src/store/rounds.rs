@@ -42,7 +42,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub fn new(
+    pub(crate) fn new(
         env: &Arc<Env>,
         replica: &Arc<Replica>,
         id: u64,
@@ -64,7 +64,7 @@ impl Rounds {
     }
 
     /// The task ends when the receiver is dropped.
-    pub fn spawn(self, tasks: &Tasks) -> mpsc::Receiver<Computed> {
+    pub(crate) fn spawn(self, tasks: &Tasks) -> mpsc::Receiver<Computed> {
         let (sender, receiver) = mpsc::channel(1);
         tasks.spawn_as("mqtt_store", async move {
             tokio::select! {

@@ -63,11 +63,11 @@ pub trait ObjectStorage: Send + Sync {
 pub(super) struct Guarded(Arc<dyn ObjectStorage>);
 
 impl Guarded {
-    pub fn new(storage: Arc<dyn ObjectStorage>) -> Guarded {
+    pub(crate) fn new(storage: Arc<dyn ObjectStorage>) -> Guarded {
         Guarded(storage)
     }
 
-    pub fn call<T: 'static>(
+    pub(crate) fn call<T: 'static>(
         &self,
         request: impl FnOnce(&dyn ObjectStorage) -> BoxFuture<'static, io::Result<T>>,
     ) -> BoxFuture<'static, io::Result<T>> {

@@ -9,12 +9,12 @@ use std::sync::{Arc, mpsc};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-pub fn workers() -> usize {
+pub(crate) fn workers() -> usize {
     Handle::current().metrics().num_workers()
 }
 
 /// Applies `work` to each item, and returns the results in their order.
-pub fn map<T: Send + 'static, R: Send + 'static>(
+pub(crate) fn map<T: Send + 'static, R: Send + 'static>(
     items: Vec<T>,
     work: impl Fn(T) -> R + Send + Sync + 'static,
 ) -> Vec<R> {

@@ -29,7 +29,7 @@ pub struct StreamClock {
 impl StreamClock {
     /// Resets the clock for a new leadership. The time since the last command is measured by the wall time, minus the
     /// clock steps that the stream may not have recorded.
-    pub fn take_over(&mut self, timeline: &Timeline, now: Reading) {
+    pub(crate) fn take_over(&mut self, timeline: &Timeline, now: Reading) {
         let by_wall_ns = now.wall_ns.saturating_sub(timeline.offset_ns());
         let idle_ns = by_wall_ns.saturating_sub(timeline.now_ns());
         let mut unverified_ns = now.stepped_ns - self.accounted_ns;
@@ -64,7 +64,7 @@ impl StreamClock {
     }
 
     /// The stream time.
-    pub fn at(&self, now: Reading) -> i64 {
+    pub(crate) fn at(&self, now: Reading) -> i64 {
         let (floor_ns, since_ns) = self.floor;
         let at_least_ns = floor_ns.saturating_add((now.steady_ns - since_ns) / 2);
         let time_ns = now.steady_ns.saturating_add(self.base_ns);
@@ -72,7 +72,7 @@ impl StreamClock {
     }
 
     /// How far the stream's timestamps are behind the wall time, negative if ahead; 0 within the tolerance.
-    pub fn lag_ns(&self, now: Reading) -> i64 {
+    pub(crate) fn lag_ns(&self, now: Reading) -> i64 {
         let timestamp_ns = self.at(now).saturating_add(self.offset_ns);
         match now.wall_ns.saturating_sub(timestamp_ns) {
             lag_ns if lag_ns.saturating_abs() > CLOCK_TOLERANCE_NS => lag_ns,
@@ -82,7 +82,7 @@ impl StreamClock {
 
     /// The `SetClock` to propose before any other command, if one is due. Needs feature level 3. `is_copying` means
     /// that the next messages carry another stream's timestamps.
-    pub fn correction(&mut self, now: Reading, is_copying: bool) -> Option<Action> {
+    pub(crate) fn correction(&mut self, now: Reading, is_copying: bool) -> Option<Action> {
         if self.lag_ns(now) != 0 {
             let time_ns = self.at(now);
             self.continue_from(time_ns, time_ns, now);
@@ -103,12 +103,12 @@ impl StreamClock {
     }
 
     /// Makes the last correction due again, unless `timeline` already has it.
-    pub fn repeat_unless_in(&mut self, timeline: &Timeline) {
+    pub(crate) fn repeat_unless_in(&mut self, timeline: &Timeline) {
         self.is_due |= (timeline.offset_ns(), timeline.is_set()) != (self.offset_ns, self.is_set);
     }
 
     /// Whether nothing is left to correct until the broker's clock steps.
-    pub fn is_settled(&self, timeline: &Timeline, now: Reading) -> bool {
+    pub(crate) fn is_settled(&self, timeline: &Timeline, now: Reading) -> bool {
         let is_applied = (timeline.offset_ns(), timeline.is_set()) == (self.offset_ns, self.is_set);
         is_applied && !self.is_due && self.lag_ns(now) == 0
     }

@@ -19,7 +19,7 @@ use crate::replica::traces::Traces;
 /// The size of a stream's open batches while its account may add no state.
 const STAGED_BYTES_WHEN_EXHAUSTED: usize = 1 << 20;
 
-pub struct AtomicBatches {
+pub(crate) struct AtomicBatches {
     staging: Staging,
     /// The stream's share of the open batches on this server.
     open: OpenBatches,
@@ -29,7 +29,7 @@ pub struct AtomicBatches {
 }
 
 impl AtomicBatches {
-    pub fn new(replica: &Replica) -> Self {
+    pub(crate) fn new(replica: &Replica) -> Self {
         AtomicBatches {
             staging: Staging::default(),
             open: replica.env.batches.atomic(&replica.account()),
@@ -40,7 +40,7 @@ impl AtomicBatches {
 
     /// Stages a message until its batch is complete. Replies and other outgoing messages are added to `out`.
     /// Returns a complete batch with its ID. Its only reply subject is that of the message that committed it.
-    pub fn accept(
+    pub(crate) fn accept(
         &mut self,
         replica: &Replica,
         message: Publish,
@@ -121,12 +121,12 @@ impl AtomicBatches {
     }
 
     /// The next time at which a staged batch times out.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         self.staging.next_deadline()
     }
 
     /// Abandons the batches that have timed out.
-    pub fn expire(&mut self, replica: &Replica) {
+    pub(crate) fn expire(&mut self, replica: &Replica) {
         if (self.next_deadline()).is_none_or(|due_ns| due_ns > replica.now_ns()) {
             return;
         }
@@ -142,7 +142,7 @@ impl AtomicBatches {
     }
 
     /// Discards all staged batches, because the stream no longer allows atomic publishes.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.staging.clear();
         self.report();
         self.followers.clear();

@@ -181,12 +181,12 @@ impl Consumers {
     }
 
     /// How often the stream's configuration has changed under this leader.
-    pub fn config_changes(&self) -> u64 {
+    pub(crate) fn config_changes(&self) -> u64 {
         self.config_changes
     }
 
     /// Takes the outcomes of the batches copied from sources since the last call.
-    pub fn take_copied(&mut self) -> Vec<(String, Option<ApiError>)> {
+    pub(crate) fn take_copied(&mut self) -> Vec<(String, Option<ApiError>)> {
         std::mem::take(&mut self.copied)
     }
 
@@ -383,7 +383,7 @@ impl Consumers {
     }
 
     /// The next time at which a consumer's timer is due.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         if self.all.is_empty() || self.is_suspended() {
             return None;
         }

@@ -41,7 +41,7 @@ impl Copying {
     }
 
     /// Starts and stops copiers to match the stream's current configuration.
-    pub fn follow_config(&mut self, replica: &Replica) {
+    pub(crate) fn follow_config(&mut self, replica: &Replica) {
         let domain = &replica.env.options.domain;
         let mut before = std::mem::take(&mut self.sources);
         self.order.clear();
@@ -68,7 +68,7 @@ impl Copying {
     }
 
     /// Deletes this stream's consumers on external origins, after the stream itself was deleted.
-    pub fn release_origins(&mut self, replica: &Replica) {
+    pub(crate) fn release_origins(&mut self, replica: &Replica) {
         for source in std::mem::take(&mut self.sources).values() {
             self.retired.add(source.copier.setup());
         }
@@ -107,7 +107,7 @@ impl Copying {
     }
 
     /// Whether the mirror has to start or stop answering its origin's direct gets since the last call.
-    pub fn take_readable_changed(&mut self) -> bool {
+    pub(crate) fn take_readable_changed(&mut self) -> bool {
         // A mirror has no other origin.
         let first = self.sources.values().next().map(|source| &source.copier);
         self.has_caught_up |=
@@ -119,7 +119,7 @@ impl Copying {
     /// The direct get subjects that this stream serves, without the prefix up to `DIRECT.GET.`. These are its own, and
     /// its origin's once the mirror has caught up, as far as both configurations allow. A filtered mirror serves only
     /// the subjects that it has completely.
-    pub fn readable(&self, replica: &Replica) -> Vec<String> {
+    pub(crate) fn readable(&self, replica: &Replica) -> Vec<String> {
         let config = replica.config();
         let mut readable = Vec::new();
         let mut all_of = |name: String| readable.extend([format!("{name}.>"), name]);
@@ -138,7 +138,7 @@ impl Copying {
     }
 
     /// The next time at which a source or a retired origin has work.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         let deadlines = self.schedule.next_deadline().into_iter();
         deadlines.chain(self.retired.next_deadline()).min()
     }

@@ -39,7 +39,7 @@ const PUBLISH_OVERHEAD_BYTES: usize = 512;
 /// publish to a larger buffer.
 const LARGE_PUBLISH_BYTES: usize = 96 * 1024;
 /// Longest time that [`Inbox::settle`] waits.
-pub const SETTLE_MAX: Duration = Duration::from_secs(2);
+pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(2);
 
 /// A message to a consumer of the stream: an acknowledgement, a pull request or a flow control reply, distinguished by
 /// its subject.
@@ -176,7 +176,7 @@ impl Inbox {
     }
 
     /// The backpressure ticket that the sender of the last publish must wait for, if any.
-    pub fn publish_ticket(&self) -> Option<Ticket> {
+    pub(crate) fn publish_ticket(&self) -> Option<Ticket> {
         self.settled.queue.ticket()
     }
 
@@ -193,7 +193,7 @@ impl Inbox {
     }
 
     /// The backpressure ticket that the sender of the last request must wait for, if any.
-    pub fn request_ticket(&self) -> Option<Ticket> {
+    pub(crate) fn request_ticket(&self) -> Option<Ticket> {
         self.requests.ticket()
     }
 
@@ -257,7 +257,12 @@ impl Inbox {
 
     /// Queues a request, or notifies its sender that too many are queued. An ack gets no response, because any response
     /// would confirm it; its message is redelivered.
-    pub fn request_or_refuse(&self, bus: &dyn Bus, kind: RequestKind, message: &Incoming<'_>) {
+    pub(crate) fn request_or_refuse(
+        &self,
+        bus: &dyn Bus,
+        kind: RequestKind,
+        message: &Incoming<'_>,
+    ) {
         let Err(reason) = self.request(kind, message) else {
             return;
         };
@@ -310,7 +315,7 @@ impl Inbox {
     }
 
     /// Takes the publishes that are only traced and can be evaluated now.
-    pub fn take_dry_runs(&self) -> Vec<DryRun> {
+    pub(crate) fn take_dry_runs(&self) -> Vec<DryRun> {
         let mut queues = self.queues.lock();
         if queues.dry_runs.is_empty() {
             return Vec::new();
@@ -323,7 +328,7 @@ impl Inbox {
     }
 
     /// Takes the publishes that make one command; empty if none wait.
-    pub fn take_batch(&self) -> PublishBatch {
+    pub(crate) fn take_batch(&self) -> PublishBatch {
         self.take_while(|_| true)
     }
 
@@ -388,7 +393,7 @@ impl Inbox {
         batch
     }
 
-    pub fn take_requests(&self) -> Vec<Request> {
+    pub(crate) fn take_requests(&self) -> Vec<Request> {
         let mut queues = self.queues.lock();
         let ready = std::mem::take(&mut queues.requests);
         self.requests.set(queues.request_bytes());

@@ -50,7 +50,7 @@ impl InterestWatch {
     }
 
     /// False if the bus reports no changes and has to be polled.
-    pub fn is_supported(&self) -> bool {
+    pub(crate) fn is_supported(&self) -> bool {
         self.id.is_some()
     }
 

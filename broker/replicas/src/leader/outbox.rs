@@ -133,7 +133,7 @@ impl Outbox {
         }
     }
 
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         !self.publishes.is_empty() || !self.waiting.is_empty()
     }
 
@@ -142,13 +142,13 @@ impl Outbox {
     }
 
     /// The next time at which a batch times out or a tick is due.
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         let batch_ns = self.atomic.next_deadline();
         batch_ns.into_iter().chain(self.tick_due_ns).min()
     }
 
     /// Triggers expiry if any is due.
-    pub fn tick_if_due(&mut self, replica: &Replica) {
+    pub(crate) fn tick_if_due(&mut self, replica: &Replica) {
         let expiry_ns = replica.query(|machine| machine.next_expiry_ns());
         self.tick_due_ns = expiry_ns.map(|expiry_ns| {
             let now_ns = replica.now_ns();
@@ -169,7 +169,7 @@ impl Outbox {
     }
 
     /// Proposes the consumers' progress, until the log is busy.
-    pub fn flush_progress(&mut self, replica: &Replica) {
+    pub(crate) fn flush_progress(&mut self, replica: &Replica) {
         let collected = std::mem::take(&mut self.progress);
         // Drop the progress if the replica has failed: a consumer that could not read the index may have skipped messages.
         if !collected.is_empty() && replica.failure().is_none() {
@@ -210,14 +210,14 @@ impl Outbox {
     }
 
     /// Defers the proposals that the log did not accept to the next leader.
-    pub fn leave_over(self, replica: &Replica) {
+    pub(crate) fn leave_over(self, replica: &Replica) {
         for proposal in self.publishes {
             leave(replica, proposal);
         }
     }
 
     /// Abandons the atomic batches that have timed out.
-    pub fn expire_batches(&mut self, replica: &Replica) {
+    pub(crate) fn expire_batches(&mut self, replica: &Replica) {
         self.atomic.expire(replica);
     }
 

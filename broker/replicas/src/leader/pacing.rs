@@ -19,7 +19,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pace of one sender.
 #[derive(Default)]
-pub struct Pacer(Arc<Mutex<Window>>);
+pub(crate) struct Pacer(Arc<Mutex<Window>>);
 
 #[derive(Default)]
 struct Window {
@@ -31,12 +31,12 @@ struct Window {
 }
 
 impl Pacer {
-    pub fn sent(&self, bytes: usize) {
+    pub(crate) fn sent(&self, bytes: usize) {
         self.0.lock().sent += bytes;
     }
 
     /// Whether to wait before sending to `subject`. Call it again after a pause.
-    pub fn must_wait(&self, env: &Env, account: &str, subject: &str) -> bool {
+    pub(crate) fn must_wait(&self, env: &Env, account: &str, subject: &str) -> bool {
         let backlog = env.bus.backlog(account, subject);
         if backlog.is_congested || !backlog.is_remote {
             return backlog.is_congested;

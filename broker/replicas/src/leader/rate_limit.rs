@@ -25,7 +25,7 @@ pub(super) struct RateLimit {
 }
 
 impl RateLimit {
-    pub fn follow(&self, config: &StreamConfig) {
+    pub(crate) fn follow(&self, config: &StreamConfig) {
         // With `no_ack`, a refusal would reach no client, so the limit is off.
         let rate = |key| {
             config
@@ -44,7 +44,7 @@ impl RateLimit {
     /// publisher cannot be told to retry. So is the rest of an atomic batch that has begun. A fast batch can be
     /// endless, so it may overdraw the rate by only [`DEBT_MAX`].
     #[inline]
-    pub fn admits(&self, message: &Incoming<'_>) -> bool {
+    pub(crate) fn admits(&self, message: &Incoming<'_>) -> bool {
         if !self.limiter.is_limited() {
             return true;
         }

@@ -22,7 +22,7 @@ struct Known {
 
 impl RemotePulls {
     /// The version of the next reports that this replica sends. It follows the clock, because a term can outlast a restart.
-    pub fn next_version(&self, term: u64, now_ns: i64) -> (u64, u64) {
+    pub(crate) fn next_version(&self, term: u64, now_ns: i64) -> (u64, u64) {
         let mut known = self.0.lock();
         known.serial = now_ns.unsigned_abs().max(known.serial + 1);
         (term, known.serial)

@@ -88,7 +88,7 @@ impl Subscriptions {
     }
 
     /// Subscribes to exactly these direct get subjects, given without the prefix up to `DIRECT.GET.`.
-    pub fn answer_direct_gets(&mut self, desired: &[String]) {
+    pub(crate) fn answer_direct_gets(&mut self, desired: &[String]) {
         self.direct.retain(|(known, _)| desired.contains(known));
         for gets in desired {
             if self.direct.iter().any(|(known, _)| known == gets) {
@@ -103,7 +103,7 @@ impl Subscriptions {
     }
 
     /// Listens on the subjects that the stream's configuration names now.
-    pub fn follow_config(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
+    pub(crate) fn follow_config(&mut self, replica: &Replica, leadership: &Arc<Leadership>) {
         let config = replica.config();
         self.rate_limit.follow(&config);
         self.no_ack.store(config.no_ack, Ordering::Relaxed);

@@ -50,7 +50,7 @@ fn of_all_consumers(replica: &Replica, action: ActionKind) {
 }
 
 /// The event about a consumer that is gone.
-pub fn consumer_deleted(replica: &Replica, consumer: &str) -> Outgoing {
+pub(crate) fn consumer_deleted(replica: &Replica, consumer: &str) -> Outgoing {
     consumer_action(replica, consumer, ActionKind::Delete)
 }
 
@@ -65,7 +65,11 @@ fn consumer_action(replica: &Replica, consumer: &str, action: ActionKind) -> Out
 }
 
 /// Publishes the advisory that a consumer pauses until a given time, or resumes.
-pub fn consumer_paused(replica: &Replica, consumer: &str, until: Option<Timestamp>) -> Outgoing {
+pub(crate) fn consumer_paused(
+    replica: &Replica,
+    consumer: &str,
+    until: Option<Timestamp>,
+) -> Outgoing {
     let now_ns = replica.env.now_ns();
     let event = ConsumerPause {
         stream: replica.name(),
@@ -87,7 +91,7 @@ pub fn consumer_still_paused(replica: &Replica, consumer: &str) {
 }
 
 /// Notifies the account and the system account of an atomic batch that will not be stored.
-pub fn batch_abandoned(replica: &Replica, batch: Abandoned) {
+pub(crate) fn batch_abandoned(replica: &Replica, batch: Abandoned) {
     let (account, stream) = replica.key();
     let event = BatchAbandoned {
         account: String::new(),
@@ -190,7 +194,11 @@ pub fn restore_complete(replica: &Replica, transfer: &Transfer) {
 }
 
 /// The advisory about one delivery of a consumer.
-pub fn of_consumer(replica: &Replica, consumer: &str, advisory: &consumer::Advisory) -> Outgoing {
+pub(crate) fn of_consumer(
+    replica: &Replica,
+    consumer: &str,
+    advisory: &consumer::Advisory,
+) -> Outgoing {
     let (account, stream) = replica.key();
     let pin = |stream, group| Pin {
         account,

@@ -51,7 +51,7 @@ const BUSY_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub struct Archiving {
+pub(crate) struct Archiving {
     /// Held during a pass.
     memory: tokio::sync::Mutex<PassMemory>,
     /// See [`settled_version`].

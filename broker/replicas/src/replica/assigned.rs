@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::Replica;
 use crate::meta::{Assignment, Ownership};
 
-pub struct Assigned {
+pub(crate) struct Assigned {
     current: RwLock<Assignment>,
     since: Mutex<Instant>,
     /// Notified when the assignment has been replaced.
@@ -25,7 +25,7 @@ impl Assigned {
         }
     }
 
-    pub fn read(&self) -> RwLockReadGuard<'_, Assignment> {
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Assignment> {
         self.current.read()
     }
 

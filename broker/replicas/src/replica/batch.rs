@@ -38,7 +38,7 @@ impl PublishBatch {
     }
 
     /// Leaves out the publishes that are [retried](Follower::is_retried).
-    pub fn without_retried(self) -> PublishBatch {
+    pub(crate) fn without_retried(self) -> PublishBatch {
         let mut kept = self.unanswered.new_batch();
         for (message, reply, follower) in self.into_each() {
             if !follower.as_ref().is_some_and(|it| it.is_retried()) {
@@ -49,20 +49,20 @@ impl PublishBatch {
     }
 
     /// Whether some of the publishes belong to fast batches.
-    pub fn has_fast(&self) -> bool {
+    pub(crate) fn has_fast(&self) -> bool {
         let mut publishes = self.publishes.iter().zip(&self.replies);
         publishes.any(|(publish, reply)| place(publish, reply.as_ref()).is_some())
     }
 
     /// For each publish, the subject that encodes its position in a fast batch. It is empty for other publishes.
-    pub fn places(&self) -> Vec<Bytes> {
+    pub(crate) fn places(&self) -> Vec<Bytes> {
         let publishes = self.publishes.iter().zip(&self.replies);
         let places = publishes.map(|(publish, reply)| place(publish, reply.as_ref()));
         places.map(Option::unwrap_or_default).collect()
     }
 
     /// The publishes one by one, with their reply subjects and followers.
-    pub fn into_each(
+    pub(crate) fn into_each(
         self,
     ) -> impl Iterator<Item = (Publish, Option<Bytes>, Option<Arc<dyn Follower>>)> {
         let mut traces = self.traces;

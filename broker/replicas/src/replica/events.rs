@@ -70,7 +70,7 @@ pub enum ChangeEvent {
 
 impl ChangeEvent {
     /// The event for an effect; `None` for effects that only produce responses to clients.
-    pub fn from_effect(effect: Effect) -> Option<ChangeEvent> {
+    pub(crate) fn from_effect(effect: Effect) -> Option<ChangeEvent> {
         Some(match effect {
             Effect::NewMessages { .. } | Effect::Removed(_) | Effect::ConsumersPurged(_) => {
                 ChangeEvent::MessagesChanged

@@ -136,7 +136,7 @@ impl Replica {
     }
 
     /// Checks the limits on storing `bytes` more, with this effect on memory.
-    pub fn check_growth(&self, bytes: u64, growth: Growth) -> Result<(), Reason> {
+    fn check_growth(&self, bytes: u64, growth: Growth) -> Result<(), Reason> {
         let (storage, (pressure, memory_limit)) = (self.quotas(), self.memory_pressure());
         let share = self.memory_share();
         let lacks_memory = match growth {
@@ -159,7 +159,7 @@ impl Replica {
     }
 
     /// Whether the messages fit even if they free nothing. That is quicker to check than each of them.
-    pub fn admits_all<'a>(&self, messages: impl Iterator<Item = &'a Publish>) -> bool {
+    pub(crate) fn admits_all<'a>(&self, messages: impl Iterator<Item = &'a Publish>) -> bool {
         let quota = self.admission.storage.read().room.left();
         let total = |machine: &StreamMachine| messages.map(|it| machine.size_of(it)).sum::<u64>();
         let bytes = quota.map_or(1, |_| self.read(total));

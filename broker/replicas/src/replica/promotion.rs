@@ -26,7 +26,7 @@ use crate::replica::archive::ArchivedGet;
 const ID_OVERHEAD_BYTES: usize = 32;
 
 /// Whether the stream is a mirror that records the ids of the messages it copies.
-pub fn tracks_ids(replica: &Replica) -> bool {
+pub(crate) fn tracks_ids(replica: &Replica) -> bool {
     replica.env.level.has(Feature::MirroredIds)
         && replica.read(|machine| {
             machine.config().mirror.is_some() && machine.config().duplicate_window_ns > 0

@@ -38,7 +38,7 @@ pub enum Undecided {
 /// The table of waiters of one group on one server. Its size is bounded by the group's limit of
 /// commands in flight.
 #[derive(Debug)]
-pub struct Proposals {
+pub(crate) struct Proposals {
     origin: u64,
     last: u64,
     waiting: BTreeMap<u64, Waiter>,
@@ -47,7 +47,7 @@ pub struct Proposals {
 impl Proposals {
     /// `origin` must differ between servers and between two starts of one server, so that a command from before a
     /// restart is never mistaken for a current one.
-    pub fn new(origin: u64) -> Self {
+    pub(crate) fn new(origin: u64) -> Self {
         Proposals {
             origin,
             last: 0,
@@ -55,7 +55,7 @@ impl Proposals {
         }
     }
 
-    pub fn register(&mut self, waiter: Waiter) -> ProposalId {
+    pub(crate) fn register(&mut self, waiter: Waiter) -> ProposalId {
         self.last += 1;
         let number = match &waiter {
             Waiter::Request(Some(request), _) => Some(request.proposal_number()),
@@ -72,7 +72,7 @@ impl Proposals {
     }
 
     /// The waiter of an applied or refused command, if it was proposed here.
-    pub fn take(&mut self, id: ProposalId) -> Option<Waiter> {
+    pub(crate) fn take(&mut self, id: ProposalId) -> Option<Waiter> {
         if id.origin != self.origin {
             return None;
         }
@@ -81,15 +81,15 @@ impl Proposals {
 
     /// Drops all waiters. Call it only once none of their commands can still be applied. Until then, waiters are
     /// notified of applied commands even under another leader.
-    pub fn forget_all(&mut self) {
+    pub(crate) fn forget_all(&mut self) {
         self.waiting.clear();
     }
 
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 }

@@ -67,12 +67,12 @@ impl Share {
     }
 
     /// Counts a change of the local replica's size towards this server's quota.
-    pub fn count_here(&self, before: u64, after: u64) {
+    pub(crate) fn count_here(&self, before: u64, after: u64) {
         self.server.take(after as i64 - before as i64);
     }
 
     /// Whether streams have used up what this server offers.
-    pub fn is_used_up(&self) -> bool {
+    pub(crate) fn is_used_up(&self) -> bool {
         self.server.left().is_some_and(|left| left < 0)
     }
 

@@ -136,7 +136,10 @@ impl Replica {
     }
 
     /// See [`Replica::read_in_background`].
-    pub async fn message_in_background(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
+    pub(crate) async fn message_in_background(
+        &self,
+        seq: u64,
+    ) -> Result<Option<StoredMessage>, Error> {
         self.read_in_background(|machine| machine.store().get(seq))
             .await
     }

@@ -58,7 +58,7 @@ pub fn known(replica: &Replica) -> Vec<u64> {
 }
 
 /// Repairs many messages, and reports how many.
-pub async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
+pub(crate) async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
     let mut missing = Vec::new();
     let count = seqs.len();
     for some in seqs.chunks(REPAIRS_AT_A_TIME) {

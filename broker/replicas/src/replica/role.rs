@@ -15,7 +15,7 @@ use crate::clock::StreamClock;
 use crate::meta::ReplyTo;
 use crate::random::Random;
 
-pub struct RoleState {
+pub(crate) struct RoleState {
     pub(super) current: watch::Sender<Role>,
     /// Counts the changes of the role.
     count: AtomicU64,

@@ -157,7 +157,7 @@ pub struct DryRun {
 
 /// Starts a dry run of a message, and reports the outcome to its follower. The publisher is notified only if the
 /// message would be refused.
-pub fn start_dry_run(replica: &Replica, dry_run: DryRun, out: &mut Vec<Outgoing>) {
+pub(crate) fn start_dry_run(replica: &Replica, dry_run: DryRun, out: &mut Vec<Outgoing>) {
     let (message, follower) = (dry_run.message, dry_run.follower);
     let outcome = replica.query(|machine| machine.rehearse(&message));
     let no_ack = replica.read(|machine| {

@@ -36,7 +36,7 @@ struct Event<'a> {
 
 /// Whether a request belongs in the trail. Requests for consumers without a durable name do not, because those come and
 /// go with their clients.
-pub fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replica>) -> bool {
+pub(crate) fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replica>) -> bool {
     use Verb::*;
     match request.verb {
         ConsumerCreate | ConsumerDurableCreate => {
@@ -54,13 +54,13 @@ pub fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replic
 }
 
 /// Whether requests with this verb change streams, consumers or servers.
-pub fn is_change(verb: Verb) -> bool {
+pub(crate) fn is_change(verb: Verb) -> bool {
     use Verb::*;
     !is_read(verb) && !matches!(verb, StreamSnapshot | ConsumerMsgNext | DirectGet)
 }
 
 /// Records a request, unless it was refused.
-pub fn record(env: &Env, account: &str, subject: &str, client: &Value, response: &[u8]) {
+pub(crate) fn record(env: &Env, account: &str, subject: &str, client: &Value, response: &[u8]) {
     let Some(request) = ApiRequest::parse(subject).filter(|it| is_change(it.verb)) else {
         return;
     };

@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 /// The poll interval, for a bus that does not report changes of interest.
 const POLL: Duration = Duration::from_millis(500);
 
-pub struct Interest {
+pub(crate) struct Interest {
     bus: Arc<dyn Bus>,
     account: String,
     subject: String,
@@ -18,7 +18,7 @@ pub struct Interest {
 }
 
 impl Interest {
-    pub fn watch(bus: &Arc<dyn Bus>, account: &str, subject: &str) -> Self {
+    pub(crate) fn watch(bus: &Arc<dyn Bus>, account: &str, subject: &str) -> Self {
         let changed = Arc::new(Notify::new());
         let notified = changed.clone();
         let watcher = Arc::new(move || notified.notify_one());
@@ -33,14 +33,14 @@ impl Interest {
 
     /// Waits until exactly this subject has a subscriber. Wildcards do not count, because clients have matching ones
     /// before they are ready.
-    pub async fn begins(&self) {
+    pub(crate) async fn begins(&self) {
         while !self.bus.has_literal_interest(&self.account, &self.subject) {
             self.look_again().await;
         }
     }
 
     /// Returns once the last subscriber is gone.
-    pub async fn ends(&self) {
+    pub(crate) async fn ends(&self) {
         while self.bus.has_interest(&self.account, &self.subject) {
             self.look_again().await;
         }

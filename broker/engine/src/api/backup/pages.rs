@@ -15,7 +15,7 @@ const BATCH: ReadLimits = ReadLimits {
     bytes_max: 256 * 1024,
 };
 
-pub struct Pages {
+pub(crate) struct Pages {
     replica: Arc<Replica>,
     contents: Contents,
     writer: BackupWriter,
@@ -26,7 +26,7 @@ pub struct Pages {
 }
 
 impl Pages {
-    pub fn new(replica: Arc<Replica>, contents: Contents) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, contents: Contents) -> Self {
         Pages {
             next_seq: contents.next_seq,
             replica,
@@ -39,7 +39,7 @@ impl Pages {
 
     /// Returns the next `bytes` bytes, or fewer at the end. Messages that were removed or added since the backup began
     /// are left out.
-    pub async fn next(&mut self, bytes: usize) -> Result<Bytes, messages::Error> {
+    pub(crate) async fn next(&mut self, bytes: usize) -> Result<Bytes, messages::Error> {
         while self.writer.ready_bytes() < bytes && !self.is_complete {
             match self.contents.next_file() {
                 Some(file) => self.writer.add(&file),
@@ -50,7 +50,7 @@ impl Pages {
     }
 
     /// Continues after the messages that are lost together with the next one, which is `seq`.
-    pub fn skip_lost(&mut self, seq: u64) {
+    pub(crate) fn skip_lost(&mut self, seq: u64) {
         let (last_seq, count) = lost::extent(&self.replica, seq);
         self.next_seq = last_seq + 1;
         self.lost += count;

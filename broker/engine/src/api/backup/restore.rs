@@ -52,7 +52,7 @@ const ABANDON_RETRY: Duration = Duration::from_secs(1);
 const STAGED_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The response that tells the client that its restore is complete. It is sent when this is dropped.
-pub struct Confirmation {
+pub(crate) struct Confirmation {
     replica: Arc<Replica>,
     response: Outgoing,
 }
@@ -66,7 +66,7 @@ impl Drop for Confirmation {
 /// On the leader of a stream that awaits its backup: completes the restore, or abandons it and never returns. The
 /// caller holds the confirmation until clients can use the stream. For a staged stream, this returns once it has
 /// replaced the live stream.
-pub async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmation> {
+pub(crate) async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmation> {
     let (replica, env) = (&local.replica, &api.cluster.env);
     let confirmation = complete(api, local).await;
     if !replica.is_staged() {

@@ -75,7 +75,7 @@ impl Failure {
 }
 
 /// Sends a whole backup, and publishes the advisories for its start and end.
-pub async fn send(
+pub(crate) async fn send(
     env: Arc<Env>,
     replica: Arc<Replica>,
     request: SnapshotRequest,

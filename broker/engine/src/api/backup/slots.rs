@@ -9,14 +9,14 @@ const RESERVED: u64 = 16;
 const RESERVED_PER_ACCOUNT: u64 = 2;
 
 #[derive(Default)]
-pub struct Slots {
+pub(crate) struct Slots {
     shared: budget::Slots,
     reserved: budget::Slots,
 }
 
 impl Slots {
     /// `client` describes the requester. The slot is free again when the result is dropped.
-    pub fn take(&self, account: &str, client: &Value) -> Option<Lease> {
+    pub(crate) fn take(&self, account: &str, client: &Value) -> Option<Lease> {
         let slot = self.shared.lease(account);
         if slot.try_take(SHARED) {
             return Some(slot);

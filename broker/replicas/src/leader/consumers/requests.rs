@@ -18,7 +18,7 @@ const ACKS_PER_LOCK_MAX: usize = 256;
 
 impl Consumers {
     /// Hands clients' requests to their consumers. During a transfer they stay in the inbox, for the next leader.
-    pub fn requests(&mut self, replica: &Replica, inbox: &Inbox, out: &mut Vec<Outgoing>) {
+    pub(crate) fn requests(&mut self, replica: &Replica, inbox: &Inbox, out: &mut Vec<Outgoing>) {
         if self.has_ended || self.is_suspended() {
             return;
         }
@@ -105,7 +105,7 @@ impl Consumers {
     }
 
     /// Records that a message had no subscriber.
-    pub fn undelivered(&mut self, replica: &Replica, message: &Outgoing) {
+    pub(crate) fn undelivered(&mut self, replica: &Replica, message: &Outgoing) {
         let Some(ack) = message.reply.as_deref().and_then(AckSubject::parse) else {
             return;
         };

@@ -25,32 +25,32 @@ pub(super) struct Waker {
 }
 
 impl Waker {
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.ready.lock().insert(self.key.clone());
         self.leader.notify_one();
     }
 }
 
 impl Schedule {
-    pub fn waker(&self, key: Key, leader: Arc<Notify>) -> Waker {
+    pub(crate) fn waker(&self, key: Key, leader: Arc<Notify>) -> Waker {
         let ready = self.ready.clone();
         Waker { key, ready, leader }
     }
 
     /// Replaces the deadline of a source.
-    pub fn run_at(&mut self, key: Key, due_ns: i64) {
+    pub(crate) fn run_at(&mut self, key: Key, due_ns: i64) {
         if let Some(former_ns) = self.deadlines.insert(key.clone(), due_ns) {
             self.by_deadline.remove(&(former_ns, key.clone()));
         }
         self.by_deadline.insert((due_ns, key));
     }
 
-    pub fn next_deadline(&self) -> Option<i64> {
+    pub(crate) fn next_deadline(&self) -> Option<i64> {
         self.by_deadline.first().map(|(due_ns, _)| *due_ns)
     }
 
     /// The sources that were woken or have reached their deadline. Some may have been removed since.
-    pub fn take_due(&mut self, now_ns: i64) -> BTreeSet<Key> {
+    pub(crate) fn take_due(&mut self, now_ns: i64) -> BTreeSet<Key> {
         let mut due = std::mem::take(&mut *self.ready.lock());
         while self.next_deadline().is_some_and(|due_ns| due_ns <= now_ns)
             && let Some((_, key)) = self.by_deadline.pop_first()

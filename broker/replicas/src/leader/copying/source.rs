@@ -80,7 +80,7 @@ enum Expected {
 }
 
 impl Source {
-    pub fn new(replica: &Replica, setup: Setup) -> Source {
+    pub(crate) fn new(replica: &Replica, setup: Setup) -> Source {
         let key = setup.source.key();
         let copier = replica.read(|machine| {
             Copier::new(setup, machine.position(&key))
@@ -107,7 +107,7 @@ impl Source {
     }
 
     /// Does all work that is possible now. Returns the time at which the source must run again.
-    pub fn run(&mut self, replica: &Replica, waker: &Waker) -> i64 {
+    pub(crate) fn run(&mut self, replica: &Replica, waker: &Waker) -> i64 {
         subject::work::add(1);
         if self.stays_suspended(replica) {
             self.charge();
@@ -157,7 +157,7 @@ impl Source {
 
     /// Handles an applied batch. `stalled` is the error if the stream refused one of its messages; copying then
     /// restarts from the stored position.
-    pub fn applied(&mut self, replica: &Replica, stalled: Option<ApiError>) {
+    pub(crate) fn applied(&mut self, replica: &Replica, stalled: Option<ApiError>) {
         self.in_flight.pop_front();
         if stalled.is_some() {
             self.limit = None;
@@ -424,7 +424,7 @@ impl Source {
     }
 
     /// The messages that the copier has handed out, and that are not proposed yet.
-    pub fn held_messages(&self) -> u64 {
+    pub(crate) fn held_messages(&self) -> u64 {
         self.held.as_ref().map_or(0, |it| it.messages.len() as u64)
     }
 }

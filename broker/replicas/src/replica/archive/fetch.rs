@@ -99,7 +99,7 @@ impl Replica {
     }
 
     /// As [`Replica::read_messages`], but also waits for what has to come from the archive.
-    pub async fn read_archived<T>(
+    pub(crate) async fn read_archived<T>(
         &self,
         mut read: impl FnMut(&StreamMachine) -> Result<T, messages::Error>,
     ) -> Result<T, ArchiveError> {

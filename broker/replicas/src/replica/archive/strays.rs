@@ -24,7 +24,7 @@ pub(super) struct Strays<N>(BTreeMap<N, Instant>);
 
 impl<N: Ord> Strays<N> {
     /// Replaces the strays with those of a new listing.
-    pub fn set(&mut self, listed: impl IntoIterator<Item = N>) {
+    pub(crate) fn set(&mut self, listed: impl IntoIterator<Item = N>) {
         let with_time = |name| {
             let found_at = self.0.get(&name).copied().unwrap_or_else(Instant::now);
             (name, found_at)
@@ -33,7 +33,7 @@ impl<N: Ord> Strays<N> {
     }
 
     /// Takes the strays whose grace period is over, and the urgent ones.
-    pub fn take_due(&mut self, is_urgent: impl Fn(&N) -> bool) -> Vec<N> {
+    pub(crate) fn take_due(&mut self, is_urgent: impl Fn(&N) -> bool) -> Vec<N> {
         let due = self.0.extract_if(.., |name, at| {
             at.elapsed() >= GRACE_PERIOD || is_urgent(name)
         });
