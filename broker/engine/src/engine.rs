@@ -81,6 +81,7 @@ impl Engine {
         let (meta, changes) = MetaGroup::open(env.fs.clone(), &dir)?;
         let cluster = Cluster::new(env.common.clone(), meta);
         upgrade::activate(&env, &cluster.meta);
+        upgrade::log_pin(&env);
         let api = Api::new(&env, cluster.clone());
         let engine = Engine {
             mqtt_capture: Arc::new(Capture::new(&cluster)),

@@ -25,6 +25,17 @@ pub(crate) fn accepted(env: &Env) -> Level {
     env.offer().ceilings.max_feature_level.min(Level::NEWEST)
 }
 
+pub(crate) fn log_pin(env: &Env) {
+    let (pinned, supported) = (accepted(env).0, Level::NEWEST.0);
+    if pinned < supported {
+        tracing::info!(
+            pinned,
+            supported,
+            "max_feature_level holds back newer features"
+        );
+    }
+}
+
 /// Activates the level that the store allows.
 pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
     let stored = meta.stored_level();

@@ -272,7 +272,9 @@ enum Failure {
     NoReply,
     #[error("stream leader changed")]
     Interrupted,
-    #[error("backups of nats-server 2.14 and earlier need feature level 2: upgrade all brokers")]
+    #[error(
+        "backups of nats-server 2.14 and earlier need feature level 2: upgrade all brokers, and raise any max_feature_level"
+    )]
     Upgrading,
 }
 
