@@ -27,6 +27,12 @@ fn uses_level_number(code: &[Token]) -> bool {
             && (code[5].text.starts_with(['<', '>']) || starts_with(&code[5..], &[".", "0"]))
 }
 
+/// Besides a `StorageEnv`, only the removal of a group's log changes stored data without a proposal.
+fn reaches_storage(code: &[Token]) -> bool {
+    let calls = |method| starts_with(code, &["consensus", ".", method]);
+    code[0].text == "StorageEnv" || calls("remove") || calls("retire")
+}
+
 fn has_public_field(code: &[Token]) -> bool {
     let mut pairs = code[..item_length(code)].windows(2);
     pairs.any(|it| it[0].text == "pub" && it[1].text != "(")
@@ -43,7 +49,7 @@ fn problems(crates: &[Crate], storage_code: List<'_>) -> Vec<String> {
             };
             let module = file.module[..depth.min(file.module.len())].join("/");
             for code in (0..file.code.len()).map(|at| &file.code[at..]) {
-                if code[0].text == "StorageEnv" {
+                if reaches_storage(code) {
                     users.insert((one.name.clone(), module.clone()));
                 } else if module != "level" && uses_level_number(code) {
                     problems.push(format!("{}: {} must name a Feature", one.name, file.path));
@@ -71,6 +77,10 @@ fn planted_violations_are_reported() {
     for (source, expected) in [
         (
             "fn f(env: &StorageEnv) {}",
+            "engine: new is no storage code",
+        ),
+        (
+            "fn f() { env.consensus.remove(g) }",
             "engine: new is no storage code",
         ),
         (
