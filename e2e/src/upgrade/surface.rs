@@ -1,5 +1,6 @@
 //! The names that users' manifests, scripts and dashboards depend on, one per line.
 
+mod layout;
 mod literals;
 
 use std::collections::BTreeSet;
@@ -127,7 +128,8 @@ fn helm_values(path: &str, values: &Value, names: &mut Names) {
 pub fn metrics(source: &Path) -> Names {
     let mut names = Names::new();
     // A test of the monitor crate keeps this file equal to what brokers export.
-    for line in text(&source.join("broker/monitor/src/metrics/golden.txt")).lines() {
+    let golden = layout::locate(source, "broker/services/monitor/src/metrics/golden.txt");
+    for line in text(&golden).lines() {
         let words: Vec<&str> = line.split([' ', ',']).collect();
         names.insert(format!("metric {}: {}", words[0], words[1]));
         names.extend(

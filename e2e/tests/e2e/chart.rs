@@ -22,7 +22,7 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn alerts_and_dashboard_use_metrics_that_exist() {
-    let brokers = text("broker/monitor/src/metrics/golden.txt");
+    let brokers = text("broker/services/monitor/src/metrics/golden.txt");
     let operator = text("operator/controller/src/metrics.rs");
     let mut known = metrics_in(&brokers);
     known.extend(metrics_in(&operator));

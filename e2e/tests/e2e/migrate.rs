@@ -351,7 +351,7 @@ async fn a_failed_or_interrupted_cut_over_leaves_the_stream_to_the_source() {
 async fn restore_old_backup(client: &async_nats::Client, version: &str, name: &str) {
     // `stream_snapshot::legacy` describes what they hold. Without its limit, only the index tells that 1 to 20 are gone.
     let path = format!(
-        "{}/../broker/stream-snapshot/fixtures/{version}.tar.s2",
+        "{}/../broker/protocol/stream-snapshot/fixtures/{version}.tar.s2",
         env!("CARGO_MANIFEST_DIR")
     );
     let body = json!({"config": {"name": name}, "state": {}});

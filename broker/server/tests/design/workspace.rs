@@ -78,7 +78,10 @@ fn read_crate(directory: &Path) -> Crate {
     let read = |path: &Path| fs::read_to_string(source.join(path)).ok();
     Crate {
         name: directory.file_name().unwrap().display().to_string(),
-        is_in_broker: directory.parent().unwrap().ends_with("broker"),
+        is_in_broker: directory
+            .ancestors()
+            .take(3)
+            .any(|it| it.ends_with("broker")),
         manifest: fs::read_to_string(directory.join("Cargo.toml")).unwrap(),
         targets: roots.iter().map(|it| read_module(&read, it, &[])).collect(),
     }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::layout::locate;
 use super::{Names, text};
 use crate::upgrade::files;
 
@@ -12,24 +13,24 @@ const OPERATOR: [&str; 3] = [
 ];
 /// The sources that name message headers, or keys in the metadata of streams and consumers.
 const MESSAGING: [&str; 14] = [
-    "broker/cluster/src",
-    "broker/cluster-protocol/src",
-    "broker/engine/src",
-    "broker/federation/src",
-    "broker/mqtt-runtime/src",
-    "broker/replicas/src",
-    "broker/hub/src",
-    "broker/jetstream/src",
-    "broker/jetstream-api/src",
-    "broker/mqtt/src",
-    "broker/routing/src",
-    "broker/wire/src",
+    "broker/streams/cluster/src",
+    "broker/streams/cluster-protocol/src",
+    "broker/streams/engine/src",
+    "broker/streams/federation/src",
+    "broker/streams/mqtt-runtime/src",
+    "broker/streams/replicas/src",
+    "broker/core/hub/src",
+    "broker/state/jetstream/src",
+    "broker/state/jetstream-api/src",
+    "broker/state/mqtt/src",
+    "broker/core/routing/src",
+    "broker/protocol/wire/src",
     "operator/bridge/src",
     "operator/client/src",
 ];
 const HEADER_PREFIXES: [&str; 2] = ["Weir-", "Nmqtt-"];
 const HTTP_ROUTERS: [(&str, &str); 4] = [
-    ("weir-server", "broker/monitor/src/http.rs"),
+    ("weir-server", "broker/services/monitor/src/http.rs"),
     ("weir-operator", "operator/controller/src/http.rs"),
     ("weir-bridge", "operator/bridge/src/http/monitor.rs"),
     ("weir console", "operator/console/src/routes.rs"),
@@ -54,7 +55,7 @@ const NOT_REASONS: &str = "Always AlwaysAllow Certificate CertificateStatus Cert
 pub fn list(source: &Path) -> Names {
     let mut names = Names::new();
     let mut add = |kind: &str, paths: &[&str], pick: &dyn Fn(&str, &str) -> Option<String>| {
-        let lines = paths.iter().flat_map(|path| code(&source.join(path)));
+        let lines = paths.iter().flat_map(|path| code(&locate(source, path)));
         let mut found = Vec::new();
         for line in lines {
             let literals = line.split('"').skip(1).step_by(2);
@@ -67,7 +68,7 @@ pub fn list(source: &Path) -> Names {
 
     add(
         "subject",
-        &["broker/jetstream/src/api/subject.rs"],
+        &["broker/state/jetstream/src/api/subject.rs"],
         &|line, verb| {
             let is_verb = line.ends_with("\";") && is_upper_case(verb);
             is_verb.then(|| format!("$JS.API.{verb}"))
@@ -77,9 +78,9 @@ pub fn list(source: &Path) -> Names {
         "subject",
         &[
             "broker/server/src",
-            "broker/resolver/src",
-            "broker/system/src",
-            "broker/wire/src/reserved.rs",
+            "broker/services/resolver/src",
+            "broker/services/system/src",
+            "broker/protocol/wire/src/reserved.rs",
         ],
         &|_, subject| {
             let is_public = SYSTEM_PREFIXES.iter().any(|it| subject.starts_with(it));
@@ -91,7 +92,7 @@ pub fn list(source: &Path) -> Names {
     );
     add(
         "subject",
-        &["broker/server/src/system", "broker/system/src"],
+        &["broker/server/src/system", "broker/services/system/src"],
         &|line, service| {
             let of =
                 |table: &str| line.contains(&format!("\", {table}::")) && is_upper_case(service);
@@ -109,11 +110,11 @@ pub fn list(source: &Path) -> Names {
     add(
         "event",
         &[
-            "broker/engine/src/api/audit",
-            "broker/jetstream/src",
+            "broker/streams/engine/src/api/audit",
+            "broker/state/jetstream/src",
             "broker/server/src",
-            "broker/resolver/src",
-            "broker/system/src",
+            "broker/services/resolver/src",
+            "broker/services/system/src",
         ],
         &|_, schema| {
             let is_event = EVENT_PREFIXES.iter().any(|it| schema.starts_with(it));
@@ -162,7 +163,7 @@ pub fn list(source: &Path) -> Names {
             key,
         )
     });
-    let with_shared_keys = [&OPERATOR[..], &["broker/jetstream-api/src/keys.rs"]].concat();
+    let with_shared_keys = [&OPERATOR[..], &["broker/state/jetstream-api/src/keys.rs"]].concat();
     add("metadata-key", &with_shared_keys, &|_, key| {
         only(
             key.starts_with("weir.dev/") && !key.ends_with('/') && !key.contains(['{', ' ', '=']),

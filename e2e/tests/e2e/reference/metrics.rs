@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::markdown::{code, code_list, prose, table};
 use super::{publish, text};
 
-const BROKER: &str = "broker/monitor/src/metrics/definitions.rs";
+const BROKER: &str = "broker/services/monitor/src/metrics/definitions.rs";
 const OPERATOR: &str = "operator/controller/src/metrics.rs";
 const TYPES: [&str; 3] = ["counter", "gauge", "histogram"];
 
