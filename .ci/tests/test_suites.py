@@ -8,7 +8,7 @@ from scratch_checkout import ROOT, Checkout
 
 ROWS = [line.split() for line in (ROOT / ".ci/suites").read_text().splitlines() if line and not line.startswith("#")]
 FULL = (ROOT / ".ci/full").read_text()
-RUN_SCRIPTS = sorted(ROOT.glob("e2e/*/run"))
+RUN_SCRIPTS = sorted([*ROOT.glob("e2e/*/run"), *ROOT.glob("e2e/*/*/run")])
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-//! What the `upgrade-e2e` program and the `compatibility` tests share. `e2e/upgrade/README.md` describes both.
+//! What the `upgrade-e2e` program and the `compatibility` tests share. `e2e/compatibility/upgrade/README.md` describes both.
 
 pub mod bridges;
 pub mod content;

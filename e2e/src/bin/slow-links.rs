@@ -1,4 +1,4 @@
-//! Store-and-forward over slow leafnode links, with default settings. See `e2e/links/README.md`.
+//! Store-and-forward over slow leafnode links, with default settings. See `e2e/compatibility/links/README.md`.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,6 +1,6 @@
-//! The releases in `e2e/upgrade/releases`.
+//! The releases in `e2e/compatibility/upgrade/releases`.
 
-const LIST: &str = include_str!("../../upgrade/releases");
+const LIST: &str = include_str!("../../compatibility/upgrade/releases");
 
 #[derive(Clone, Copy, Debug)]
 pub struct Release {

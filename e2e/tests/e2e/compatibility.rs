@@ -15,9 +15,9 @@ use tempfile::TempDir;
 
 const BRIDGE_FLAG: &str = "command weir-bridge";
 
-/// A file that `e2e/upgrade/record` made of a release.
+/// A file that `e2e/compatibility/upgrade/record` made of a release.
 fn recorded(release: Release, file: &str) -> PathBuf {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("upgrade/fixtures");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("compatibility/upgrade/fixtures");
     fixtures.join(release.name).join(file)
 }
 

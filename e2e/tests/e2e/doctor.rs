@@ -1,4 +1,4 @@
-//! `weir doctor` through a login, and the facts that brokers keep for diagnosis. `e2e/drills` causes whole incidents.
+//! `weir doctor` through a login, and the facts that brokers keep for diagnosis. `e2e/operations/drills` causes whole incidents.
 
 use std::io::Read as _;
 

@@ -1,4 +1,4 @@
-//! JetStream domains across a leafnode link. `e2e/links/domains` has the pairings with nats-server and the slow cases.
+//! JetStream domains across a leafnode link. `e2e/compatibility/links/domains` has the pairings with nats-server and the slow cases.
 
 mod rewinds;
 

@@ -1,5 +1,5 @@
 //! Prints configurations of an operator with accounts and users of all kinds, with tokens in comments:
-//! `e2e/compare/wire/accounts.conf`, or with the argument `resolver` that of `resolver.conf`.
+//! `e2e/compatibility/compare/wire/accounts.conf`, or with the argument `resolver` that of `resolver.conf`.
 
 use identity::jwt::{
     AccountClaims, Export, Generic, GenericClaims, OperatorClaims, OperatorLimits, SigningKey,

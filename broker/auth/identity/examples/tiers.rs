@@ -1,5 +1,5 @@
 //! Prints the configuration of an operator with an account whose JetStream limits are tiers, with the
-//! token of a user in a comment: `e2e/compare/wire/tiers.conf`.
+//! token of a user in a comment: `e2e/compatibility/compare/wire/tiers.conf`.
 
 use identity::jwt::{
     AccountClaims, JetStreamLimits, OperatorClaims, OperatorLimits, UserClaims, UserLimits,

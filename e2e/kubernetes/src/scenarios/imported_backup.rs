@@ -14,7 +14,7 @@ use crate::s3::{self, S3};
 use crate::world::{BROKERS, World};
 
 /// Its `n0/jetstream` is the store of a stopped nats-server, and its inventory is that of an import in place.
-const FIXTURE: &str = "e2e/upgrade/fixtures/23aebeee/importing.tar.gz";
+const FIXTURE: &str = "e2e/compatibility/upgrade/fixtures/23aebeee/importing.tar.gz";
 const PREFIX: &str = "imported";
 
 pub async fn restored(world: &mut World) -> anyhow::Result<Outcome> {

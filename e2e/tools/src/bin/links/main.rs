@@ -1,4 +1,4 @@
-//! Core traffic over leafnode links and gateways, between real processes. `e2e/links/README.md` has the usage.
+//! Core traffic over leafnode links and gateways, between real processes. `e2e/compatibility/links/README.md` has the usage.
 
 mod certificates;
 mod delivery;

@@ -1,4 +1,4 @@
-//! Work that needs the programs of a release; see `e2e/upgrade/README.md`.
+//! Work that needs the programs of a release; see `e2e/compatibility/upgrade/README.md`.
 
 mod imports;
 mod record;
