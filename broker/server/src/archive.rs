@@ -4,9 +4,9 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cloud_storage::{Keys, Store};
 use consensus::BoxFuture;
 use engine::archive::{Archive, ObjectStorage, Rules};
-use objects::{Keys, Store};
 use settings::options;
 
 /// The archive that the configuration names.
@@ -47,12 +47,12 @@ fn storage(options: &options::Archive) -> io::Result<Objects> {
         .access_key_id
         .clone()
         .zip(options.secret_access_key.clone());
-    let options = objects::Options {
+    let options = cloud_storage::Options {
         endpoint: options.endpoint.clone(),
         region: options.region.clone(),
         keys: keys.map(|(id, secret)| Keys { id, secret }),
         ca_file: options.ca_file.clone().map(Into::into),
-        ..objects::Options::new(&options.url)
+        ..cloud_storage::Options::new(&options.url)
     };
     Store::open(&options).map(Objects)
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use async_nats::jetstream::{Context, stream};
+use cloud_storage::{Keys, Options, Store};
 use e2e::upgrade::level_is_raised;
 use e2e::{Broker, Cluster, Setup, read_stream, until};
-use objects::{Keys, Options, Store};
 
 const SUBJECT: &str = "old.news";
 const MESSAGES: usize = 300;

@@ -32,7 +32,7 @@ pub struct Repository {
 }
 
 impl Repository {
-    pub fn open(options: &objects::Options) -> Result<Repository> {
+    pub fn open(options: &cloud_storage::Options) -> Result<Repository> {
         let store = Storage::open(options);
         Ok(Repository {
             store: store.with_context(|| format!("cannot open {}", options.url))?,

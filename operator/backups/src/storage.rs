@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use objects::{Object, Options, Store};
+use cloud_storage::{Object, Options, Store};
 
 /// How long transient errors, such as `503 SlowDown`, are retried with backoff.
 const RETRY_FOR: Duration = Duration::from_secs(60);
@@ -141,11 +141,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let options = Options {
             endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
-            keys: Some(objects::Keys {
+            keys: Some(cloud_storage::Keys {
                 id: "id".to_owned(),
                 secret: "secret".to_owned(),
             }),
-            environment: objects::Environment::default(),
+            environment: cloud_storage::Environment::default(),
             ..Options::new("s3://bucket")
         };
         tokio::spawn(serve(listener));

@@ -12,7 +12,11 @@ const LAYERS: [(&str, &str, &str); 9] = [
         "",
         "primitives diagnostics budget subject wire websocket stream-snapshot allocator task-cpu",
     ),
-    ("support", "base", "storage objects settings identity pki"),
+    (
+        "support",
+        "base",
+        "storage cloud-storage settings identity pki",
+    ),
     (
         "state",
         "base support",

@@ -14,7 +14,7 @@ const GROUPS: [Group; 8] = [
         30_100,
         "subject wire websocket mqtt stream-snapshot settings diagnostics jetstream-api",
     ),
-    ("store", 23_800, "storage messages objects"),
+    ("store", 23_800, "storage messages cloud-storage"),
     ("auth", 8_300, "identity pki"),
     ("core", 28_100, "routing hub"),
     (

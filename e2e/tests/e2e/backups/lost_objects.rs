@@ -26,7 +26,7 @@ async fn a_backup_saves_the_rest_and_an_approval_lets_consumers_go_on() {
     };
     until_metric(&site, "weir_archive_segments", 3).await;
     let mut site = site.restarted(&options("")).await;
-    let archive = objects::Store::open(&objects::Options::new(&url)).unwrap();
+    let archive = cloud_storage::Store::open(&cloud_storage::Options::new(&url)).unwrap();
     archive
         .delete(&archive.list("").await.unwrap()[1].name)
         .await

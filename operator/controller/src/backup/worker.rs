@@ -200,13 +200,17 @@ fn text(name: &str) -> Result<String> {
         .with_context(|| format!("cannot read the {name}"))
 }
 
-fn location(repository: &api::backup::Repository) -> objects::Options {
-    let at = |root: String, prefix: &Option<String>, endpoint: &Option<String>| objects::Options {
-        endpoint: endpoint.clone(),
-        ..objects::Options::new(format!("{root}/{}", prefix.as_deref().unwrap_or_default()))
-    };
+fn location(repository: &api::backup::Repository) -> cloud_storage::Options {
+    let at =
+        |root: String, prefix: &Option<String>, endpoint: &Option<String>| cloud_storage::Options {
+            endpoint: endpoint.clone(),
+            ..cloud_storage::Options::new(format!(
+                "{root}/{}",
+                prefix.as_deref().unwrap_or_default()
+            ))
+        };
     if let Some(s3) = &repository.s3 {
-        objects::Options {
+        cloud_storage::Options {
             region: s3.region.clone(),
             ca_file: file(plan::S3_CA_FILE),
             ..at(format!("s3://{}", s3.bucket), &s3.prefix, &s3.endpoint)

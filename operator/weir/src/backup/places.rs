@@ -73,11 +73,11 @@ impl Location {
                 std::path::absolute(&self.repository)?.display()
             ),
         };
-        Repository::open(&objects::Options {
+        Repository::open(&cloud_storage::Options {
             endpoint: self.s3_endpoint.clone(),
             region: self.s3_region.clone(),
             ca_file: self.s3_ca.clone(),
-            ..objects::Options::new(&url)
+            ..cloud_storage::Options::new(&url)
         })
     }
 }

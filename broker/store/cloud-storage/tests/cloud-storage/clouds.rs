@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use objects::{Environment, Keys, Options, Store};
+use cloud_storage::{Environment, Keys, Options, Store};
 
 use crate::mock::{Bucket, Server, response};
 use crate::{PREFIXES, exercise, put};

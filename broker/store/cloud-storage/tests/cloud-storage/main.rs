@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio_rustls::TlsAcceptor;
 
 use self::mock::{Bucket, Request, Server, response};
-use objects::{Environment, Keys, Options, Store};
+use cloud_storage::{Environment, Keys, Options, Store};
 
 const PREFIXES: [&str; 6] = ["", "some/prefix/", "zürich", "a~b%20#[c]*", "a b+c", "x//y"];
 
