@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::Engine;
-use hub::{AccountLimits, Destination, Hub, Mapping, MessageTrace, Sharing};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use identity::jwt::{AccountClaims, WeightedMapping};
 use jetstream::api::account::AccountLimits as JetStreamLimits;
 use settings::placeholders::Scope;
 use settings::{Options, options};
+use sockets::{AccountLimits, Destination, Hub, Mapping, MessageTrace, Sharing};
 use wire::CloseReason;
 
 use crate::domain::Domain;

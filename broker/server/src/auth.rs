@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use arc_swap::ArcSwap;
 use engine::Running;
 use futures::future::BoxFuture;
-use hub::{AuthFailure, ConnectRequest, Rejection};
 use identity::authenticator::callout::{Delegation, Verdict};
 use identity::authenticator::{AccountLookup, Attempt, AuthError, Authenticator, ConnectionKind};
 use identity::comparisons::Comparisons;
@@ -19,6 +18,7 @@ use pki::now_s;
 use pki::tls;
 use resolver::CurrentRules;
 use resolver::Resolver;
+use sockets::{AuthFailure, ConnectRequest, Rejection};
 use wire::ConnectOptions;
 
 use self::failures::{Applicant, Failures, UNKNOWN_ACCOUNT};
@@ -214,7 +214,7 @@ impl CertificateIdentity {
     }
 }
 
-impl hub::Authenticator for Gate {
+impl sockets::Authenticator for Gate {
     fn auth_required(&self) -> bool {
         self.auth_required_of(ConnectionKind::Standard)
     }
@@ -402,7 +402,7 @@ mod tests {
         let cores = std::thread::available_parallelism().unwrap().get();
         let _others =
             futures::future::join_all((0..cores).map(|_| gate.hashing.acquire("", true))).await;
-        let mut login = hub::Authenticator::authenticate(&gate, anonymous_request());
+        let mut login = sockets::Authenticator::authenticate(&gate, anonymous_request());
         // The comparison may finish before the first poll.
         if let Poll::Ready(decided) = poll!(&mut login) {
             return decided.is_err();
@@ -426,13 +426,13 @@ mod tests {
             ..Rules::default()
         };
         gate.rules.store(Arc::new(Authenticator::new(rules)));
-        let mut options = hub::Options::default();
+        let mut options = sockets::Options::default();
         options.server.cluster_name = "east".to_owned();
         options.limits.auth_timeout = std::time::Duration::ZERO;
-        let hub = hub::Hub::new(options, Arc::new(hub::AllowAll));
+        let hub = sockets::Hub::new(options, Arc::new(sockets::AllowAll));
         gate.callouts.attach(&hub);
         let (sender, clusters) = std::sync::mpsc::channel();
-        let service = move |request: &hub::Delivery<'_>| {
+        let service = move |request: &sockets::Delivery<'_>| {
             let claims =
                 AuthorizationRequestClaims::decode(str::from_utf8(request.payload()).unwrap());
             sender.send(claims.unwrap().body.server.cluster).unwrap();
@@ -445,12 +445,12 @@ mod tests {
             (1, AuthFailure::Violation),
             (0, AuthFailure::AccountConnections),
         ] {
-            let limits = hub::AccountLimits {
+            let limits = sockets::AccountLimits {
                 max_connections,
                 ..Default::default()
             };
             hub.update_account(GLOBAL_ACCOUNT, &limits);
-            let outcome = hub::Authenticator::authenticate(&gate, request.clone()).await;
+            let outcome = sockets::Authenticator::authenticate(&gate, request.clone()).await;
             assert_eq!(outcome.err(), Some(expected));
         }
         assert_eq!(Vec::from_iter(clusters.try_iter()), ["east"]);

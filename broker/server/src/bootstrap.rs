@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hub::{ConfiguredRoute, Hub};
 use serde_json::{Value, json};
+use sockets::{ConfiguredRoute, Hub};
 
 const WITHOUT_JETSTREAM_KEY: &str = "weir_without_jetstream";
 

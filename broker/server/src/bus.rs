@@ -9,9 +9,9 @@ use engine::bus::{
     Backlog, Bus, Follower, Handler, Incoming, InterestWatcher, Kept, Outgoing, SubscriptionId,
     Trace, WatchId,
 };
-use hub::{Account, Delivery, Hub, OriginKind, Publish, Publisher, StreamEntry};
 use parking_lot::Mutex;
 use serde_json::Value;
+use sockets::{Account, Delivery, Hub, OriginKind, Publish, Publisher, StreamEntry};
 
 use cache::Cache;
 
@@ -27,8 +27,8 @@ pub struct HubBus {
 /// JetStream's subscriptions and interest watches, so that all are removed however it stops.
 #[derive(Default)]
 struct Registrations {
-    subscriptions: HashSet<hub::SubscriptionId>,
-    watches: HashSet<hub::WatchId>,
+    subscriptions: HashSet<sockets::SubscriptionId>,
+    watches: HashSet<sockets::WatchId>,
 }
 
 impl HubBus {
@@ -82,7 +82,7 @@ impl Bus for HubBus {
     }
 
     fn unsubscribe(&self, id: SubscriptionId) {
-        let id = hub::SubscriptionId(id.0);
+        let id = sockets::SubscriptionId(id.0);
         self.track(|registrations| registrations.subscriptions.remove(&id));
         self.hub.router.unsubscribe(id);
     }
@@ -115,7 +115,7 @@ impl Bus for HubBus {
     }
 
     fn backlog(&self, account: &str, subject: &str) -> Backlog {
-        let hub::Backlog {
+        let sockets::Backlog {
             is_congested,
             is_remote,
         } = self.account(account).backlog(subject.as_bytes());
@@ -172,7 +172,7 @@ impl Bus for HubBus {
     }
 
     fn unwatch_interest(&self, id: WatchId) {
-        let id = hub::WatchId(id.0);
+        let id = sockets::WatchId(id.0);
         self.track(|registrations| registrations.watches.remove(&id));
         self.hub.router.unwatch_interest(id);
     }
@@ -204,7 +204,7 @@ fn publish(message: &Outgoing) -> Publish<'_> {
 
 struct Adapter(Arc<dyn Handler>);
 
-impl hub::Handler for Adapter {
+impl sockets::Handler for Adapter {
     fn reads_consumers(&self) -> bool {
         self.0.reads_consumers()
     }
@@ -242,7 +242,7 @@ fn incoming<'a>(delivery: &Delivery<'a>, trace: Option<&'a BusTrace<'a>>) -> Inc
 
 /// The trace of a message, adapted for the engine.
 #[derive(Debug)]
-struct BusTrace<'a>(&'a Arc<hub::Trace>);
+struct BusTrace<'a>(&'a Arc<sockets::Trace>);
 
 impl Trace for BusTrace<'_> {
     fn enter(&self, stream: &str) -> Arc<dyn Follower> {
@@ -267,7 +267,7 @@ impl Follower for StreamObserver {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hub::AllowAll;
+    use sockets::AllowAll;
 
     #[tokio::test]
     async fn no_subscription_survives_stop_listening() {
@@ -275,7 +275,7 @@ mod tests {
         impl Handler for Discard {
             fn deliver(&self, _: &Incoming<'_>) {}
         }
-        let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(AllowAll)));
+        let bus = HubBus::new(Hub::new(sockets::Options::default(), Arc::new(AllowAll)));
         bus.subscribe("A", "before", Arc::new(Discard));
         assert!(bus.has_interest("A", "before"));
         bus.stop_listening();
@@ -285,7 +285,7 @@ mod tests {
 
     #[tokio::test]
     async fn deliver_returns_the_messages_without_subscribers() {
-        let bus = HubBus::new(Hub::new(hub::Options::default(), Arc::new(AllowAll)));
+        let bus = HubBus::new(Hub::new(sockets::Options::default(), Arc::new(AllowAll)));
         let handler = |_: &Delivery<'_>| {};
         bus.hub
             .router

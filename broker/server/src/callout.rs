@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use hub::{ConnectRequest, Delivery, Hub, Publish};
 use identity::authenticator::ConnectionKind;
 use identity::authenticator::callout::{
     AUDIENCE, Answer, Delegation, INBOX_PREFIX, REDACTED, SUBJECT, XKEY_HEADER,
@@ -23,6 +22,7 @@ use identity::nkey::{KeyPair, Kind};
 use identity::xkey::XKey;
 use parking_lot::{Mutex, RwLock};
 use pki::now_s;
+use sockets::{ConnectRequest, Delivery, Hub, Publish};
 use tokio::sync::oneshot;
 
 pub use self::authorities::Authorities;

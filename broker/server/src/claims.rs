@@ -4,10 +4,10 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use engine::Running;
-use hub::{AccountLimits, Hub};
 use identity::jwt::AccountClaims;
 use resolver::Resolver;
 use settings::Options;
+use sockets::{AccountLimits, Hub};
 use wire::CloseReason;
 
 use crate::accounts;
@@ -148,7 +148,7 @@ mod tests {
                 resolver::Replace::Always,
             )
             .unwrap();
-        let hub = Hub::new(hub::Options::default(), Arc::new(hub::AllowAll));
+        let hub = Hub::new(sockets::Options::default(), Arc::new(sockets::AllowAll));
         let switch = Switch::new(&hub, Running::default());
         let claims = Claims::watch(&options, &hub, switch.running(), &resolver);
         options.jetstream.enabled = true;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Advertised, Limits, ServerMetadata, TlsOptions};
 use pki::ocsp::clients::Registry;
 use settings::Options;
+use sockets::{Advertised, Limits, ServerMetadata, TlsOptions};
 
 use crate::{
     NATS_VERSION, gateways, leafnodes, mqtt, routes, system_account, transport, websocket,
@@ -16,7 +16,7 @@ pub fn hub_options(
     options: &Options,
     server_id: String,
     ocsp_registry: &Arc<Registry>,
-) -> anyhow::Result<hub::Options> {
+) -> anyhow::Result<sockets::Options> {
     let server = ServerMetadata {
         server_name: options
             .server_name
@@ -29,7 +29,7 @@ pub fn hub_options(
         port: options.port.to_bind(),
         ..ServerMetadata::default()
     };
-    Ok(hub::Options {
+    Ok(sockets::Options {
         server,
         advertised: advertised(options),
         limits: limits(options),
@@ -80,7 +80,7 @@ pub fn limits(options: &Options) -> Limits {
 /// Applies the options of the protocol trace log.
 pub fn log_protocol(options: &Options) {
     let max = options.limits.max_traced_message_bytes.unwrap_or(0);
-    hub::set_protocol_log(max, options.logging.trace_headers);
+    sockets::set_protocol_log(max, options.logging.trace_headers);
 }
 
 /// The TLS options, with the certificates read from disk again.

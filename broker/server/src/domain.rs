@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use hub::{Destination, Mapping, Sharing};
 use settings::Options;
+use sockets::{Destination, Mapping, Sharing};
 
 use crate::sharing::imported_services;
 use crate::system_account;

@@ -1,9 +1,9 @@
 //! Converts the `gateway` block into the hub's types.
 
 use anyhow::Context;
-use hub::{ClientTls, GatewayOptions, GatewayRemote, RouteUrl};
 use pki::tls;
 use settings::{Options, options};
+use sockets::{ClientTls, GatewayOptions, GatewayRemote, RouteUrl};
 
 use crate::server_url::ServerUrl;
 use crate::transport;

@@ -5,10 +5,10 @@ mod remotes;
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{LeafListener, LeafOptions};
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::Options;
+use sockets::{LeafListener, LeafOptions};
 
 use crate::transport;
 

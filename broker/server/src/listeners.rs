@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use hub::{Hub, host_and_port};
 use settings::Options;
 use settings::options::{HandshakeFirst, Port, Tls};
+use sockets::{Hub, host_and_port};
 use tokio::net::TcpListener;
 
 use crate::files::{self, Ports};

@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use anyhow::bail;
 use arc_swap::ArcSwap;
 use engine::Engine;
-use hub::{Hub, Phase, host_and_port};
 use identity::creds::token_in;
 use jetstream::ApiError;
 use monitor::{
@@ -20,6 +19,7 @@ use pki::ocsp;
 use pki::tls;
 use settings::Options;
 use settings::options::{self, SyncInterval};
+use sockets::{Hub, Phase, host_and_port};
 use tokio::net::TcpListener;
 
 use crate::https::{self, Certificates, HttpsListener};

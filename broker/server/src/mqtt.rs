@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::MqttOptions;
 use mqtt::limits::Limits;
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::{MqttLimits, Tls};
+use sockets::MqttOptions;
 
 use crate::{transport, varz};
 

@@ -7,10 +7,6 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use engine::Engine;
-use hub::{
-    ClusterOptions, GatewayOptions, Hub, LeafOptions, MqttOptions, RouteUrl, TlsOptions,
-    WebSocketOptions,
-};
 use identity::authenticator::{Authenticator, ConnectionKind};
 use monitor::Sources;
 use parking_lot::Mutex;
@@ -23,6 +19,10 @@ use settings::flags::Flags;
 use settings::options::Port;
 use settings::reload::{Part, Plan};
 use settings::{Options, unserved};
+use sockets::{
+    ClusterOptions, GatewayOptions, Hub, LeafOptions, MqttOptions, RouteUrl, TlsOptions,
+    WebSocketOptions,
+};
 use tokio::runtime::Handle;
 
 use crate::callout::Authorities;

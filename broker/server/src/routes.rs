@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 
 use anyhow::Context;
-use hub::{ClusterOptions, RouteUrl};
 use settings::Options;
+use sockets::{ClusterOptions, RouteUrl};
 
 use crate::server_url::ServerUrl;
 use crate::{auth_rules, transport};

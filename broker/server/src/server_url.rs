@@ -1,7 +1,7 @@
 //! URLs of other servers: routes, gateways, leafnode remotes and their proxies.
 
 use anyhow::Context;
-use hub::RouteUrl;
+use sockets::RouteUrl;
 
 /// A parsed `[scheme://][user[:password]@]host[:port][/path]`.
 pub struct ServerUrl {

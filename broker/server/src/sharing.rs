@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use hub::{Access, Export, Import, Latency, ResponseKind, Sampling, ShareKind, Sharing};
 use identity::jwt::{self, AccountClaims, ActivationClaims};
 use settings::options;
 use settings::placeholders::{self, Scope};
+use sockets::{Access, Export, Import, Latency, ResponseKind, Sampling, ShareKind, Sharing};
 
 /// The subjects on which an account's clients reach the services it imports.
 pub fn imported_services(sharing: &Sharing) -> Vec<String> {

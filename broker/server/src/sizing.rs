@@ -66,6 +66,6 @@ impl Sizing {
         if let Some(descriptors) = getrlimit(Resource::Nofile).current {
             read_cache.limit_files(budget::reserved_descriptors(descriptors) / 2);
         }
-        Memory::new(pool, hub::SERVER_ACCOUNT, read_cache)
+        Memory::new(pool, sockets::SERVER_ACCOUNT, read_cache)
     }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::bail;
 use engine::{Running, ShutdownGuard};
-use hub::{Hub, JetStreamInfo};
 use settings::Options;
 use settings::options::Cipher;
+use sockets::{Hub, JetStreamInfo};
 use tokio::sync::Mutex;
 
 use crate::fencing::Superseded;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use hub::{Admission, HandshakeFirst, RouteTls, TlsOptions};
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::options::Tls;
+use sockets::{Admission, HandshakeFirst, RouteTls, TlsOptions};
 
 /// Mandatory TLS on a listener for clients or leafnodes.
 pub fn accepting_tls(

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use engine::Running;
-use hub::Hub;
 use identity::authenticator::Authenticator;
 use identity::nkey::KeyPair;
 use monitor::{Sources, TrustStats};
@@ -14,6 +13,7 @@ use pki::ocsp::clients::Registry;
 use pki::ocsp::{Staples, Stapling};
 use resolver::{CurrentRules, Resolver};
 use settings::Options;
+use sockets::Hub;
 use tokio::sync::Notify;
 
 use crate::auth::Gate;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use engine::Running;
-use hub::{Hub, LeafRemoteStatus};
+use sockets::{Hub, LeafRemoteStatus};
 
 /// Polling is needed because an expired delay, a reload of the remotes and a JetStream restart cause no link event.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

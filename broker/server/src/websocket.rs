@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use hub::{Hub, WebSocketOptions};
 use pki::ocsp;
 use pki::ocsp::clients::Registry;
 use serde_json::{Map, Value, json};
 use settings::Options;
 use settings::options::Port;
+use sockets::{Hub, WebSocketOptions};
 use tokio::net::TcpListener;
 
 use crate::{listen, transport, varz};

@@ -1,8 +1,8 @@
 //! Logs and counts refused logins. The client is told nothing, so only this says what to correct.
 
-use hub::{Claimed, Rate, Rejections};
 use identity::authenticator::AuthError;
 use identity::jwt::UserClaims;
+use sockets::{Claimed, Rate, Rejections};
 use wire::ConnectOptions;
 
 /// Refused logins that are logged per second. All are counted.

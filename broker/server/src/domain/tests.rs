@@ -1,15 +1,15 @@
 use std::sync::Arc;
 
 use e2e::Connection;
-use hub::Hub;
 use settings::options::JetStream as Configured;
+use sockets::Hub;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use super::*;
 use crate::accounts;
 use crate::jetstream::JetStream;
-use hub::AllowAll;
+use sockets::AllowAll;
 
 async fn connect(hub: &Arc<Hub>) -> Connection {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -35,7 +35,7 @@ async fn all_of_jetstream_is_reached_through_its_domain() {
         },
         ..Options::default()
     };
-    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
+    let hub = Hub::new(sockets::Options::default(), Arc::new(AllowAll));
     accounts::create(&options, &hub).unwrap();
     let store_dir = options.jetstream.data_dir(&std::env::temp_dir());
     let jetstream = JetStream::start(&options, &hub, store_dir, false, &Default::default())
@@ -86,8 +86,8 @@ fn an_account_that_uses_another_ones_jetstream_keeps_its_mappings() {
     assert_eq!(own.len(), SUBJECTS.len());
     // The account's own mappings take precedence.
     assert_eq!(domain.add_to("A", &Sharing::default(), own.clone()), own);
-    let import = hub::Import {
-        kind: hub::ShareKind::Service,
+    let import = sockets::Import {
+        kind: sockets::ShareKind::Service,
         account: "J".to_owned(),
         subject: "$JS.API.>".to_owned(),
         local: None,

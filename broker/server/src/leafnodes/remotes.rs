@@ -8,12 +8,14 @@ use std::sync::Arc;
 use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hub::{ClientTls, HttpProxy, LeafRemote, LeafUrl, RemoteSettings, SignedCredentials, Signer};
 use identity::creds::Creds;
 use identity::nkey::KeyPair;
 use pki::ocsp::clients::Registry;
 use pki::tls;
 use settings::options::{self, HandshakeFirst, Leafnodes, RemoteCredentials, Tls, scheme_of};
+use sockets::{
+    ClientTls, HttpProxy, LeafRemote, LeafUrl, RemoteSettings, SignedCredentials, Signer,
+};
 
 use crate::server_url::ServerUrl;
 

@@ -1,11 +1,11 @@
-use hub::{Delivery, Publish};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use settings::options::{JetStream as Configured, Port};
+use sockets::{Delivery, Publish};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
-use hub::AllowAll;
+use sockets::AllowAll;
 
 /// The longest wait for a response.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -68,7 +68,7 @@ async fn turn_on(switch: &Switch, options: &Options) {
 }
 
 async fn assert_data_survives_restarts(options: &Options) {
-    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
+    let hub = Hub::new(sockets::Options::default(), Arc::new(AllowAll));
     let switch = Switch::new(&hub, Running::default());
     turn_on(&switch, options).await;
     let stream = r#"{"name":"S","subjects":["s"]}"#;
@@ -119,7 +119,7 @@ async fn it_can_be_turned_on_after_a_failed_start() {
     let options = options(&dir);
     let in_the_way = dir.path().join("store");
     std::fs::write(&in_the_way, "no directory").unwrap();
-    let hub = Hub::new(hub::Options::default(), Arc::new(AllowAll));
+    let hub = Hub::new(sockets::Options::default(), Arc::new(AllowAll));
     let switch = Switch::new(&hub, Running::default());
     assert!(switch.turn_on(&options).await.is_err());
     assert!(switch.has_failed() && switch.running().get().is_none());

@@ -22,7 +22,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
         "base support",
         "mqtt messages jetstream-api jetstream nats-store",
     ),
-    ("core", "base support state", "routing hub"),
+    ("core", "base support state", "routing sockets"),
     (
         "runtime",
         "base support state",
@@ -104,12 +104,12 @@ fn a_planted_dependency_and_a_stale_exception_are_reported() {
     let files = [("Cargo.toml", manifest), ("lib.rs", "")];
     assert_eq!(
         problems(
-            &[Crate::planted("hub", &files)],
-            &[("hub", "server monitor")]
+            &[Crate::planted("sockets", &files)],
+            &[("sockets", "server monitor")]
         ),
         [
-            "hub: engine is in a layer that this crate may not use",
-            "hub: remove the exception monitor"
+            "sockets: engine is in a layer that this crate may not use",
+            "sockets: remove the exception monitor"
         ]
     );
     assert_eq!(

@@ -19,7 +19,7 @@ const EXCEPTIONS: List<'_> = &[
     ("convert", "lib.rs:convert"),
     ("e2e", "upgrade/surface/literals.rs:list"),
     ("engine", "engine/peer_service.rs:handle_peer"),
-    ("hub", "leaf/establish.rs:bind"),
+    ("sockets", "leaf/establish.rs:bind"),
     (
         "kubernetes",
         "scenarios/backups.rs:back_up_under_load scenarios/mqtt.rs:session scenarios/platform.rs:pod_template \

@@ -16,7 +16,7 @@ const LAYERS: [(&str, &str); 5] = [
         "identity recovery health router api controllers engine",
     ),
     (
-        "hub",
+        "sockets",
         "address rejections auth close linger options panics stream compressed encrypted websocket shared transport login drive accept \
          link route client gateway leaf mqtt websocket_listener hub",
     ),

@@ -16,7 +16,7 @@ const GROUPS: [Group; 8] = [
     ),
     ("store", 23_800, "storage messages cloud-storage"),
     ("auth", 8_300, "identity pki"),
-    ("core", 28_100, "routing hub"),
+    ("core", 28_100, "routing sockets"),
     (
         "streams",
         85_400,

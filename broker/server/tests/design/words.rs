@@ -61,7 +61,7 @@ const EXCEPTIONS: List<'_> = &[
     ("engine", "allowance=3 answer=6 ask=2 damage=3 founding=3 hear=2 nobody=1 patience=1 room=1 say=1 tell=3"),
     ("federation", "allowance=1 answer=3 ask=2 hear=3"),
     ("fuzz", "answer=2 damage=9 nobody=2 room=1 say=1"),
-    ("hub", "allowance=1 answer=5 ask=1 wanted=3"),
+    ("sockets", "allowance=1 answer=5 ask=1 wanted=3"),
     ("identity", "allowance=1 answer=2 ask=2 nobody=3 wanted=1"),
     ("jetstream", "answer=10 ask=7 damage=4 hear=3 judge=7 nobody=1 rehearse=1 room=2 tell=2 wanted=3"),
     ("jetstream-api", "say=1"),

@@ -6,10 +6,10 @@ mod shared;
 use std::collections::BTreeMap;
 use std::slice;
 
-use hub::{AccountSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 use serde_json::Value;
+use sockets::{AccountSnapshot, Traffic};
 
 use crate::claims::claims;
 use crate::options::{AccountStatzOptions, AccountzOptions};

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use hub::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
+use sockets::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionSnapshot};
 
 use crate::certificate::PeerCertificate;
 use crate::interest::LeafInterest;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use hub::{GatewayLink, GatewayOptions, GatewaySnapshot, Hub, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
+use sockets::{GatewayLink, GatewayOptions, GatewaySnapshot, Hub, SubscriptionSnapshot};
 
 use crate::connz::{self, ConnInfo};
 use crate::options::GatewayzOptions;

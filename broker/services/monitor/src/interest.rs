@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use hub::{ConnectionSnapshot, Hub, OriginKind, SubscriptionSnapshot};
+use sockets::{ConnectionSnapshot, Hub, OriginKind, SubscriptionSnapshot};
 
 type ByLink = HashMap<u64, Vec<SubscriptionSnapshot>>;
 

@@ -1,8 +1,8 @@
 //! `leafz`: the leafnode links, and the remotes that this server connects to.
 
-use hub::{LeafRemoteStatus, LeafSnapshot, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
+use sockets::{LeafRemoteStatus, LeafSnapshot, SubscriptionSnapshot};
 
 use crate::interest::LeafInterest;
 use crate::options::LeafzOptions;

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use hub::{RouteSnapshot, SubjectPermission, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
+use sockets::{RouteSnapshot, SubjectPermission, SubscriptionSnapshot};
 
 use crate::options::RoutezOptions;
 use crate::subsz::SubDetail;

@@ -10,11 +10,11 @@ use std::{
 };
 
 use engine::{Engine, Queue, Running};
-use hub::Hub;
 use parking_lot::{Mutex, RwLock};
 use primitives::json::is_empty;
 use serde::Serialize;
 use smart_default::SmartDefault;
+use sockets::Hub;
 
 use crate::{KnownServers, process::CpuMeter, trust::TrustStats};
 

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use hub::GatewaySnapshot;
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
+use sockets::GatewaySnapshot;
 
 use crate::accountz::DataStats;
 use crate::jsz::{self, JetStreamVarz};
@@ -89,10 +89,10 @@ pub struct ServerStats {
     pub received: DataStats,
     pub received_from_clients: DataStats,
     pub slow_consumers: u64,
-    pub slow_consumer_stats: Option<hub::ByKind>,
+    pub slow_consumer_stats: Option<sockets::ByKind>,
     #[serde(skip_serializing_if = "is_empty")]
     pub stale_connections: u64,
-    pub stale_connection_stats: Option<hub::ByKind>,
+    pub stale_connection_stats: Option<sockets::ByKind>,
     #[serde(skip_serializing_if = "is_empty")]
     pub stalled_clients: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]

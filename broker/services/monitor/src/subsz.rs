@@ -1,9 +1,9 @@
 //! `subsz`: the subscriptions of this server.
 
-use hub::{Account, Hub, Lookups, SubscriptionSnapshot};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
+use sockets::{Account, Hub, Lookups, SubscriptionSnapshot};
 use std::sync::Arc;
 
 use crate::options::{SubszOptions, window};

@@ -5,12 +5,12 @@ mod links;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use hub::{ByKind, ConnectionSnapshot, Traffic};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 use settings::options::RoutePool;
+use sockets::{ByKind, ConnectionSnapshot, Traffic};
 
 use crate::jsz::{self, JetStreamVarz};
 use crate::trust::TrustStats;

@@ -21,7 +21,6 @@ use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use hub::SubscriptionId;
 use identity::authenticator::AccountLookup;
 use identity::jwt::{self, AccountClaims, GenericClaims};
 use jiff::Timestamp;
@@ -31,6 +30,7 @@ use parking_lot::{Mutex, RwLock};
 use pki::now_s;
 use settings::options;
 use sha2::{Digest, Sha256};
+use sockets::SubscriptionId;
 
 /// The current login rules, which a reload replaces.
 pub type CurrentRules = Arc<arc_swap::ArcSwap<identity::Authenticator>>;

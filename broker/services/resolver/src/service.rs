@@ -8,13 +8,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hub::{Delivery, Hub, InterestWatcher, Publish, SubscriptionId};
 use identity::jwt::{AccountClaims, GenericClaims};
 use monitor::Sources;
 use monitor::statsz::{self, ServerInfo};
 use pki::now_s;
 use serde::Serialize;
 use settings::placeholders::{self, Scope};
+use sockets::{Delivery, Hub, InterestWatcher, Publish, SubscriptionId};
 use tokio::sync::{Notify, mpsc};
 
 use super::source::{JWTS_SUBJECT, Source};

@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use hub::{Delivery, Hub, Publish};
 use monitor::Sources;
 use parking_lot::Mutex;
 use pki::http_client::HttpClient;
 use pki::tls;
 use settings::options::{DirectoryKind, Resolver};
+use sockets::{Delivery, Hub, Publish};
 use tokio::sync::mpsc;
 
 /// Subject on which servers send each other JWTs.

@@ -1,6 +1,5 @@
 use arc_swap::ArcSwap;
 use engine::Running;
-use hub::{Hub, RouteUrl};
 use identity::authenticator::{Authenticator, Rules};
 use identity::jwt::{Import, OperatorClaims, OperatorLimits};
 use identity::nkey::{KeyPair, Kind};
@@ -8,12 +7,13 @@ use monitor::{ServerFacts, Sources};
 use pki::testing::{http_response, serve};
 use settings::Options;
 use settings::options::DirectoryKind;
+use sockets::{Hub, RouteUrl};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
 use super::*;
-use hub::AllowAll;
+use sockets::AllowAll;
 
 fn operator() -> KeyPair {
     KeyPair::from_entropy(Kind::Operator, [1; 32])
@@ -237,15 +237,15 @@ async fn a_reload_can_replace_the_backend() {
 
 /// Starts a cluster member with this resolver. Returns its hub and route URL.
 async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
-    let server = hub::ServerMetadata {
+    let server = sockets::ServerMetadata {
         server_id: id.to_owned(),
         server_name: id.to_owned(),
-        ..hub::ServerMetadata::default()
+        ..sockets::ServerMetadata::default()
     };
-    let options = hub::Options {
+    let options = sockets::Options {
         server,
-        cluster: Some(hub::ClusterOptions::default()),
-        ..hub::Options::default()
+        cluster: Some(sockets::ClusterOptions::default()),
+        ..sockets::Options::default()
     };
     let hub = Hub::new(options, Arc::new(AllowAll));
     let facts = ServerFacts::default();
@@ -300,12 +300,12 @@ async fn a_lone_server_looks_accounts_up_with_a_system_client() {
         let (hub, _) = member("N1", &resolver).await;
         assert!(!resolver.fetch(&account(2)).await);
         let router = hub.router.clone();
-        let respond = move |request: &hub::Delivery<'_>| {
+        let respond = move |request: &sockets::Delivery<'_>| {
             let jwt = jwt(2, 0, |_| {});
-            let response = hub::Publish {
+            let response = sockets::Publish {
                 subject: request.reply,
                 payload: jwt.as_bytes(),
-                ..hub::Publish::default()
+                ..sockets::Publish::default()
             };
             router.publish(request.account, &response);
         };

@@ -2,7 +2,6 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hub::{ClientInfo, ConnectionSnapshot};
 use jetstream::timestamp::Timestamp;
 use monitor::Sources;
 use monitor::accountz::{AccountStat, DataStats};
@@ -12,6 +11,7 @@ use pki::tls;
 use rand::distr::{Alphanumeric, SampleString};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
+use sockets::{ClientInfo, ConnectionSnapshot};
 
 /// A monitoring page with the identity of the responding server.
 #[derive(Serialize)]
@@ -105,10 +105,10 @@ pub fn identity(server: &ServerInfo) -> Vec<u8> {
 struct TraceEvent<'a> {
     server: &'a ServerInfo,
     #[serde(flatten)]
-    report: &'a hub::Report,
+    report: &'a sockets::Report,
 }
 
-pub fn trace(server: &ServerInfo, report: &hub::Report) -> Vec<u8> {
+pub fn trace(server: &ServerInfo, report: &sockets::Report) -> Vec<u8> {
     json(&TraceEvent { server, report })
 }
 

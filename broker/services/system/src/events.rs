@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hub::{ClientEvent, ClientInfo, ConnectionSnapshot, Publish};
 use identity::authenticator::GLOBAL_ACCOUNT;
 use monitor::accountz::{self, AccountStat};
 use monitor::statsz;
 use pki::ocsp::clients::{Registry, Rejection};
+use sockets::{ClientEvent, ClientInfo, ConnectionSnapshot, Publish};
 use tokio::sync::mpsc;
 use wire::CloseReason;
 

@@ -21,10 +21,10 @@ use std::time::Duration;
 
 use budget::{Queue, Reason, Ticket};
 use bytes::Bytes;
-use hub::{Account, Delivery, Hub, Origin, Publish, SubscriptionId};
 use monitor::Sources;
 use parking_lot::Mutex;
 use pki::ocsp::clients::Registry;
+use sockets::{Account, Delivery, Hub, Origin, Publish, SubscriptionId};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use wire::headers;
@@ -102,7 +102,7 @@ struct Enqueuer {
     queue: Arc<Queue>,
 }
 
-impl hub::Handler for Enqueuer {
+impl sockets::Handler for Enqueuer {
     fn deliver(&self, delivery: &Delivery<'_>) {
         let kind = self.kind;
         if delivery.reply.is_empty() && !kind.needs_no_reply() {

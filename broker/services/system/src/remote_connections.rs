@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub::{Delivery, RouteEvent};
 use serde::Deserialize;
+use sockets::{Delivery, RouteEvent};
 use tokio::sync::mpsc;
 
 use super::servers::{self, SubscriptionGuard};

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hub::{Delivery, Handler, Hub, InterestWatcher, SubscriptionId, WatchId};
 use serde::Deserialize;
+use sockets::{Delivery, Handler, Hub, InterestWatcher, SubscriptionId, WatchId};
 use tokio::sync::{Notify, mpsc};
 
 use super::{Shared, events};

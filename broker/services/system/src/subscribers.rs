@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use hub::{Delivery, Publish};
 use serde::{Deserialize, Serialize};
+use sockets::{Delivery, Publish};
 use tokio::sync::mpsc;
 
 use super::request::options;

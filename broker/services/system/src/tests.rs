@@ -2,10 +2,10 @@ use std::time::Duration;
 
 use e2e::Connection;
 use engine::Running;
-use hub::{AuthFailure, Authenticator, ConnectRequest};
 use identity::{Login, PermissionRules, Permissions, SubjectRules};
 use monitor::ServerFacts;
 use serde_json::{Value, json};
+use sockets::{AuthFailure, Authenticator, ConnectRequest};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -62,20 +62,20 @@ impl Fixture {
         Fixture::with_cluster(None)
     }
 
-    fn with_cluster(cluster: Option<hub::ClusterOptions>) -> Fixture {
-        Fixture::with(hub::Options {
+    fn with_cluster(cluster: Option<sockets::ClusterOptions>) -> Fixture {
+        Fixture::with(sockets::Options {
             cluster,
-            ..hub::Options::default()
+            ..sockets::Options::default()
         })
     }
 
-    fn with(options: hub::Options) -> Fixture {
-        let server = hub::ServerMetadata {
+    fn with(options: sockets::Options) -> Fixture {
+        let server = sockets::ServerMetadata {
             server_id: "NTEST".to_owned(),
             server_name: "n1".to_owned(),
-            ..hub::ServerMetadata::default()
+            ..sockets::ServerMetadata::default()
         };
-        let options = hub::Options { server, ..options };
+        let options = sockets::Options { server, ..options };
         let hub = Hub::new(options, Arc::new(AdmitAll));
         hub.router.account("A");
         let facts = ServerFacts {
@@ -422,10 +422,10 @@ async fn connects_and_disconnects_are_published() {
 
 #[tokio::test]
 async fn the_limit_of_an_account_counts_clients_of_other_servers() {
-    let fixture = Fixture::with_cluster(Some(hub::ClusterOptions::default()));
-    let limits = hub::AccountLimits {
+    let fixture = Fixture::with_cluster(Some(sockets::ClusterOptions::default()));
+    let limits = sockets::AccountLimits {
         max_connections: 1,
-        ..hub::AccountLimits::default()
+        ..sockets::AccountLimits::default()
     };
     fixture.hub.update_account("A", &limits);
     let event = r#"{"server":{"id":"NOTHER"},"acc":"A","conns":1}"#;
@@ -444,9 +444,9 @@ async fn the_limit_of_an_account_counts_clients_of_other_servers() {
 
 #[tokio::test]
 async fn servers_behind_links_count_until_they_shut_down() {
-    let mut fixture = Fixture::with(hub::Options {
-        gateway: Some(hub::GatewayOptions::new("east")),
-        ..hub::Options::default()
+    let mut fixture = Fixture::with(sockets::Options {
+        gateway: Some(sockets::GatewayOptions::new("east")),
+        ..sockets::Options::default()
     });
     for (event, servers) in [("STATSZ", 2), ("SHUTDOWN", 1)] {
         let counted = async {

@@ -1,8 +1,8 @@
 //! The response to `$SYS.REQ.USER.INFO`.
 
-use hub::OriginKind;
 use identity::{PermissionRules, ResponseRules, SubjectRules};
 use serde::Serialize;
+use sockets::OriginKind;
 use wire::SubjectPermission;
 
 use super::{Request, Shared};

@@ -19,7 +19,7 @@ const MESSAGING: [&str; 14] = [
     "broker/streams/federation/src",
     "broker/streams/mqtt-runtime/src",
     "broker/streams/replicas/src",
-    "broker/core/hub/src",
+    "broker/core/sockets/src",
     "broker/state/jetstream/src",
     "broker/state/jetstream-api/src",
     "broker/state/mqtt/src",

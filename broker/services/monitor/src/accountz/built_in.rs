@@ -1,6 +1,6 @@
 //! Services that every account has without being configured: nats-server shares them from the system account.
 
-use hub::ShareKind;
+use sockets::ShareKind;
 
 use super::shared::{ExportInfo, ImportInfo, kind_name};
 

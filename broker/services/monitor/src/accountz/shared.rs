@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use hub::{Access, Account, Export, Hub, Import, Latency, ResponseKind, Sampling, ShareKind};
 use primitives::json::is_empty;
 use serde::Serialize;
 use serde_json::Value;
+use sockets::{Access, Account, Export, Hub, Import, Latency, ResponseKind, Sampling, ShareKind};
 
 #[derive(Debug, Serialize)]
 pub struct MappedTo {

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use budget::Share;
 use diagnostics::{EVENT_SECONDS_MAX, Event, EventKind, Expiry, Load, Report, Subscriber, Usage};
-use hub::ConnectionSnapshot;
 use serde_json::Value;
+use sockets::ConnectionSnapshot;
 use wire::CloseReason;
 
 use super::{LISTED_MAX, limit, unix_seconds};

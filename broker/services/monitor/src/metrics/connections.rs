@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use hub::{AccountSnapshot, RouteSnapshot};
+use sockets::{AccountSnapshot, RouteSnapshot};
 
 use super::definitions::*;
 use super::sheet::Sheet;

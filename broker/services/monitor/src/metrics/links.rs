@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hub::{AccountSnapshot, GatewaySnapshot, Hub, LeafRemoteStatus, Traffic};
+use sockets::{AccountSnapshot, GatewaySnapshot, Hub, LeafRemoteStatus, Traffic};
 
 use super::definitions::*;
 use super::sheet::Sheet;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use hub::{ClientTls, GatewayRemote, GatewaySnapshot, LeafRemote, host_and_port};
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
+use sockets::{ClientTls, GatewayRemote, GatewaySnapshot, LeafRemote, host_and_port};
 
 use crate::{Sources, text};
 

@@ -1,7 +1,9 @@
 //! What accounts look up and owe each other.
 
-use hub::{Access, Export, Import, Latency, Publish, ResponseKind, Sampling, ShareKind, Sharing};
 use serde_json::json;
+use sockets::{
+    Access, Export, Import, Latency, Publish, ResponseKind, Sampling, ShareKind, Sharing,
+};
 
 use crate::support::Server;
 

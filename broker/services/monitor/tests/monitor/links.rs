@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use hub::{
+use serde_json::{Value, json};
+use sockets::{
     GatewayOptions, GatewayRemote, LeafListener, LeafOptions, LeafRemote, LeafUrl, RemoteSettings,
     RouteUrl,
 };
-use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::pages::check;
@@ -58,7 +58,7 @@ async fn leaf_hub() -> (Server, u16) {
     let mut options = named("NHUB", "hub");
     options.leafnodes.listener = Some(LeafListener::default());
     options.leafnodes.configured.port = Some(settings::options::Port::Fixed(port));
-    options.leafnodes.configured.compression = hub::Compression::Off;
+    options.leafnodes.configured.compression = sockets::Compression::Off;
     let server = Server::start_with(options).await;
     let hub = server.hub.clone();
     tokio::spawn(async move { hub.leaves.serve(listener).await });
@@ -79,7 +79,7 @@ async fn spoke(name: &str, port: u16) -> Server {
         ..RemoteSettings::default()
     };
     settings.configured.account = "A".to_owned();
-    settings.configured.compression = hub::Compression::Off;
+    settings.configured.compression = sockets::Compression::Off;
     settings.configured.deny_exports = vec!["private.>".to_owned()];
     server.hub.leaves.set_options(LeafOptions {
         remotes: vec![LeafRemote {
@@ -281,9 +281,9 @@ async fn a_gateway_shows_its_interest_its_traffic_and_its_loss() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leafnode_limit_counts_links_on_other_servers() {
     let (hub, port) = leaf_hub().await;
-    let limits = hub::AccountLimits {
+    let limits = sockets::AccountLimits {
         max_leafnodes: 1,
-        ..hub::AccountLimits::default()
+        ..sockets::AccountLimits::default()
     };
     hub.hub.update_account("A", &limits);
     hub.hub.set_remote_leafnodes("A", "NOTHER", 1);

@@ -14,10 +14,10 @@ use engine::peer::PeerCalls;
 use engine::{Engine, Running};
 use futures::FutureExt;
 use futures::future;
-use hub::{AuthFailure, Authenticator, ConnectRequest, Delivery, Hub, Publish};
 use identity::Login;
 use monitor::{JetStreamFacts, ServerFacts, Sources};
 use parking_lot::RwLock;
+use sockets::{AuthFailure, Authenticator, ConnectRequest, Delivery, Hub, Publish};
 use storage::fs::SimFs;
 use storage::wal::{self, Wal};
 use tokio::net::TcpListener;
@@ -39,7 +39,7 @@ impl Server {
         Server::with(named("NTEST", "n1"), None).await
     }
 
-    pub async fn start_with(options: hub::Options) -> Server {
+    pub async fn start_with(options: sockets::Options) -> Server {
         Server::with(options, None).await
     }
 
@@ -52,7 +52,7 @@ impl Server {
         Server::with(named("NTEST", "n1"), Some((fs, wal))).await
     }
 
-    async fn with(options: hub::Options, jetstream: Option<(Arc<SimFs>, Wal)>) -> Server {
+    async fn with(options: sockets::Options, jetstream: Option<(Arc<SimFs>, Wal)>) -> Server {
         let hub = Hub::new(options, Arc::new(Everybody));
         hub.router.account("$SYS");
         hub.router.account("A");
@@ -127,9 +127,9 @@ impl Drop for Server {
     }
 }
 
-pub fn named(id: &str, name: &str) -> hub::Options {
-    hub::Options {
-        server: hub::ServerMetadata {
+pub fn named(id: &str, name: &str) -> sockets::Options {
+    sockets::Options {
+        server: sockets::ServerMetadata {
             server_id: id.to_owned(),
             server_name: name.to_owned(),
             ..Default::default()
@@ -292,7 +292,7 @@ impl Bus for HubBus {
     }
 
     fn unsubscribe(&self, id: engine::bus::SubscriptionId) {
-        self.0.router.unsubscribe(hub::SubscriptionId(id.0));
+        self.0.router.unsubscribe(sockets::SubscriptionId(id.0));
     }
 
     fn publish(&self, account: &str, messages: &[Outgoing]) {

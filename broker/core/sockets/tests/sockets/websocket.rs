@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, time::Duration};
 
 use flate2::{Decompress, FlushDecompress};
-use hub::WebSocketOptions;
 use identity::PermissionRules;
+use sockets::WebSocketOptions;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -368,11 +368,11 @@ async fn who_does_not_log_in_has_a_time_of_its_own() {
 
 #[tokio::test]
 async fn plain_http_on_a_tls_port_gets_status_400() {
-    let tls = hub::TlsOptions {
+    let tls = sockets::TlsOptions {
         config: crate::tls::configs().0,
         verify: false,
         timeout: DEADLINE,
-        handshake_first: hub::HandshakeFirst::Always,
+        handshake_first: sockets::HandshakeFirst::Always,
         allow_non_tls: false,
         connection_rate_limit: None,
     };

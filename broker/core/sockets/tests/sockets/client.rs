@@ -1,6 +1,6 @@
 //! The client protocol, one verb at a time.
 
-use hub::LameDuckError;
+use sockets::LameDuckError;
 
 use crate::support::{MODERN, Server, Users, eventually, options};
 
@@ -33,9 +33,9 @@ async fn info_names_the_server_and_its_limits() {
 #[tokio::test]
 async fn the_first_ping_is_answered_with_a_second_info() {
     let server = Server::start().await;
-    let limits = hub::AccountLimits {
+    let limits = sockets::AccountLimits {
         max_payload: 2_000_000,
-        ..hub::AccountLimits::default()
+        ..sockets::AccountLimits::default()
     };
     server.hub.update_account("$G", &limits);
     let mut client = server.connect().await;
@@ -510,14 +510,14 @@ async fn lowered_limits_reach_live_connections() {
     let mut second = server.modern().await;
     first.send("PUB foo 3\r\nabc\r\n").await;
     first.sync().await;
-    let limits = hub::Limits {
+    let limits = sockets::Limits {
         configured: settings::options::Limits {
             max_payload: 2,
             max_control_line: 100,
             max_connections: 1,
             ..Default::default()
         },
-        ..hub::Limits::default()
+        ..sockets::Limits::default()
     };
     server.hub.set_limits(limits);
     // The youngest has to leave.
@@ -548,7 +548,7 @@ async fn another_advertised_address_is_told_at_once() {
     options.cluster = Some(crate::support::cluster());
     let server = Server::with(options, Users::default()).await;
     let mut client = server.modern().await;
-    server.hub.set_advertised(hub::Advertised {
+    server.hub.set_advertised(sockets::Advertised {
         address: Some("example.com:999".to_owned()),
         no_advertise: false,
     });
@@ -564,7 +564,7 @@ async fn a_topology_change_during_the_login_is_announced_after_the_first_pong() 
     let mut client = server.connect().await;
     client.send("CONNECT {\"protocol\":1}\r\n").await;
     client.expect("+OK\r\n").await;
-    server.hub.set_advertised(hub::Advertised {
+    server.hub.set_advertised(sockets::Advertised {
         address: Some("localhost:1".to_owned()),
         no_advertise: false,
     });

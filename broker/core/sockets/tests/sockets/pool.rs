@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use hub::{ClusterOptions, Delivery, Publish, RouteSnapshot};
 use parking_lot::Mutex;
 use settings::options::RoutePool;
+use sockets::{ClusterOptions, Delivery, Publish, RouteSnapshot};
 
 use crate::{
     routes::meshed,

@@ -1,6 +1,6 @@
 //! Gateways between hubs of this process.
 
-use hub::{ClusterOptions, GatewayOptions, GatewayRemote, RouteUrl};
+use sockets::{ClusterOptions, GatewayOptions, GatewayRemote, RouteUrl};
 use tokio::net::TcpListener;
 
 use crate::support::{DEADLINE, Server, Users, cluster, eventually, options};

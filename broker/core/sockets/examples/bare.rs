@@ -1,12 +1,12 @@
 //! A hub alone on a port: what core messaging costs without the rest of the server.
 //!
-//! `cargo run --release -p hub --example bare -- 24999`
+//! `cargo run --release -p sockets --example bare -- 24999`
 
 use std::{env, sync::Arc};
 
 use futures::future::{BoxFuture, FutureExt};
-use hub::{AuthFailure, Authenticator, ConnectRequest, Hub, Options};
 use identity::Login;
+use sockets::{AuthFailure, Authenticator, ConnectRequest, Hub, Options};
 use tokio::net::TcpListener;
 
 #[global_allocator]

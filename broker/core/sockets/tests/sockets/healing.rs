@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use hub::{Delivery, Publish, SubscriptionId};
 use parking_lot::Mutex;
+use sockets::{Delivery, Publish, SubscriptionId};
 
 use crate::{
     support::{Server, eventually},

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use hub::{ClusterOptions, HandshakeFirst, RouteTls, TlsOptions, WebSocketOptions};
+use sockets::{ClusterOptions, HandshakeFirst, RouteTls, TlsOptions, WebSocketOptions};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -232,12 +232,12 @@ async fn handshakes_beyond_the_rate_are_refused() {
 #[tokio::test]
 async fn there_may_be_no_room_any_more_after_the_handshake() {
     let (server, connector) = secured(HandshakeFirst::No, false).await;
-    server.hub.set_limits(hub::Limits {
+    server.hub.set_limits(sockets::Limits {
         configured: settings::options::Limits {
             max_connections: 1,
             ..Default::default()
         },
-        ..hub::Limits::default()
+        ..sockets::Limits::default()
     });
     let (first, second) = (server.connect().await, server.connect().await);
     let mut first = encrypt(&connector, first.into_stream()).await;

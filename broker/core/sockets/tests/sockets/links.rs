@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hub::{Delivery, LeafListener, LeafOptions, LeafRemote, LeafUrl, Publish, RemoteSettings};
 use parking_lot::Mutex;
+use sockets::{Delivery, LeafListener, LeafOptions, LeafRemote, LeafUrl, Publish, RemoteSettings};
 use tokio::net::TcpListener;
 
 use crate::support::{Server, Users, cluster, eventually, options};
@@ -36,7 +36,7 @@ impl Server {
 
     pub async fn in_cluster(id: &str, name: &str, seeds: &[&Server]) -> Server {
         let mut options = options(id);
-        options.cluster = Some(hub::ClusterOptions {
+        options.cluster = Some(sockets::ClusterOptions {
             name: name.to_owned(),
             ..cluster()
         });
@@ -98,7 +98,7 @@ impl Server {
         options.listener = Some(LeafListener::default());
         options.configured.host = Some(url.host.clone());
         options.configured.authorization.timeout = Some(crate::support::DEADLINE);
-        options.configured.compression = hub::Compression::Off;
+        options.configured.compression = sockets::Compression::Off;
         change(&mut options);
         self.hub.leaves.set_options(options);
         let hub = self.hub.clone();
@@ -106,7 +106,7 @@ impl Server {
         RemoteSettings {
             configured: settings::options::LeafRemote {
                 first_info_timeout: crate::support::DEADLINE,
-                compression: hub::Compression::Off,
+                compression: sockets::Compression::Off,
                 ..Default::default()
             },
             urls: vec![url],

@@ -5,8 +5,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use hub::{Delivery, OriginKind, Publish};
 use parking_lot::Mutex;
+use sockets::{Delivery, OriginKind, Publish};
 
 use crate::support::{Server, eventually};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hub::{AsyncStream, ClusterOptions, PeerHello, RouteUrl};
+use sockets::{AsyncStream, ClusterOptions, PeerHello, RouteUrl};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use hub::{ClusterOptions, RouteUrl};
+use sockets::{ClusterOptions, RouteUrl};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -83,23 +83,23 @@ async fn a_broken_header_ends_the_connection() {
 #[tokio::test]
 async fn a_handshake_comes_behind_the_header() {
     for handshake_first in [
-        hub::HandshakeFirst::No,
-        hub::HandshakeFirst::Always,
-        hub::HandshakeFirst::Fallback(Duration::from_secs(10)),
+        sockets::HandshakeFirst::No,
+        sockets::HandshakeFirst::Always,
+        sockets::HandshakeFirst::Fallback(Duration::from_secs(10)),
     ] {
         let (server, connector) = tls::secured(handshake_first, false).await;
         let mut limits = server.hub.shared.options().limits.clone();
         limits.proxy_protocol = true;
         server.hub.set_limits(limits);
         let mut stream = TcpStream::connect(server.clients).await.unwrap();
-        if handshake_first == hub::HandshakeFirst::No {
+        if handshake_first == sockets::HandshakeFirst::No {
             let mut plain = Client::new(stream);
             plain.info().await;
             stream = plain.into_stream();
         }
         stream.write_all(LINE.as_bytes()).await.unwrap();
         let mut client = tls::encrypt(&connector, stream).await;
-        if handshake_first != hub::HandshakeFirst::No {
+        if handshake_first != sockets::HandshakeFirst::No {
             client.info().await;
         }
         client.send("PING\r\n").await;

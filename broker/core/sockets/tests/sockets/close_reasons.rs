@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use hub::{AuthFailure, ClientEvent};
 use identity::Login;
+use sockets::{AuthFailure, ClientEvent};
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{

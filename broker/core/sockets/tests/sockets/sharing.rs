@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use hub::{
+use identity::PermissionRules;
+use sockets::{
     Access, Destination, Export, Import, Latency, Mapping, ResponseKind, Sampling, ShareKind,
     Sharing,
 };
-use identity::PermissionRules;
 use tokio::net::TcpStream;
 
 use crate::support::{Client, MODERN, Server, Users, cluster, eventually, options};
@@ -512,10 +512,10 @@ async fn responses_and_snapshot_chunks_do_not_reach_jetstream_through_an_alias()
         ("", false),
         ("inbox", true),
     ] {
-        let publish = hub::Publish {
+        let publish = sockets::Publish {
             subject: b"alias.API.STREAM.PURGE.S",
             reply: reply.as_bytes(),
-            ..hub::Publish::default()
+            ..sockets::Publish::default()
         };
         assert_eq!(router.publish(&router.account("A"), &publish), arrives);
     }

@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, FutureExt};
-use hub::{AuthFailure, Authenticator, ClusterOptions, ConnectRequest, Hub, Options, RouteUrl};
 use identity::{Login, PermissionRules, Permissions};
+use sockets::{AuthFailure, Authenticator, ClusterOptions, ConnectRequest, Hub, Options, RouteUrl};
 use tokio::net::{TcpListener, TcpStream};
 
 pub use e2e::{Connection as Client, DEADLINE};

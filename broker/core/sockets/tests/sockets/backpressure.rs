@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use budget::{Pool, Purpose, Queue, Reason, Share, Ticket};
-use hub::{Delivery, Handler, ShareKind};
+use sockets::{Delivery, Handler, ShareKind};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 

@@ -2,8 +2,8 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use hub::{HandshakeFirst, TlsOptions, WebSocketOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use sockets::{HandshakeFirst, TlsOptions, WebSocketOptions};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -131,7 +131,7 @@ async fn a_good_client_goes_on_among_thousands_of_hostile_ones() {
     })
     .await;
     assert_eq!(server.hub.totals().connections, 7 * OF_EACH_KIND + 2);
-    let of_lines = |closed: &hub::ConnectionSnapshot| {
+    let of_lines = |closed: &sockets::ConnectionSnapshot| {
         let reason = closed.reason.map(|reason| reason.name());
         matches!(
             reason,

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use hub::{
-    Access, Destination, Export, Import, Mapping, MessageTrace, ResponseKind, ShareKind, Sharing,
-};
 use identity::{PermissionRules, SubjectRules};
 use serde_json::{Value, json};
+use sockets::{
+    Access, Destination, Export, Import, Mapping, MessageTrace, ResponseKind, ShareKind, Sharing,
+};
 use tokio::{
     net::TcpStream,
     sync::mpsc::{self, UnboundedReceiver},
@@ -24,7 +24,7 @@ impl Reports {
         server
             .hub
             .router
-            .on_trace(std::sync::Arc::new(move |told: hub::FinishedTrace| {
+            .on_trace(std::sync::Arc::new(move |told: sockets::FinishedTrace| {
                 let subject = String::from_utf8(told.subject).unwrap();
                 let to = format!("{} {subject}", told.account.name());
                 sender

@@ -9,10 +9,10 @@ use std::{
     time::Duration,
 };
 
-use hub::{
+use parking_lot::Mutex;
+use sockets::{
     AsyncStream, ClusterOptions, Delivery, Lookup, PeerHello, RouteEvent, RouteUrl, Traffic,
 };
-use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -320,7 +320,7 @@ async fn who_watches_later_hears_of_the_routes_there_are_until_it_stops() {
 #[tokio::test]
 async fn strangers_are_refused() {
     let mut with_password = options("NA");
-    with_password.cluster = Some(hub::ClusterOptions {
+    with_password.cluster = Some(sockets::ClusterOptions {
         user: Some(("route".to_owned(), "secret".to_owned())),
         ..cluster()
     });
@@ -373,7 +373,7 @@ async fn permissions_keep_subjects_from_crossing() {
             allow_responses: None,
         })
     };
-    let guarded = |permissions| hub::ClusterOptions {
+    let guarded = |permissions| sockets::ClusterOptions {
         permissions,
         ..cluster()
     };
@@ -426,7 +426,7 @@ async fn permissions_keep_subjects_from_crossing() {
 async fn a_cluster_without_a_name_takes_that_of_others() {
     let nameless = async |id: &str| {
         let mut options = options(id);
-        options.cluster = Some(hub::ClusterOptions {
+        options.cluster = Some(sockets::ClusterOptions {
             name: "weir".to_owned(),
             is_name_dynamic: true,
             ..cluster()
@@ -452,7 +452,7 @@ async fn a_cluster_is_renamed_server_by_server() {
     let a = Server::member("NA", &[]).await;
     let b = Server::member("NB", &[&a]).await;
     meshed(&[&a, &b]).await;
-    let renamed = || hub::ClusterOptions {
+    let renamed = || sockets::ClusterOptions {
         name: "renamed".to_owned(),
         ..cluster()
     };

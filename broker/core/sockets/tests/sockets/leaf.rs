@@ -1,10 +1,10 @@
 //! Leafnode links between hubs of this process, and with a raw socket as the leafnode.
 
-use hub::{
+use identity::{PermissionRules, SubjectRules};
+use sockets::{
     Access, Compression, CompressionLevel, Destination, Export, Import, Mapping, RemoteSettings,
     ShareKind, Sharing,
 };
-use identity::{PermissionRules, SubjectRules};
 use tokio::net::TcpStream;
 
 use crate::support::{Client, DEADLINE, Server, Users, eventually, options};
@@ -433,7 +433,7 @@ async fn a_refused_leafnode_is_told_why() {
 async fn a_reconnecting_leafnode_replaces_its_stale_link() {
     let hub = Server::named("HUB").await;
     let settings = hub.accept_leaves(|_| {}).await;
-    let limits = hub::AccountLimits {
+    let limits = sockets::AccountLimits {
         max_leafnodes: 1,
         ..Default::default()
     };

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use hub::{ClusterOptions, Compression, CompressionLevel as Level, Delivery, Publish};
 use parking_lot::Mutex;
+use sockets::{ClusterOptions, Compression, CompressionLevel as Level, Delivery, Publish};
 
 use crate::{
     routes::{interest, meshed},

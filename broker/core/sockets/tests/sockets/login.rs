@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::{BoxFuture, FutureExt};
-use hub::{AccountLimits, AuthFailure, Authenticator, ConnectRequest, HandshakeFirst};
 use identity::{Login, PermissionRules, Permissions, ResponseRules, SubjectRules};
 use parking_lot::Mutex;
+use sockets::{AccountLimits, AuthFailure, Authenticator, ConnectRequest, HandshakeFirst};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::support::{Client, MODERN, Server, Users, eventually, options};
