@@ -26,7 +26,7 @@ const LAYERS: [(&str, &str, &str); 9] = [
     (
         "runtime",
         "base support state",
-        "consensus cluster-protocol replicas cluster federation mqtt-runtime engine peers",
+        "consensus cluster-protocol replicas coordination federation mqtt-runtime engine peers",
     ),
     (
         "services",

@@ -6,7 +6,7 @@ use crate::exceptions::{self, List};
 use crate::tokens::{Token, item_length, starts_with};
 use crate::workspace::{CRATES, Crate};
 
-const RUNTIME: &str = "cluster-protocol replicas cluster federation mqtt-runtime engine peers";
+const RUNTIME: &str = "cluster-protocol replicas coordination federation mqtt-runtime engine peers";
 
 /// The modules that read or write stored data, and those that assemble them.
 const STORAGE_CODE: List<'_> = &[

@@ -20,7 +20,7 @@ const GROUPS: [Group; 8] = [
     (
         "streams",
         85_400,
-        "jetstream nats-store consensus cluster-protocol replicas cluster federation mqtt-runtime engine peers",
+        "jetstream nats-store consensus cluster-protocol replicas coordination federation mqtt-runtime engine peers",
     ),
     ("services", 11_300, "monitor system resolver"),
     ("server", 10_000, "server"),

@@ -51,7 +51,7 @@ const EXCEPTIONS: List<'_> = &[
     ("backups", "say=1 wanted=8"),
     ("bridge", "answer=2 ask=1 nobody=4 tell=1 wanted=2"),
     ("client", "say=1"),
-    ("cluster", "allowance=2 answer=1 ask=2 hear=1 tell=1"),
+    ("coordination", "allowance=2 answer=1 ask=2 hear=1 tell=1"),
     ("cluster-protocol", "allowance=2 answer=1 damage=1 patience=1 tell=1"),
     ("consensus", "answer=18 ask=6 damage=2 founding=5 hear=3 room=2 say=1 tell=1 wanted=1"),
     ("console", "answer=4 ask=4 hear=1 unserved=1 wanted=1"),

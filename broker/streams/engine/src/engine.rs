@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster::meta_group::{Change, MetaGroup};
-use cluster::{Cluster, exclusion};
 use consensus::formation::{ClusterId, Event, Identity};
 use consensus::{NodeId, Role};
+use coordination::meta_group::{Change, MetaGroup};
+use coordination::{Cluster, exclusion};
 pub use formation::Founding;
 pub use import::ImportReadError;
 pub use inspect::{ConsumerNumbers, Queue, RaftGroup};
@@ -193,7 +193,7 @@ impl Engine {
         let mut roles = self.meta().role_changes();
         loop {
             if matches!(*roles.borrow_and_update(), Role::Leader { .. }) {
-                cluster::advisory::domain_leader_elected(&self.cluster.servers);
+                coordination::advisory::domain_leader_elected(&self.cluster.servers);
             }
             if roles.changed().await.is_err() {
                 return;

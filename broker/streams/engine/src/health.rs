@@ -10,11 +10,11 @@ pub(crate) mod zones;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster::candidates::desired_replicas;
-use cluster::drift::{self, Drift};
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, Standing};
 use consensus::NodeId;
+use coordination::candidates::desired_replicas;
+use coordination::drift::{self, Drift};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers, Standing};
 use replicas::env::Env;
 use replicas::meta::{Assignment, MetaState, StreamKey};
 

@@ -1,4 +1,4 @@
-//! JetStream's API and controllers, above the crates `replicas`, `cluster`, `federation` and `mqtt-runtime`.
+//! JetStream's API and controllers, above the crates `replicas`, `coordination`, `federation` and `mqtt-runtime`.
 //!
 //! Each module uses only those before it, which `broker/server/tests/design/module_layers.rs` checks:
 //!
@@ -20,9 +20,9 @@ mod router;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
-pub use cluster::info::MetaCluster;
-pub use cluster::meta_group::MetaGroup;
-pub use cluster::offline::OfflineReplica;
+pub use coordination::info::MetaCluster;
+pub use coordination::meta_group::MetaGroup;
+pub use coordination::offline::OfflineReplica;
 pub use diagnostics::health::{QuorumReport, StopSafety};
 pub use engine::{
     ConsumerNumbers, Engine, Founding, ImportReadError, Queue, RaftGroup, Running, ShutdownGuard,

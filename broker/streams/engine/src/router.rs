@@ -20,8 +20,8 @@ pub(crate) mod waiting_pulls;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Cluster;
 use consensus::NodeId;
+use coordination::Cluster;
 pub(crate) use job::Job;
 pub(crate) use queue::{Lane, RequestQueue};
 use replicas::env::Env;

@@ -1,6 +1,6 @@
 //! The API errors that name another cluster.
 
-use cluster::placement;
+use coordination::placement;
 use jetstream::ApiError;
 
 use super::Federation;

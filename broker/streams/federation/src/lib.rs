@@ -24,8 +24,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Servers};
 use parking_lot::Mutex;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;

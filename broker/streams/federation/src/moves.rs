@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::assignment;
+use coordination::assignment;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;

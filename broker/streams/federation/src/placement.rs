@@ -1,10 +1,10 @@
 //! Chooses the cluster for a stream whose placement names none: this one if it can hold the stream, otherwise the first
 //! other cluster that accepts it.
 
-use cluster::assignment;
-use cluster::candidates::required_tags;
-use cluster::placement::{Reason, Refusal};
 use consensus::NodeId;
+use coordination::assignment;
+use coordination::candidates::required_tags;
+use coordination::placement::{Reason, Refusal};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::placement::Refusal;
-use cluster::{assignment, read_index};
+use coordination::placement::Refusal;
+use coordination::{assignment, read_index};
 use replicas::bus::{Handler, Incoming, Outgoing, SubscriptionId};
 use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;

@@ -10,7 +10,7 @@ mod wire;
 
 use std::time::Duration;
 
-use cluster::read_index;
+use coordination::read_index;
 use jetstream::command::{Action, Restore};
 use replicas::meta::{Departure, Ownership, Phase};
 use replicas::replica::Replica;

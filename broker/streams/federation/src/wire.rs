@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::placement::Refusal;
 use consensus::NodeId;
+use coordination::placement::Refusal;
 use jetstream::config::stored;
 use jetstream::{ApiError, StreamConfig};
 use replicas::meta::StreamKey;

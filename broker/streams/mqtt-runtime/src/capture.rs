@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, read_index};
 use consensus::NodeId;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers, read_index};
 use jetstream::Publish;
 use jetstream::command::{MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use mqtt::capture::{Stream, Unavailable, Verdict, Write};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// The current names of renamed crates, and their names up to 0.3.0.
-const RENAMED: &[(&str, &str)] = &[("sockets", "hub")];
+const RENAMED: &[(&str, &str)] = &[("coordination", "cluster"), ("sockets", "hub")];
 
 /// Where the tree `source` has the file that is now at `path`. Up to 0.3.0, all crates were directly in `broker/`.
 pub fn locate(source: &Path, path: &str) -> PathBuf {

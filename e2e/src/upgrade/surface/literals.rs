@@ -13,7 +13,7 @@ const OPERATOR: [&str; 3] = [
 ];
 /// The sources that name message headers, or keys in the metadata of streams and consumers.
 const MESSAGING: [&str; 14] = [
-    "broker/streams/cluster/src",
+    "broker/streams/coordination/src",
     "broker/streams/cluster-protocol/src",
     "broker/streams/engine/src",
     "broker/streams/federation/src",

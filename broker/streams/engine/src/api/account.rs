@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use budget::Share;
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
 use futures::future::join_all;
 use jetstream::ApiError;
 use jetstream::api::Verb;

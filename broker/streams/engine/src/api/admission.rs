@@ -1,11 +1,11 @@
 //! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through `admit`.
 
 use budget::{Pressure, Reason, Share};
-use cluster::Registry;
-use cluster::accounts::Accounts;
-use cluster::assignment::{insufficient, probe};
-use cluster::candidates::required_tags;
-use cluster::meta_group::plan::Plan;
+use coordination::Registry;
+use coordination::accounts::Accounts;
+use coordination::assignment::{insufficient, probe};
+use coordination::candidates::required_tags;
+use coordination::meta_group::plan::Plan;
 use jetstream::config::{Storage, validate_restore};
 use jetstream::consumer::CreateLimits;
 use jetstream::{ApiError, StreamConfig};

@@ -4,7 +4,7 @@ pub mod trail;
 
 use std::time::Duration;
 
-use cluster::Cluster;
+use coordination::Cluster;
 use jetstream::api::advisory::ApiAudit;
 use replicas::env::Env;
 use replicas::meta::{Audit, ReplyTo};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster::assignment;
-use cluster::meta_group::plan::Plan;
+use coordination::assignment;
+use coordination::meta_group::plan::Plan;
 use jetstream::api::stream::{RestoreRequest, SnapshotRequest, SnapshotResponse};
 use jetstream::api::{ApiRequest, Verb, respond};
 use jetstream::config::validate_restore;

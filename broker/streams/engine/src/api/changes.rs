@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
-use cluster::meta_group::plan::{Commit, Plan};
-use cluster::{Cluster, Registry, Servers, assignment};
 use consensus::{NodeId, ProposeError};
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
+use coordination::meta_group::plan::{Commit, Plan};
+use coordination::{Cluster, Registry, Servers, assignment};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::api::{ApiRequest, Verb};

@@ -26,10 +26,10 @@ impl Infos {
 
     /// Adds the fields that depend on the cluster.
     pub(super) fn complete(&self, local: &LocalStream, mut info: Info) -> Info {
-        info.cluster = cluster::info::cluster_info(&self.servers, local);
+        info.cluster = coordination::info::cluster_info(&self.servers, local);
         if let Some(dead_letter) = &mut info.dead_letter {
             let origin = local.replica.key();
-            cluster::dead_letters::check_route(&self.env, &self.meta, &origin, dead_letter);
+            coordination::dead_letters::check_route(&self.env, &self.meta, &origin, dead_letter);
         }
         info
     }

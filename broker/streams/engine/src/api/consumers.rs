@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers};
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Servers};
 use jetstream::api::consumer::{
     CreateAction, CreateRequest, ListRequest, ListResponse, NamesResponse, PauseRequest,
     PauseResponse, ReleaseRequest, ReleaseResponse, ResetRequest, ResetResponse, UnpinRequest,
@@ -98,7 +98,7 @@ impl ConsumerRequests {
                 };
                 replica.execute(job.id(), action).await??;
                 advisory::consumer_created(replica, &name);
-                cluster::advisory::consumer_led(&self.servers, local, &name);
+                coordination::advisory::consumer_led(&self.servers, local, &name);
             }
             Prepared::Update(config) => {
                 lock.begin_change();

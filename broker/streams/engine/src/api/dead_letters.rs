@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::dead_letters::LEVEL_TOO_LOW;
+use coordination::dead_letters::LEVEL_TOO_LOW;
 use jetstream::ApiError;
 use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;

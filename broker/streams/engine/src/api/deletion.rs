@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
 use consensus::{DiskFault, NodeId};
+use coordination::meta_group::MetaGroup;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::ApiError;

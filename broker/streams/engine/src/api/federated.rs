@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use cluster::accounts::Accounts;
-use cluster::candidates::required_tags;
-use cluster::meta_group::MetaGroup;
+use coordination::accounts::Accounts;
+use coordination::candidates::required_tags;
+use coordination::meta_group::MetaGroup;
 use federation::claims::Reservation;
 use federation::errors::{no_such_place, unavailable, unreachable};
 use federation::rules::{Claim, Refusal, checksum};

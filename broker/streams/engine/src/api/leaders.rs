@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster::Servers;
-use cluster::leader_transfer::successor;
-use cluster::meta_group::MetaGroup;
-use cluster::placement::tag_mismatch;
 use consensus::{ChangeError, Group, NodeId};
+use coordination::Servers;
+use coordination::leader_transfer::successor;
+use coordination::meta_group::MetaGroup;
+use coordination::placement::tag_mismatch;
 use jetstream::ApiError;
 use jetstream::api::{ApiRequest, SUCCESS, StepDownRequest, Verb};
 use jetstream::config::Placement;

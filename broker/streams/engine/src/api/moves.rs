@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use cluster::accounts::Accounts;
-use cluster::assignment::choose;
-use cluster::meta_group::MetaGroup;
-use cluster::meta_group::plan::Plan;
-use cluster::{Cluster, Servers, assignment};
 use consensus::NodeId;
+use coordination::accounts::Accounts;
+use coordination::assignment::choose;
+use coordination::meta_group::MetaGroup;
+use coordination::meta_group::plan::Plan;
+use coordination::{Cluster, Servers, assignment};
 use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use jetstream::{ApiError, StreamConfig};
 use replicas::env::Env;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Servers};
 use jetstream::api::stream::StreamInfo;
 use jetstream::api::{self, ApiRequest, ClusterInfo, PeerInfo, Verb};
 use jetstream::timestamp::Timestamp;
@@ -105,7 +105,7 @@ pub(crate) fn absent_info(
     });
     let info = ClusterInfo {
         name: servers.cluster_name().unwrap_or_default(),
-        raft_group: cluster::info::raft_group_name(stream.group),
+        raft_group: coordination::info::raft_group_name(stream.group),
         replicas: replicas.collect(),
         ..ClusterInfo::default()
     };

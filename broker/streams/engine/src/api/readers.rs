@@ -1,6 +1,6 @@
 //! Looks up, in this JetStream system, the mirror or source that a consumer serves.
 
-use cluster::meta_group::MetaGroup;
+use coordination::meta_group::MetaGroup;
 use jetstream::ApiError;
 use jetstream::config::source::short_hash;
 use jetstream::consumer::ConsumerConfig;

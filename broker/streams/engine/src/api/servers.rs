@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster::candidates::Candidates;
-use cluster::membership::MembershipChanges;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Servers, leader_transfer};
 use consensus::{ChangeError, NodeId};
+use coordination::candidates::Candidates;
+use coordination::membership::MembershipChanges;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Servers, leader_transfer};
 use jetstream::ApiError;
 use jetstream::api::{
     EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,

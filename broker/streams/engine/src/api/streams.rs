@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers};
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers};
 use federation::rules::checksum;
 use federation::{Federation, errors, wire};
 use futures::future::join_all;
@@ -160,7 +160,7 @@ impl Infos {
 
     /// The full stream info of a stream that this server leads.
     pub(crate) fn stream_info(&self, local: &LocalStream) -> StreamInfo {
-        let group = cluster::info::cluster_info(&self.servers, local);
+        let group = coordination::info::cluster_info(&self.servers, local);
         let group = group.or_else(|| {
             // A standalone server that shares its namespace reports the stream's location.
             let is_federated = self
@@ -201,7 +201,7 @@ impl Infos {
     pub(crate) fn announce(&self, accounts: &Accounts, local: &Arc<LocalStream>) {
         let replies = local.replica.take_creations();
         let (account, stream) = local.replica.key();
-        cluster::advisory::leader_elected(&self.servers, local);
+        coordination::advisory::leader_elected(&self.servers, local);
         // If anything has been applied, an earlier leader has already responded, because that is a leader's first action.
         let is_first = local.replica.read(|machine| machine.applied_index() == 0);
         let age_ns = self.env.now_ns() - local.replica.read(|machine| machine.created_ns());

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster::Registry;
 use consensus::NodeId;
+use coordination::Registry;
 use futures::future::join_all;
 use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};

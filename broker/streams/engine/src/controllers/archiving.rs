@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Backoff;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, LocalMember, Registry, Servers};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, LocalMember, Registry, Servers};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use replicas::archive::{Archive, ArchiveError, Owners};

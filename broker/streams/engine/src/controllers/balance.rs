@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::{Registry, Servers, leader_transfer};
 use consensus::{Group, NodeId};
+use coordination::{Registry, Servers, leader_transfer};
 use replicas::activity::Duty;
 use replicas::env::Env;
 use replicas::leader::{Leadership, LocalStream};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry};
 use consensus::{GroupId, MachineError};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry};
 use futures::StreamExt;
 use quiet::Quiet;
 use replicas::activity::Duty;

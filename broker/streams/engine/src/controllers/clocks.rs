@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers};
 use consensus::{MachineError, NodeId};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers};
 use futures::future::{join, join_all};
 use replicas::activity::Duty;
 use replicas::clock::Reading;

@@ -6,10 +6,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
-use cluster::{Registry, Servers, drift, leader_transfer, read_index};
 use consensus::{ChangeError, Group, NodeId};
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
+use coordination::{Registry, Servers, drift, leader_transfer, read_index};
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::respond;
 use jetstream::command::Action;

@@ -9,9 +9,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, read_index};
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers, read_index};
 use federation::Federation;
 use federation::wire::Refresh;
 use jetstream::command::Action;

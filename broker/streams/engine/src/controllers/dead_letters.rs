@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use budget::Backoff;
-use cluster::Registry;
-use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
+use coordination::Registry;
+use coordination::meta_group::MetaGroup;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::StreamMachine;
@@ -167,7 +167,7 @@ impl Copier<'_> {
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
         let (env, origin) = (self.env, self.replica.key());
-        let mut holders = cluster::dead_letters::route(env, self.meta, &origin, &target)?;
+        let mut holders = coordination::dead_letters::route(env, self.meta, &origin, &target)?;
         let local = self.registry.get(&origin.0, &target);
         let likely = local
             .and_then(|local| local.replica.leader())

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Servers;
-use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
+use coordination::Servers;
+use coordination::meta_group::MetaGroup;
 use replicas::env::Env;
 use replicas::peer::rpc;
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Registry;
+use coordination::Registry;
 use replicas::activity::Duty;
 use replicas::env::Env;
 

@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::Change;
-use cluster::offline::Reason;
-use cluster::{Cluster, drift, read_index};
 use consensus::GroupId;
+use coordination::meta_group::Change;
+use coordination::offline::Reason;
+use coordination::{Cluster, drift, read_index};
 use operations::{Bound, Operations};
 use replicas::activity::Duty;
 use replicas::blocking;

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::candidates::{Candidates, desired_replicas, fitting};
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers, leader_transfer};
 use consensus::NodeId;
+use coordination::candidates::{Candidates, desired_replicas, fitting};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers, leader_transfer};
 use replicas::env::Env;
 use replicas::meta::{Assignment, MetaCommand, MetaState};
 use tokio::time::MissedTickBehavior;

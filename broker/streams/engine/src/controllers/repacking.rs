@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cluster::Registry;
+use coordination::Registry;
 use replicas::activity::Duty;
 use replicas::leader::LocalStream;
 use tokio::time::Instant;

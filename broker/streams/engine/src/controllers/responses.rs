@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster::Cluster;
-use cluster::meta_group::MetaGroup;
+use coordination::Cluster;
+use coordination::meta_group::MetaGroup;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::{SUCCESS, Verb, refuse, respond};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::candidates::Candidates;
-use cluster::meta_group::MetaGroup;
-use cluster::{Registry, Servers};
 use consensus::NodeId;
+use coordination::candidates::Candidates;
+use coordination::meta_group::MetaGroup;
+use coordination::{Registry, Servers};
 use futures::future::join_all;
 use jetstream::config::Storage;
 use replicas::env::Env;

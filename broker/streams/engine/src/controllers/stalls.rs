@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers};
 use consensus::NodeId;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers};
 use replicas::activity::Duty;
 use replicas::env::Env;
 use replicas::replica::Replica;
@@ -64,7 +64,7 @@ impl Stalls {
             if is_due {
                 let (account, stream) = local.replica.key();
                 tracing::warn!(account, stream, "stream has no quorum and is stalled");
-                cluster::advisory::quorum_lost(&self.servers, &local);
+                coordination::advisory::quorum_lost(&self.servers, &local);
             }
             stalled.insert(group, reported_ns.filter(|_| !is_due).unwrap_or(now_ns));
         }
@@ -79,7 +79,7 @@ impl Stalls {
             let all = self.registry.all();
             let full = all.iter().find(|local| local.replica.is_full());
             let stream = full.map(|local| local.replica.key().1);
-            cluster::advisory::out_of_storage(&self.servers, stream.unwrap_or_default());
+            coordination::advisory::out_of_storage(&self.servers, stream.unwrap_or_default());
         }
         self.is_full = is_full;
     }

@@ -3,8 +3,8 @@
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use cluster::meta_group::MetaGroup;
 use consensus::{Group, Role};
+use coordination::meta_group::MetaGroup;
 use federation::transfer;
 use futures::FutureExt;
 use futures::future::OptionFuture;

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Servers;
-use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
+use coordination::Servers;
+use coordination::meta_group::MetaGroup;
 use futures::future::join_all;
 use replicas::env::{Env, StorageEnv};
 use replicas::level::{Feature, Level};

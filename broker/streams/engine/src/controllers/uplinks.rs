@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::{Registry, Servers, leader_transfer};
 use consensus::NodeId;
+use coordination::{Registry, Servers, leader_transfer};
 use parking_lot::RwLock;
 use replicas::env::Env;
 use replicas::peer::{PeerCalls, rpc};

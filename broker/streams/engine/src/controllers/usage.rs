@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster::accounts::Accounts;
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, Servers};
 use consensus::NodeId;
+use coordination::accounts::Accounts;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, Servers};
 use federation::Federation;
 use jetstream::ApiError;
 use jetstream::config::Storage;

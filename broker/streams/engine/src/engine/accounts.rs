@@ -1,6 +1,6 @@
 //! Turns JetStream on and off for accounts.
 
-use cluster::accounts::{Accounts, covers};
+use coordination::accounts::{Accounts, covers};
 use replicas::meta::allowance::Allowance;
 
 use super::Engine;

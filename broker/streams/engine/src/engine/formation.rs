@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::LocalMember;
-use cluster::meta_group::Change;
 use consensus::formation::{
     Action, ClusterId, Event, Formation, Identity, Membership, Message, Roster, Settings,
 };
 use consensus::{NodeId, Start as GroupStart};
+use coordination::LocalMember;
+use coordination::meta_group::Change;
 use futures::FutureExt;
 use replicas::peer::{Lineage, Rpc, rpc};
 use tokio::sync::mpsc;

@@ -84,7 +84,7 @@ impl Engine {
 
     /// Waits until this server knows every stream that the cluster has now. False if there is no meta leader.
     pub async fn catch_up(&self) -> bool {
-        cluster::read_index::catch_up(&self.cluster.servers).await
+        coordination::read_index::catch_up(&self.cluster.servers).await
     }
 
     /// Requests the deletion of an imported stream. Repeat it until the stream is gone.

@@ -4,7 +4,7 @@ mod groups;
 
 use std::time::Duration;
 
-use cluster::info::MetaCluster;
+use coordination::info::MetaCluster;
 pub use groups::{Queue, RaftGroup};
 use jetstream::api::ClusterInfo;
 use jetstream::api::stream::StreamInfo;
@@ -137,7 +137,12 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            cluster::dead_letters::check_route(&self.env, self.meta(), &local.replica.key(), info);
+            coordination::dead_letters::check_route(
+                &self.env,
+                self.meta(),
+                &local.replica.key(),
+                info,
+            );
         }
         numbers
     }

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cluster::leader_transfer;
-use cluster::meta_group::MetaGroup;
+use coordination::leader_transfer;
+use coordination::meta_group::MetaGroup;
 use replicas::env::Env;
 use replicas::peer::rpc;
 

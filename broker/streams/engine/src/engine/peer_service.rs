@@ -1,9 +1,9 @@
 //! Dispatches the RPCs of other servers to their handlers.
 
 use bytes::Bytes;
-use cluster::{exclusion, read_index};
 use consensus::formation::{Event, Message};
 use consensus::{GroupId, NodeId};
+use coordination::{exclusion, read_index};
 use replicas::peer::{Request, Rpc, UnsupportedRpc};
 use replicas::replica::{archive, repair};
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster::meta_group::MetaGroup;
-use cluster::offline::OfflineReplica;
 use consensus::{Group, NodeId};
+use coordination::meta_group::MetaGroup;
+use coordination::offline::OfflineReplica;
 use diagnostics::health::{QuorumReport, StopSafety, ZoneReport};
 use replicas::env::StorageEnv;
 use replicas::foreign::StoreState;

@@ -1,9 +1,9 @@
 //! This server's own view of the meta group, and what a forced recovery from its store would keep. It asks no
 //! other server, so it works without a quorum.
 
-use cluster::{Cluster, Servers};
 use consensus::NodeId;
 use consensus::formation::ClusterId;
+use coordination::{Cluster, Servers};
 use diagnostics::health::{LostQuorum, Member, QuorumReport, StreamReport};
 use jetstream::timestamp::Timestamp;
 

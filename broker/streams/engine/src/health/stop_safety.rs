@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, Registry, read_index};
 use consensus::{Group, Members, NodeId, ReplicaStatus};
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, Registry, read_index};
 use diagnostics::health::StopSafety;
 use futures::future::{join, join_all};
 use replicas::meta::{META_GROUP, MetaState};

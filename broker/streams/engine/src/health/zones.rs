@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster::meta_group::MetaGroup;
 use consensus::NodeId;
+use coordination::meta_group::MetaGroup;
 use diagnostics::health::{ZoneDependency, ZoneReport};
 use jetstream::spread::{Location, critical_zone};
 use replicas::meta::{Assignment, MetaState, StreamKey};

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::Arc;
 
-use cluster::meta_group::MetaGroup;
 use consensus::formation::{ClusterId, Identity, Membership};
 use consensus::{Machine, OpenError};
+use coordination::meta_group::MetaGroup;
 use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, META_GROUP, Streams};
 use replicas::peer::Lineage;

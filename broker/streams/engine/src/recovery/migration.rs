@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
 use consensus::Group;
 use consensus::formation::{ClusterId, Identity, Membership};
+use coordination::meta_group::MetaGroup;
 use jetstream::config::Storage;
 use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, META_GROUP, MetaCommand};

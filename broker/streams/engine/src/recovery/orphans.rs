@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster::Registry;
-use cluster::meta_group::MetaGroup;
 use consensus::GroupId;
+use coordination::Registry;
+use coordination::meta_group::MetaGroup;
 use replicas::env::StorageEnv;
 use replicas::replica::{Replica, groups_with_files};
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
-use cluster::{Cluster, Registry, Servers};
 use consensus::{GroupId, NodeId, OpenError, Release, Start};
+use coordination::meta_group::MetaGroup;
+use coordination::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
+use coordination::{Cluster, Registry, Servers};
 use replicas::activity::Duty;
 use replicas::env::{Env, StorageEnv};
 use replicas::meta::{Assignment, META_GROUP};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster::Servers;
 use consensus::{Group, NodeId};
+use coordination::Servers;
 use jetstream::ApiError;
 use jetstream::api::RescueRequest;
 use replicas::env::StorageEnv;

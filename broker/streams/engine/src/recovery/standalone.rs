@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
 use consensus::{GroupId, Machine, MachineError, NodeId, OpenError, StorageError};
+use coordination::meta_group::MetaGroup;
 use replicas::env::StorageEnv;
 use replicas::meta::{Assignment, MetaCommand};
 use storage::fs::write_file_atomic;

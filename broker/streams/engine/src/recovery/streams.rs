@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::meta_group::MetaGroup;
-use cluster::{Cluster, LocalMember, Registry};
 use consensus::NodeId;
+use coordination::meta_group::MetaGroup;
+use coordination::{Cluster, LocalMember, Registry};
 use futures::future::join_all;
 use replicas::env::Env;
 use replicas::meta::MetaCommand;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use cluster::Cluster;
-use cluster::meta_group::MetaGroup;
 use consensus::{Group, NodeId};
+use coordination::Cluster;
+use coordination::meta_group::MetaGroup;
 use jetstream::api::{ApiRequest, Verb};
 use replicas::meta::StreamKey;
 use tokio::time::Instant;

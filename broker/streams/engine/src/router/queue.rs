@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use budget::{Holding, Purpose, Reason};
 use bytes::Bytes;
-use cluster::Cluster;
+use coordination::Cluster;
 use parking_lot::Mutex;
 use replicas::bus::{Handler, Incoming};
 use replicas::meta::StreamKey;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Registry;
 use consensus::NodeId;
+use coordination::Registry;
 use futures::FutureExt;
 use jetstream::consumer::status;
 use replicas::activity::Duty;

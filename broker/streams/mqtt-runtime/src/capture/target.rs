@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster::Registry;
+use coordination::Registry;
 use jetstream::ApiError;
 use parking_lot::Mutex;
 use replicas::bus::{Follower, Incoming, Kept};

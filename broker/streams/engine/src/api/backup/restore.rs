@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use budget::{Holding, Purpose, Reason, Share};
 use bytes::Bytes;
-use cluster::Servers;
-use cluster::assignment::insufficient;
 use consensus::BoxFuture;
+use coordination::Servers;
+use coordination::assignment::insufficient;
 use futures::FutureExt as _;
 use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;

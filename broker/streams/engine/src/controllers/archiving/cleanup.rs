@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use cluster::read_index;
 use consensus::NodeId;
+use coordination::read_index;
 use replicas::archive::{Archive, ArchiveError, Folder, Owners};
 use replicas::meta::MetaState;
 use replicas::replica::archive::find_strays;

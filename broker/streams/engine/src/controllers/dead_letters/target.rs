@@ -1,6 +1,6 @@
 //! Stores a batch of dead letters on the leader of the target stream. The batch comes from this server or from a peer.
 
-use cluster::Registry;
+use coordination::Registry;
 use jetstream::command::{Action, DeadLetterBatch};
 use jetstream::{Answer, ApiError};
 use replicas::env::Env;

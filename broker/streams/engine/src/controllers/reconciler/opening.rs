@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Registry;
-use cluster::offline::Reason;
+use coordination::Registry;
+use coordination::offline::Reason;
 use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, ReplyTo};

@@ -1,7 +1,7 @@
 //! Decides how to correct a replica's drift. No I/O.
 
-use cluster::drift::Drift;
 use consensus::NodeId;
+use coordination::drift::Drift;
 use replicas::meta::Assignment;
 
 /// Whether a read index has just confirmed the meta state.

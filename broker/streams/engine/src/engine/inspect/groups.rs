@@ -37,7 +37,7 @@ impl Engine {
             let group = local.replica.group().filter(|it| it.is_replicated())?;
             Some(RaftGroup {
                 account: local.replica.account(),
-                name: cluster::info::raft_group_name(local.replica.id()),
+                name: coordination::info::raft_group_name(local.replica.id()),
                 group: group.clone(),
             })
         });
