@@ -3,52 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::exceptions::{self, List};
+use crate::layers::Layer;
 use crate::workspace::{CRATES, Crate};
-
-/// Each layer's name, the other layers that it may use, and its crates.
-const LAYERS: [(&str, &str, &str); 9] = [
-    (
-        "base",
-        "",
-        "primitives diagnostics budget subject wire websocket stream-snapshot allocator task-cpu",
-    ),
-    (
-        "support",
-        "base",
-        "storage cloud-storage settings identity pki",
-    ),
-    (
-        "state",
-        "base support",
-        "mqtt messages jetstream-api jetstream nats-store",
-    ),
-    ("core", "base support state", "routing sockets"),
-    (
-        "runtime",
-        "base support state",
-        "consensus cluster-protocol replicas coordination federation mqtt-runtime engine peers",
-    ),
-    (
-        "services",
-        "base support state core runtime",
-        "monitor resolver system",
-    ),
-    (
-        "operator",
-        "base support state",
-        "bridge-spec client bridge api reconcile migrate backups doctor console convert controller",
-    ),
-    (
-        "programs",
-        "base support state core runtime services operator",
-        "server weir",
-    ),
-    (
-        "tests",
-        "base support state core runtime services operator programs",
-        "sim fuzz e2e counted kubernetes tools",
-    ),
-];
 
 /// The dependencies that still point upwards. Add none.
 const EXCEPTIONS: List<'_> = &[];
@@ -72,16 +28,15 @@ fn dependencies(manifest: &str) -> Vec<&str> {
 }
 
 fn problems(crates: &[Crate], list: List<'_>) -> Vec<String> {
-    let has = |names: &str, name: &str| names.split_whitespace().any(|it| it == name);
-    let layer_of = |name: &str| LAYERS.iter().find(|it| has(it.2, name));
     let mut violations = BTreeSet::new();
     for one in crates {
-        let Some((own, usable, _)) = layer_of(&one.name) else {
+        let Some(own) = Layer::of(one) else {
             return vec![format!("{} is in no layer", one.name)];
         };
-        for used in dependencies(&one.manifest) {
-            if layer_of(used).is_some_and(|(layer, ..)| layer != own && !has(usable, layer)) {
-                violations.insert((one.name.clone(), used.to_owned()));
+        let names = dependencies(&one.manifest);
+        for used in crates.iter().filter(|it| names.contains(&it.name.as_str())) {
+            if Layer::of(used).is_some_and(|layer| !own.may_use(layer)) {
+                violations.insert((one.name.clone(), used.name.clone()));
             }
         }
     }
@@ -102,18 +57,25 @@ fn a_planted_dependency_and_a_stale_exception_are_reported() {
     let manifest = "[dependencies]\nwire.workspace = true\nengine = { path = \"../engine\" }\n\
                     [dependencies.server]\n[dev-dependencies]\nmonitor.workspace = true\n";
     let files = [("Cargo.toml", manifest), ("lib.rs", "")];
+    let empty = |directory| Crate::planted(directory, &[("lib.rs", "")]);
+    for directory in ["broker/core/new", "operator/new"] {
+        let crates = [
+            Crate::planted(directory, &files),
+            empty("broker/protocol/wire"),
+            empty("broker/streams/engine"),
+            empty("broker/services/monitor"),
+            empty("broker/server"),
+        ];
+        assert_eq!(
+            problems(&crates, &[("new", "server monitor")]),
+            [
+                "new: engine is in a layer that this crate may not use",
+                "new: remove the exception monitor"
+            ]
+        );
+    }
     assert_eq!(
-        problems(
-            &[Crate::planted("sockets", &files)],
-            &[("sockets", "server monitor")]
-        ),
-        [
-            "sockets: engine is in a layer that this crate may not use",
-            "sockets: remove the exception monitor"
-        ]
-    );
-    assert_eq!(
-        problems(&[Crate::planted("new", &files)], &[]),
+        problems(&[empty("broker/new")], &[]),
         ["new is in no layer"]
     );
 }

@@ -8,6 +8,7 @@ mod cycles;
 mod exceptions;
 mod functions;
 mod imports;
+mod layers;
 mod module_layers;
 mod reach;
 mod size;

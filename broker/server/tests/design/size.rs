@@ -1,61 +1,36 @@
-//! Each group of the broker's crates has a budget of production lines. Comments and blank lines count; tests do not.
+//! Each folder of the broker has a budget of production lines. Comments and blank lines count; tests do not.
 
 use crate::exceptions;
+use crate::layers::{LAYERS, Layer, layer};
 use crate::workspace::{CRATES, Crate};
 
-/// A group's name, its budget and its crates.
-type Group = (&'static str, usize, &'static str);
+const TEST_CRATES: [&str; 2] = ["sim", "fuzz"];
 
-/// Raise a budget only in a commit that says why.
-const GROUPS: [Group; 8] = [
-    ("base", 2_400, "primitives budget task-cpu allocator"),
-    (
-        "protocol",
-        30_100,
-        "subject wire websocket mqtt stream-snapshot settings diagnostics jetstream-api",
-    ),
-    ("store", 23_800, "storage messages cloud-storage"),
-    ("auth", 8_300, "identity pki"),
-    ("core", 28_100, "routing sockets"),
-    (
-        "streams",
-        85_400,
-        "jetstream nats-store consensus cluster-protocol replicas coordination federation mqtt-runtime engine peers",
-    ),
-    ("services", 11_300, "monitor system resolver"),
-    ("server", 10_000, "server"),
-];
-
-const TEST_CRATES: &str = "sim fuzz";
-
-fn problems(crates: &[Crate], groups: &[Group]) -> Vec<String> {
-    let has = |names: &str, one: &Crate| names.split(' ').any(|it| it == one.name);
-    let counted = || {
-        crates
-            .iter()
-            .filter(|it| it.is_in_broker && !has(TEST_CRATES, it))
-    };
-    let unlisted = counted().filter(|one| !groups.iter().any(|it| has(it.2, one)));
-    let mut problems = Vec::from_iter(unlisted.map(|it| format!("{} is in no group", it.name)));
-    for (name, budget, members) in groups {
-        let files = counted()
-            .filter(|it| has(members, it))
-            .flat_map(Crate::files);
-        let lines: usize = files.map(|it| it.lines).sum();
-        let summary = format!("{name} has {lines} lines and a budget of {budget}");
+fn problems(crates: &[Crate], layers: &[Layer]) -> Vec<String> {
+    let budgets = || layers.iter().filter_map(|it| Some((it.folder, it.budget?)));
+    let unbounded = crates.iter().filter(|one| {
+        one.directory.starts_with("broker")
+            && !TEST_CRATES.contains(&one.name.as_str())
+            && !budgets().any(|(folder, _)| one.directory.starts_with(folder))
+    });
+    let mut problems = Vec::from_iter(unbounded.map(|it| format!("{} has no budget", it.name)));
+    for (folder, budget) in budgets() {
+        let members = crates.iter().filter(|it| it.directory.starts_with(folder));
+        let lines: usize = members.flat_map(Crate::files).map(|it| it.lines).sum();
+        let summary = format!("{folder} has {lines} lines and a budget of {budget}");
         println!("{summary}");
-        problems.extend((lines > *budget).then_some(summary));
+        problems.extend((lines > budget).then_some(summary));
     }
     problems
 }
 
 #[test]
-fn no_group_exceeds_its_line_budget() {
-    exceptions::assert_none(&problems(&CRATES, &GROUPS));
+fn no_folder_exceeds_its_line_budget() {
+    exceptions::assert_none(&problems(&CRATES, LAYERS));
 }
 
 #[test]
-fn one_line_too_many_and_an_unlisted_crate_are_reported() {
+fn one_line_too_many_and_a_missing_budget_are_reported() {
     let files = [
         (
             "lib.rs",
@@ -64,11 +39,12 @@ fn one_line_too_many_and_an_unlisted_crate_are_reported() {
         ("a.rs", "#[cfg(test)]\nfn b() {\n\n}\nfn c() {}\n"),
         ("tests.rs", "fn d() {}\n"),
     ];
-    let crates = [Crate::planted("new", &files)];
-    assert!(problems(&crates, &[("all", 4, "new")]).is_empty());
+    let crates = [Crate::planted("broker/all/new", &files)];
+    let with_budget = |budget| problems(&crates, &[layer("broker/all", &[], budget)]);
+    assert!(with_budget(Some(4)).is_empty());
     assert_eq!(
-        problems(&crates, &[("all", 3, "new")]),
-        ["all has 4 lines and a budget of 3"]
+        with_budget(Some(3)),
+        ["broker/all has 4 lines and a budget of 3"]
     );
-    assert_eq!(problems(&crates, &[]), ["new is in no group"]);
+    assert_eq!(with_budget(None), ["new has no budget"]);
 }

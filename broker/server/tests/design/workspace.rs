@@ -6,24 +6,26 @@ use std::sync::LazyLock;
 
 use crate::tokens::{self, Kind, Token};
 
+pub fn repository() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
 pub static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let manifest = fs::read_to_string(repository.join("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(repository().join("Cargo.toml")).unwrap();
     // The excluded crates are workspaces of their own.
     let lists = ["\nmembers = [", "\nexclude = ["].map(|key| {
         let (_, rest) = manifest.split_once(key).expect(key);
         rest.split_once(']').expect("the list ends").0
     });
     let directories = lists.iter().flat_map(|it| it.split('"').skip(1).step_by(2));
-    directories
-        .map(|it| read_crate(&repository.join(it)))
-        .collect()
+    directories.map(|it| read_crate(Path::new(it))).collect()
 });
 
 pub struct Crate {
     /// The name of its directory, which is also the name that other crates use for it.
     pub name: String,
-    pub is_in_broker: bool,
+    /// Relative to the repository.
+    pub directory: PathBuf,
     pub manifest: String,
     /// The library and the programs. The first file of each is its root.
     pub targets: Vec<Vec<File>>,
@@ -52,14 +54,14 @@ impl Crate {
     }
 
     /// A library of these files, which are given by path and content.
-    pub fn planted(name: &str, files: &[(&str, &str)]) -> Self {
+    pub fn planted(directory: &str, files: &[(&str, &str)]) -> Self {
         let read = |path: &Path| {
             let file = files.iter().find(|it| path == Path::new(it.0));
             file.map(|it| it.1.to_owned())
         };
         Self {
-            name: name.to_owned(),
-            is_in_broker: true,
+            name: directory.rsplit('/').next().unwrap().to_owned(),
+            directory: directory.into(),
             manifest: read(Path::new("Cargo.toml")).unwrap_or_default(),
             targets: vec![read_module(&read, Path::new("lib.rs"), &[])],
         }
@@ -67,7 +69,8 @@ impl Crate {
 }
 
 fn read_crate(directory: &Path) -> Crate {
-    let source = directory.join("src");
+    let absolute = repository().join(directory);
+    let source = absolute.join("src");
     let mut roots = vec![PathBuf::from("lib.rs"), PathBuf::from("main.rs")];
     for entry in source.join("bin").read_dir().into_iter().flatten() {
         let program = Path::new("bin").join(entry.unwrap().file_name());
@@ -78,11 +81,8 @@ fn read_crate(directory: &Path) -> Crate {
     let read = |path: &Path| fs::read_to_string(source.join(path)).ok();
     Crate {
         name: directory.file_name().unwrap().display().to_string(),
-        is_in_broker: directory
-            .ancestors()
-            .take(3)
-            .any(|it| it.ends_with("broker")),
-        manifest: fs::read_to_string(directory.join("Cargo.toml")).unwrap(),
+        directory: directory.into(),
+        manifest: fs::read_to_string(absolute.join("Cargo.toml")).unwrap(),
         targets: roots.iter().map(|it| read_module(&read, it, &[])).collect(),
     }
 }
