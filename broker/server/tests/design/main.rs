@@ -3,6 +3,7 @@
 //! This program uses only the standard library, so it also runs without a build of the broker:
 //! `.ci/full design`.
 
+mod architecture;
 mod crate_layers;
 mod cycles;
 mod exceptions;
