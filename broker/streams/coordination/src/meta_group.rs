@@ -185,7 +185,7 @@ impl MetaGroup {
     }
 
     /// Whether the meta group has stopped applying, at a command of a newer release.
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Acquire)
     }
 

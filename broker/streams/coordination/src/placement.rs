@@ -106,7 +106,7 @@ impl fmt::Display for Refusal {
 }
 
 /// Picks `required.replicas` servers, best first.
-pub fn place(
+pub(crate) fn place(
     candidates: &[Candidate],
     required: &Requirements<'_>,
 ) -> Result<Vec<NodeId>, Refusal> {

@@ -69,7 +69,7 @@ impl Registry {
     }
 
     /// The streams with a replica here, open or offline.
-    pub fn keys(&self) -> BTreeSet<StreamKey> {
+    pub(crate) fn keys(&self) -> BTreeSet<StreamKey> {
         let offline = self.offline.keys();
         let open = self.open.read();
         open.by_key.keys().cloned().chain(offline).collect()

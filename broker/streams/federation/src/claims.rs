@@ -100,7 +100,12 @@ impl Federation {
     }
 
     /// On the meta leader: decides another cluster's claim. A grant is made durable before it is returned.
-    pub async fn grant(&self, claimant: &str, votes: bool, claim: &Claim) -> Option<Verdict> {
+    pub(crate) async fn grant(
+        &self,
+        claimant: &str,
+        votes: bool,
+        claim: &Claim,
+    ) -> Option<Verdict> {
         let _deciding = self.deciding.lock().await;
         // Check the pending claims before the streams. A claim ends only after its stream is in the meta state, so one
         // of the two checks sees it.

@@ -45,7 +45,7 @@ pub(crate) const MEMBERS_MAX: usize = 64;
 /// A cluster that has been silent for this long is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// How long another cluster may take to answer.
-pub const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long the meta group may take to apply a change, and how often that is checked.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const APPLY_POLL: Duration = Duration::from_millis(2);
@@ -146,7 +146,7 @@ impl Federation {
     }
 
     /// Records a heartbeat. Returns false if its cluster is new and the limit on clusters is reached.
-    pub fn hear(&self, heartbeat: &mut Heartbeat) -> bool {
+    pub(crate) fn hear(&self, heartbeat: &mut Heartbeat) -> bool {
         let is_member = self.is_member(&heartbeat.cluster);
         let mut peers = self.peers.lock();
         if peers.len() >= MEMBERS_MAX && !is_member && !peers.contains_key(&heartbeat.cluster) {
@@ -240,7 +240,7 @@ impl Federation {
     }
 
     /// Listens for the replies to this server's requests.
-    pub fn listen(&self) {
+    pub(crate) fn listen(&self) {
         let env = &self.env;
         let replies = self.replies.get_or_init(|| {
             Arc::new(Replies {
@@ -254,7 +254,7 @@ impl Federation {
     }
 
     /// Sends a request at once. The future is its reply, or `None` if none comes in time.
-    pub fn request<T: DeserializeOwned>(
+    pub(crate) fn request<T: DeserializeOwned>(
         &self,
         subject: String,
         payload: Bytes,
@@ -290,7 +290,7 @@ impl Federation {
     }
 
     /// On the meta leader: waits until `shows` finds a proposed change in the meta state.
-    pub async fn applied(&self, shows: impl Fn(&MetaState) -> bool) -> bool {
+    pub(crate) async fn applied(&self, shows: impl Fn(&MetaState) -> bool) -> bool {
         let (meta, deadline) = (&self.meta, Instant::now() + APPLY_TIMEOUT);
         while !meta.read(&shows) {
             if !meta.is_leader() || Instant::now() >= deadline {

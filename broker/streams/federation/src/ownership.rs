@@ -66,7 +66,7 @@ pub async fn begin(
 }
 
 /// Asks the target to create the copy. `None` if it does not respond.
-pub async fn prepare(
+pub(crate) async fn prepare(
     federation: &Federation,
     stream: &Assignment,
     departure: &Departure,

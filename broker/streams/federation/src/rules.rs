@@ -135,7 +135,7 @@ pub(crate) fn digests(listing: &Listing) -> Digests {
     digests
 }
 
-pub fn digest(listing: &Listing) -> u64 {
+pub(crate) fn digest(listing: &Listing) -> u64 {
     entries(listing).fold(0, |sum, (_, _, entry)| sum.wrapping_add(entry.digest))
 }
 
@@ -167,7 +167,7 @@ pub(crate) fn difference(listing: &Listing, theirs: &Digests) -> Difference {
 
 /// The changes that bring `known` in line with its owner's listing. Streams in `granted` were claimed after the owner
 /// was queried, so the response may be older than their known entries.
-pub fn changes(
+pub(crate) fn changes(
     known: &Listing,
     difference: &Difference,
     granted: &BTreeSet<StreamKey>,
@@ -189,7 +189,7 @@ pub fn changes(
 }
 
 impl Claim {
-    pub fn key(&self) -> StreamKey {
+    pub(crate) fn key(&self) -> StreamKey {
         (self.account.clone(), self.name.clone())
     }
 

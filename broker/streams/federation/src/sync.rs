@@ -58,7 +58,7 @@ impl Federation {
     }
 
     /// The digest of this cluster's own listing.
-    pub fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         let listing = self.listing();
         match &mut *self.listing.lock() {
             Some(cached) => *cached

@@ -76,7 +76,7 @@ pub struct Activity {
 }
 
 impl Activity {
-    pub fn register(&self, queues: &Arc<Queues>, group: u64) {
+    pub(crate) fn register(&self, queues: &Arc<Queues>, group: u64) {
         self.registration.get_or_init(|| (queues.clone(), group));
         queues.push_all(group);
     }
@@ -85,12 +85,12 @@ impl Activity {
         self.queued.fetch_and(!duty.bit(), Ordering::SeqCst);
     }
 
-    pub fn revisit(&self, duty: Duty) {
+    pub(crate) fn revisit(&self, duty: Duty) {
         self.queue(duty.bit());
     }
 
     /// Counts each poll of the replica's task as a change.
-    pub async fn track(&self, task: impl Future<Output = ()>) {
+    pub(crate) async fn track(&self, task: impl Future<Output = ()>) {
         let mut task = std::pin::pin!(task);
         let polls = poll_fn(|context| {
             let poll = task.as_mut().poll(context);

@@ -150,7 +150,7 @@ impl Archive {
     }
 
     /// The age at which a stream's segments are archived; `None` if they must be on the local disk.
-    pub fn after(&self, config: &StreamConfig) -> Option<Duration> {
+    pub(crate) fn after(&self, config: &StreamConfig) -> Option<Duration> {
         let own = || {
             config
                 .metadata
@@ -239,7 +239,7 @@ impl Archive {
     }
 
     /// Stores an object, and returns what is read back.
-    pub async fn put(
+    pub(crate) async fn put(
         &self,
         folder: Folder,
         object: &str,
@@ -256,7 +256,7 @@ impl Archive {
         self.get(folder, object).await
     }
 
-    pub async fn get(&self, folder: Folder, object: &str) -> Result<Bytes, ArchiveError> {
+    pub(crate) async fn get(&self, folder: Folder, object: &str) -> Result<Bytes, ArchiveError> {
         let read = self.storage.call(|it| it.get(folder.path(object))).await;
         self.count(&self.counts.downloads, read)
     }

@@ -55,17 +55,17 @@ pub(crate) fn has_threads() -> bool {
     Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
-pub fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
     lock.try_lock_for(LOCK_WAIT)
         .unwrap_or_else(|| run(true, || lock.lock()))
 }
 
-pub fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+pub(crate) fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
     lock.try_read_for(LOCK_WAIT)
         .unwrap_or_else(|| run(true, || lock.read()))
 }
 
-pub fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
+pub(crate) fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
     lock.try_write_for(LOCK_WAIT)
         .unwrap_or_else(|| run(true, || lock.write()))
 }

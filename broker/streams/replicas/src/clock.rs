@@ -280,7 +280,7 @@ impl SteadyClock {
     }
 
     /// The wall time, nanoseconds since 1970.
-    pub fn now_ns(&self) -> i64 {
+    pub(crate) fn now_ns(&self) -> i64 {
         self.read().wall_ns
     }
 

@@ -170,7 +170,10 @@ impl Disk {
     }
 
     /// Awaits disk work that runs on another thread. The [`REQUEST_TIMEOUT`] includes the time that the work is queued.
-    pub async fn request<T>(&self, work: impl Future<Output = T>) -> Result<T, RequestTimeout> {
+    pub(crate) async fn request<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, RequestTimeout> {
         let timeout = async {
             tokio::time::sleep(REQUEST_TIMEOUT).await;
             self.hung().await;

@@ -98,7 +98,7 @@ impl Memory {
     }
 
     /// Includes the account in this server's reports whenever it is short of memory.
-    pub fn watch(&self, share: &Arc<Share>) {
+    pub(crate) fn watch(&self, share: &Arc<Share>) {
         if share.pressure() >= Pressure::Exhausted {
             let account = share.account().to_owned();
             self.watched.lock().insert(account, share.clone());

@@ -374,13 +374,6 @@ impl Replica {
         self.storage.wal.is_full() || self.read(|machine| machine.store().is_full())
     }
 
-    /// Stops its group gracefully, and keeps its files.
-    pub async fn shutdown(&self) {
-        if let Some(group) = self.group() {
-            group.shutdown().await;
-        }
-    }
-
     /// Makes it the only voter when it is reopened, if it still has these voter sets.
     pub fn continue_alone(&self, voter_sets: Vec<BTreeSet<NodeId>>) {
         self.reopening.lock().lost_voters = Some(voter_sets);

@@ -17,7 +17,7 @@ const CONTENTION_TIME: Duration = Duration::from_millis(5);
 /// The sizes of a stream's normal and slow turns, in small messages per worker thread, and a turn's maximum duration.
 pub(crate) const TURN_MESSAGES: usize = 2;
 const SLOW_TURN_MESSAGES: usize = 96;
-pub const TURN_TIME: Duration = Duration::from_millis(2);
+pub(crate) const TURN_TIME: Duration = Duration::from_millis(2);
 /// A message counts as one more small message for each multiple of this size.
 pub(crate) const BYTES_PER_MESSAGE: usize = 4096;
 
@@ -94,7 +94,7 @@ impl Turns {
     }
 
     /// The turns in which one stream stores its messages.
-    pub fn of_stream() -> Turns {
+    pub(crate) fn of_stream() -> Turns {
         Turns::new(TURN_MESSAGES, SLOW_TURN_MESSAGES, TURN_TIME)
     }
 

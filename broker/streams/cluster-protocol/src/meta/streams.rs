@@ -85,7 +85,7 @@ impl Promised {
     }
 
     /// These reservations with each byte counted `weight` times.
-    pub fn weighted(self, weight: u64) -> Promised {
+    pub(crate) fn weighted(self, weight: u64) -> Promised {
         Promised {
             file_bytes: self.file_bytes * u128::from(weight),
             memory_bytes: self.memory_bytes * u128::from(weight),
@@ -116,7 +116,7 @@ impl Sum for Promised {
 }
 
 impl Streams {
-    pub fn get(&self, account: &str, name: &str) -> Option<&Assignment> {
+    pub(crate) fn get(&self, account: &str, name: &str) -> Option<&Assignment> {
         self.accounts.get(account)?.by_name.get(name)
     }
 
@@ -163,7 +163,7 @@ impl Streams {
     }
 
     /// Adds a stream, replacing any stream with the same name.
-    pub fn insert(&mut self, stream: Assignment) {
+    pub(crate) fn insert(&mut self, stream: Assignment) {
         let (account, name) = stream.key();
         self.remove(&account, &name);
         for node in stream.holders() {
@@ -184,7 +184,7 @@ impl Streams {
         account.by_name.insert(name, stream);
     }
 
-    pub fn remove(&mut self, account: &str, name: &str) -> Option<Assignment> {
+    pub(crate) fn remove(&mut self, account: &str, name: &str) -> Option<Assignment> {
         let streams = self.accounts.get_mut(account)?;
         let stream = streams.by_name.remove(name)?;
         for subject in &stream.config.subjects {

@@ -26,7 +26,7 @@ type Changes = VecDeque<Option<Assignment>>;
 
 impl Underway {
     /// Removes a command from the pending proposals, because it was applied or never will be.
-    pub fn settle(&mut self, command: &MetaCommand) {
+    pub(crate) fn settle(&mut self, command: &MetaCommand) {
         if self.0.is_empty() {
             return;
         }
@@ -45,7 +45,7 @@ impl Underway {
     }
 
     /// Clears the pending proposals on a role change. Each has been applied by then, or never will be.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 
@@ -88,7 +88,7 @@ pub struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub fn new(meta: &'a MetaGroup, underway: MutexGuard<'a, Underway>) -> Self {
+    pub(crate) fn new(meta: &'a MetaGroup, underway: MutexGuard<'a, Underway>) -> Self {
         Plan { meta, underway }
     }
 

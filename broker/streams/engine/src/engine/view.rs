@@ -58,11 +58,6 @@ impl Engine {
         self.cluster.member.lineage()
     }
 
-    /// `None` on a standalone server.
-    pub fn cluster_name(&self) -> Option<String> {
-        self.cluster.servers.cluster_name()
-    }
-
     pub fn server_name(&self, node: NodeId) -> String {
         self.cluster.servers.server_name(node)
     }

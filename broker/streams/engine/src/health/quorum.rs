@@ -14,7 +14,7 @@ use crate::recovery::streams::Losses;
 const LISTED_MAX: usize = 10_000;
 
 /// Lists up to `listed` streams of each kind.
-pub fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport {
+pub(crate) fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> QuorumReport {
     let lineage = cluster.member.lineage.borrow().clone();
     let group = cluster.meta.group();
     let voters = cluster.meta.voters().into_iter();

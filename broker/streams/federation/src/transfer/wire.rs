@@ -48,7 +48,7 @@ pub(crate) fn encode_action(action: Action) -> Bytes {
 }
 
 impl Part {
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut out = Writer::default();
         out.u64(self.session);
         out.u64(self.number);
@@ -56,7 +56,7 @@ impl Part {
         out.finish()
     }
 
-    pub fn decode(payload: Bytes) -> Option<Part> {
+    pub(crate) fn decode(payload: Bytes) -> Option<Part> {
         let mut input = Reader::new(payload);
         let mut part = Part {
             session: input.u64("session").ok()?,

@@ -29,7 +29,7 @@ impl Folder {
         }
     }
 
-    pub fn shared(owner: u64, group: u64) -> Folder {
+    pub(crate) fn shared(owner: u64, group: u64) -> Folder {
         Folder {
             owner,
             group,
@@ -37,7 +37,7 @@ impl Folder {
         }
     }
 
-    pub fn parse(text: &str) -> Option<Folder> {
+    pub(crate) fn parse(text: &str) -> Option<Folder> {
         let (owner, name) = text.split_once('/')?;
         let shared = name.strip_suffix(SHARED_SUFFIX);
         Some(Folder {
@@ -47,7 +47,7 @@ impl Folder {
         })
     }
 
-    pub fn path(self, object: &str) -> String {
+    pub(crate) fn path(self, object: &str) -> String {
         format!("{self}/{object}")
     }
 }

@@ -56,7 +56,7 @@ impl StreamClock {
 
     /// Records that a command was applied. If its timestamp agrees with the wall time, the stream has accounted for all
     /// steps so far.
-    pub fn applied(&mut self, timeline: &Timeline, now: Reading) {
+    pub(crate) fn applied(&mut self, timeline: &Timeline, now: Reading) {
         if timeline.wall_ns().abs_diff(now.wall_ns) <= CLOCK_TOLERANCE_NS.unsigned_abs() {
             self.accounted_ns = now.stepped_ns;
             self.is_downtime_accounted = true;
@@ -98,7 +98,7 @@ impl StreamClock {
     }
 
     /// Makes the last correction due again, because the log did not accept it.
-    pub fn repeat(&mut self) {
+    pub(crate) fn repeat(&mut self) {
         self.is_due = true;
     }
 
@@ -116,7 +116,7 @@ impl StreamClock {
     /// Moves the stream time towards the wall time, for feature levels below 3, which have no offset. A stream time
     /// that is ahead slows to half speed. One that is behind jumps forward, but only once the clock step is trusted,
     /// and only if the stream has no expiring messages.
-    pub fn converge(&mut self, now: Reading, has_expiring_messages: bool) {
+    pub(crate) fn converge(&mut self, now: Reading, has_expiring_messages: bool) {
         let (time_ns, lag_ns) = (self.at(now), self.lag_ns(now));
         if lag_ns < 0 || (lag_ns > 0 && now.doubt_ns == 0 && !has_expiring_messages) {
             self.continue_from(time_ns, time_ns.saturating_add(lag_ns), now);

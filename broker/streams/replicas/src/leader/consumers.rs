@@ -150,7 +150,7 @@ struct Consumer {
 }
 
 impl Consumers {
-    pub fn new(account: String, mailbox: Arc<Mailbox>) -> Consumers {
+    pub(crate) fn new(account: String, mailbox: Arc<Mailbox>) -> Consumers {
         Consumers {
             account,
             mailbox,
@@ -159,7 +159,7 @@ impl Consumers {
     }
 
     /// Starts a delivery for each of the stream's existing consumers.
-    pub fn load(&mut self, replica: &Replica) {
+    pub(crate) fn load(&mut self, replica: &Replica) {
         self.ack_stream = super::subscriptions::ack_stream(replica);
         let names: Vec<String> =
             replica.read(|machine| machine.consumers().keys().cloned().collect());
@@ -191,7 +191,7 @@ impl Consumers {
     }
 
     /// Applies the log's change events to the deliveries.
-    pub fn follow(&mut self, replica: &Replica, events: Vec<ChangeEvent>) {
+    pub(crate) fn follow(&mut self, replica: &Replica, events: Vec<ChangeEvent>) {
         if self.has_ended {
             return;
         }
@@ -395,7 +395,7 @@ impl Consumers {
     }
 
     /// Ends the waiting pull requests, unless they were handed over to the next leader.
-    pub fn end(&mut self, replica: &Replica, why: End, out: &mut Vec<Outgoing>) {
+    pub(crate) fn end(&mut self, replica: &Replica, why: End, out: &mut Vec<Outgoing>) {
         let (stream, mut actions) = (replica.config(), Vec::new());
         for id in Vec::from_iter(self.all.ids()) {
             if let Some((_, mut consumer)) = self.all.remove(id) {

@@ -36,7 +36,7 @@ pub struct Copying {
 
 impl Copying {
     /// Whether the stream neither mirrors nor sources anything.
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.sources.is_empty() && self.retired.is_empty()
     }
 
@@ -76,7 +76,7 @@ impl Copying {
     }
 
     /// Takes the outcomes of the batches that the log has applied.
-    pub fn note(&mut self, replica: &Replica, outcomes: Vec<(String, Option<ApiError>)>) {
+    pub(crate) fn note(&mut self, replica: &Replica, outcomes: Vec<(String, Option<ApiError>)>) {
         for (key, stalled) in outcomes {
             if let Some(source) = self.sources.get_mut(&*key) {
                 source.applied(replica, stalled);
@@ -86,7 +86,7 @@ impl Copying {
     }
 
     /// Runs the sources that have work.
-    pub fn run(&mut self, replica: &Replica, leadership: &Leadership) {
+    pub(crate) fn run(&mut self, replica: &Replica, leadership: &Leadership) {
         let now_ns = replica.now_ns();
         for key in self.schedule.take_due(now_ns) {
             if let Some(source) = self.sources.get_mut(&key) {

@@ -95,7 +95,7 @@ pub struct Settlement {
 
 impl Settlement {
     /// Waits until those publishes are stored or lost, but at most until [`SETTLE_MAX`] after the read arrived.
-    pub async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         let settled = async {
             loop {
                 let grown = self.settled.grown.notified();
@@ -155,7 +155,7 @@ impl Lengths {
 }
 
 impl Inbox {
-    pub fn new(ceilings: &Ceilings, memory: &Arc<Share>) -> Self {
+    pub(crate) fn new(ceilings: &Ceilings, memory: &Arc<Share>) -> Self {
         let window = PUBLISH_WINDOW_BYTES.min(ceilings.max_buffered_bytes).min(
             ceilings
                 .max_buffered_messages
@@ -275,7 +275,7 @@ impl Inbox {
         }
     }
 
-    pub fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Reason> {
+    pub(crate) fn request(&self, kind: RequestKind, message: &Incoming<'_>) -> Result<(), Reason> {
         let request = Request::new(kind, message);
         let mut queues = self.queues.lock();
         let count = queues.requests.len();
@@ -290,7 +290,7 @@ impl Inbox {
     }
 
     /// Queues a publish that is only traced. It is evaluated once the publishes before it are stored.
-    pub fn start_dry_run(
+    pub(crate) fn start_dry_run(
         &self,
         message: &Incoming<'_>,
         follower: Arc<dyn Follower>,
@@ -333,7 +333,7 @@ impl Inbox {
     }
 
     /// Takes publishes until `fits` rejects the size of one.
-    pub fn take_while(&self, mut fits: impl FnMut(usize) -> bool) -> PublishBatch {
+    pub(crate) fn take_while(&self, mut fits: impl FnMut(usize) -> bool) -> PublishBatch {
         let mut queues = self.queues.lock();
         if queues.publishes.is_empty() {
             return PublishBatch::default();
@@ -401,7 +401,7 @@ impl Inbox {
     }
 
     /// The earlier publishes that a read arriving now must wait for, if any.
-    pub fn unsettled(&self) -> Option<Settlement> {
+    pub(crate) fn unsettled(&self) -> Option<Settlement> {
         let arrived = self.queues.lock().unanswered;
         (self.settled.count.load(Ordering::Acquire) < arrived).then(|| Settlement {
             settled: self.settled.clone(),

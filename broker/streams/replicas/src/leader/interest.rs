@@ -23,7 +23,7 @@ pub struct InterestWatch {
 
 impl InterestWatch {
     /// Starts a watch, which queues an event for the consumer `name` when the interest in `subject` may have changed.
-    pub fn open(
+    pub(crate) fn open(
         replica: &Replica,
         mailbox: &Arc<Mailbox>,
         name: &str,
@@ -45,7 +45,7 @@ impl InterestWatch {
         }
     }
 
-    pub fn is_for(&self, subject: &str) -> bool {
+    pub(crate) fn is_for(&self, subject: &str) -> bool {
         self.subject == subject
     }
 
@@ -55,7 +55,7 @@ impl InterestWatch {
     }
 
     /// Re-arms the watch. Call it before checking the interest.
-    pub fn look(&self) {
+    pub(crate) fn look(&self) {
         self.noted.store(false, Ordering::Release);
     }
 }

@@ -29,7 +29,7 @@ pub struct Order {
 
 impl Order {
     /// A standalone server has no former leader, so it tracks nothing.
-    pub fn new(is_clustered: bool) -> Order {
+    pub(crate) fn new(is_clustered: bool) -> Order {
         Order {
             is_open: AtomicBool::new(is_clustered),
             begun: Instant::now(),
@@ -38,7 +38,7 @@ impl Order {
     }
 
     /// Records the publisher of a message that arrived directly. Call it before the message is queued.
-    pub fn hear(&self, message: &Incoming<'_>) {
+    pub(crate) fn hear(&self, message: &Incoming<'_>) {
         if !self.is_open.load(Ordering::Relaxed) {
             return;
         }

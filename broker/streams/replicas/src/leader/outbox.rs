@@ -120,7 +120,7 @@ impl Proposal {
 
 impl Outbox {
     /// Creates the outbox of the leadership with this role count; see [`Replica::propose_as`].
-    pub fn new(replica: &Replica, role_count: u64) -> Self {
+    pub(crate) fn new(replica: &Replica, role_count: u64) -> Self {
         Outbox {
             role_count,
             atomic: AtomicBatches::new(replica),
@@ -137,7 +137,7 @@ impl Outbox {
         !self.publishes.is_empty() || !self.waiting.is_empty()
     }
 
-    pub fn has_space(&self) -> bool {
+    pub(crate) fn has_space(&self) -> bool {
         self.waiting.len() < MAX_WAITING_PROGRESS
     }
 
@@ -161,7 +161,7 @@ impl Outbox {
     }
 
     /// Proposes the queued commands, oldest first, until the log is busy.
-    pub fn flush(&mut self, replica: &Replica) {
+    pub(crate) fn flush(&mut self, replica: &Replica) {
         self.flush_progress(replica);
         if self.waiting.is_empty() {
             self.propose(replica);
@@ -199,7 +199,7 @@ impl Outbox {
     }
 
     /// Queues publishes. They are proposed at once unless the log is busy.
-    pub fn publish(&mut self, replica: &Replica, batch: PublishBatch) {
+    pub(crate) fn publish(&mut self, replica: &Replica, batch: PublishBatch) {
         if replica.read(|machine| machine.config().allow_atomic) {
             self.stage(replica, batch);
         } else {

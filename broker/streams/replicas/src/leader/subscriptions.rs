@@ -63,7 +63,7 @@ fn scope(replica: &Replica) -> String {
 
 impl Subscriptions {
     /// Listens for publishes to the stream and for acknowledgements.
-    pub fn open(local: &Arc<LocalStream>, leadership: &Arc<Leadership>) -> Self {
+    pub(crate) fn open(local: &Arc<LocalStream>, leadership: &Arc<Leadership>) -> Self {
         let replica = &local.replica;
         let bus = replica.env.bus.clone();
         let (account, stream) = (replica.account(), ack_stream(replica));

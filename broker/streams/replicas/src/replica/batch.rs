@@ -24,7 +24,7 @@ pub struct PublishBatch {
 }
 
 impl PublishBatch {
-    pub fn push(
+    pub(crate) fn push(
         &mut self,
         message: Publish,
         reply: Option<Bytes>,

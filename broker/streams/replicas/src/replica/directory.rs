@@ -60,7 +60,7 @@ pub struct Sealed {
 }
 
 impl Sealed {
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(self.consensus.len() + self.machine.len() + 32);
         out.u8(SEALED_VERSION);
         out.bytes(&self.consensus);
@@ -68,7 +68,7 @@ impl Sealed {
         out.finish()
     }
 
-    pub fn decode(blob: Bytes) -> Result<Sealed, OpenError> {
+    fn decode(blob: Bytes) -> Result<Sealed, OpenError> {
         let mut input = Reader::new(blob);
         let version = input.u8("checkpoint metadata version")?;
         SEALED_FORMAT.check(version.into())?;
@@ -83,7 +83,7 @@ impl Sealed {
 }
 
 impl Directory {
-    pub fn new(store_dir: &Path, group: GroupId) -> Self {
+    pub(crate) fn new(store_dir: &Path, group: GroupId) -> Self {
         let dir = store_dir.join("streams").join(format!("{:016x}", group.0));
         Directory {
             pages: Pages::new(dir.clone()),

@@ -40,7 +40,7 @@ impl Mailbox {
             || expiry_ns.is_none()
     }
 
-    pub fn post(&self, event: ChangeEvent) {
+    pub(crate) fn post(&self, event: ChangeEvent) {
         self.events.lock().push(event);
         self.wake.notify_one();
     }

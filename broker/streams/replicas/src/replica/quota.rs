@@ -29,7 +29,7 @@ impl Quota {
     }
 
     /// Counts what was stored, or removed if it is negative.
-    pub fn take(&self, bytes: i64) {
+    fn take(&self, bytes: i64) {
         let taken = |left| (left != Quota::UNLIMITED).then(|| i64::saturating_sub(left, bytes));
         // Without a limit there is nothing to count.
         self.left
@@ -58,7 +58,7 @@ pub struct Share {
 
 impl Share {
     /// Counts a change of the stream's size towards the account's quota.
-    pub fn count(&self, before: u64, after: u64) {
+    pub(crate) fn count(&self, before: u64, after: u64) {
         let grown = after as i64 - before as i64;
         if grown != 0 {
             self.room

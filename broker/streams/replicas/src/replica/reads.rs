@@ -73,7 +73,7 @@ fn run_timed(read: ColdRead) -> Loaded {
 
 impl Replica {
     /// As [`Replica::read`], unless the replica has failed, or is installing a snapshot or a backup.
-    pub fn serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
+    pub(crate) fn serve<T>(&self, read: impl FnOnce(&StreamMachine) -> T) -> Option<T> {
         self.owner.read().servable().map(read)
     }
 
@@ -131,7 +131,7 @@ impl Replica {
         (self.read(read), preload)
     }
 
-    pub async fn message(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
+    pub(crate) async fn message(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
         self.read_messages(|machine| machine.store().get(seq)).await
     }
 

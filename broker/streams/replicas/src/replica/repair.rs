@@ -98,7 +98,7 @@ pub(crate) async fn repair_all(replica: &Arc<Replica>, seqs: Vec<u64>) {
 }
 
 /// Repairs a message with the copy of the first replica that has one; false if none has.
-pub async fn repair(replica: &Replica, seq: u64) -> bool {
+pub(crate) async fn repair(replica: &Replica, seq: u64) -> bool {
     fetch(replica, seq)
         .await
         .is_some_and(|message| replica.repair(message).is_ok())

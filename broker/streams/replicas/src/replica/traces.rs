@@ -24,12 +24,12 @@ impl Traces {
     }
 
     /// Positions are added in order.
-    pub fn add(&mut self, position: usize, follower: Arc<dyn Follower>) {
+    pub(crate) fn add(&mut self, position: usize, follower: Arc<dyn Follower>) {
         self.0.push((position, follower));
     }
 
     /// Takes the traces of the first `count` publishes, and renumbers the remaining positions from 0.
-    pub fn split_to(&mut self, count: usize) -> Traces {
+    pub(crate) fn split_to(&mut self, count: usize) -> Traces {
         if self.is_empty() {
             return Traces::default();
         }
@@ -42,20 +42,20 @@ impl Traces {
     }
 
     /// Takes the follower of one publish.
-    pub fn take(&mut self, position: usize) -> Option<Arc<dyn Follower>> {
+    pub(crate) fn take(&mut self, position: usize) -> Option<Arc<dyn Follower>> {
         let index = self.0.binary_search_by_key(&position, |(at, _)| *at).ok()?;
         Some(self.0.remove(index).1)
     }
 
     /// Reports to all followers that their publishes were refused.
-    pub fn refuse(&self, reason: &str) {
+    pub(crate) fn refuse(&self, reason: &str) {
         for (_, follower) in &self.0 {
             follower.decided(Err(reason.to_owned()));
         }
     }
 
     /// Reports the outcome of each publish to its follower, after the command was applied.
-    pub fn tell(&self, machine: &StreamMachine, action: &Action, effects: &[Effect]) {
+    pub(crate) fn tell(&self, machine: &StreamMachine, action: &Action, effects: &[Effect]) {
         for effect in effects {
             let (position, outcome) = match effect {
                 Effect::Published { position, outcome } | Effect::Judged { position, outcome } => {

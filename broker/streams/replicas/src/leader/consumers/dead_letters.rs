@@ -15,7 +15,7 @@ impl Consumers {
     }
 
     /// How many dead letters of a consumer wait, committed or not.
-    pub fn dead_letters_waiting(&self, name: &str) -> usize {
+    pub(crate) fn dead_letters_waiting(&self, name: &str) -> usize {
         let state = self.delivery(name).map(Delivery::state);
         state.map_or(0, State::dead_letters_waiting)
     }

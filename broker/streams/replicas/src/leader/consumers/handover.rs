@@ -206,7 +206,7 @@ impl Consumers {
         self.phase != Phase::Serving
     }
 
-    pub fn is_handed_over(&self) -> bool {
+    pub(crate) fn is_handed_over(&self) -> bool {
         self.phase == Phase::HandedOver
     }
 }

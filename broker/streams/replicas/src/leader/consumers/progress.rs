@@ -34,7 +34,7 @@ impl Consumers {
     }
 
     /// Moves the progress that is due into `into`, to be proposed to the log.
-    pub fn collect(&mut self, replica: &Replica, into: &mut Collected) {
+    pub(crate) fn collect(&mut self, replica: &Replica, into: &mut Collected) {
         let now_ns = LazyCell::new(|| replica.now_ns());
         let retention = LazyCell::new(|| replica.read(|machine| machine.config().retention));
         let is_due = !self.confirmations.is_empty()

@@ -65,7 +65,7 @@ struct Run {
 
 impl Consumers {
     /// Runs the deliveries that have something to do. The caller sends what is left in `out`.
-    pub fn run(&mut self, replica: &Arc<Replica>, out: &mut Vec<Outgoing>) -> Rest {
+    pub(crate) fn run(&mut self, replica: &Arc<Replica>, out: &mut Vec<Outgoing>) -> Rest {
         if self.is_suspended() {
             return Rest::Suspended;
         }

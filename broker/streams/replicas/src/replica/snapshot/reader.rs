@@ -33,7 +33,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(replica: Arc<Replica>) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
         Reader {
             replica,
             next_seq: 0,

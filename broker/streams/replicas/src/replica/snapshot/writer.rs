@@ -192,7 +192,7 @@ struct Complete {
 }
 
 impl Writer {
-    pub fn new(replica: Arc<Replica>) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let number = {
             let mut staging = replica.files.staging.lock();
             staging.writer += 1;
