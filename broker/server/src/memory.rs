@@ -8,15 +8,21 @@ pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<u64> = LazyLock::new(|| {
         let machine = machine_bytes();
         let cgroup = cgroup_limit(|path| std::fs::read_to_string(path).ok());
-        let setting = std::env::var("GOMEMLIMIT")
-            .ok()
-            .filter(|text| !matches!(text.as_str(), "" | "off"));
-        let configured = setting.and_then(|text| { let bytes = parse_size(&text);
-if bytes.is_none() { tracing::warn!(value = ?text, "ignoring GOMEMLIMIT: expected a size such as 512MiB"); }
-bytes });
-        cgroup.into_iter().chain(configured).fold(machine, u64::min)
+        cgroup
+            .into_iter()
+            .chain(configured_bytes())
+            .fold(machine, u64::min)
     });
     *LIMIT
+}
+
+fn configured_bytes() -> Option<u64> {
+    let text = std::env::var("GOMEMLIMIT").ok()?;
+    let bytes = parse_size(&text);
+    if bytes.is_none() && !matches!(text.as_str(), "" | "off") {
+        tracing::warn!(value = ?text, "ignoring GOMEMLIMIT: expected a size such as 512MiB");
+    }
+    bytes
 }
 
 #[cfg(target_os = "linux")]

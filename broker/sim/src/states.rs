@@ -185,12 +185,17 @@ pub async fn describe(client: &mut impl Requester, stream: &str) -> Value {
         messages.push(found["message"].take());
     }
     let list = call(client, format!("CONSUMER.LIST.{stream}"), &Value::Null).await;
-    let consumers = list["consumers"].as_array().into_iter().flatten().map(|it| {
-        let position = ["num_pending", "num_ack_pending", "num_redelivered"].map(|field| &it[field]);
+    let consumers = list["consumers"].as_array().into_iter().flatten();
+    let consumers = consumers.map(|it| {
+        let position =
+            ["num_pending", "num_ack_pending", "num_redelivered"].map(|field| &it[field]);
         let mut config = it["config"].clone();
-// A copy chooses another one each time that it connects.
-if config["sourcing"] == true { config["deliver_subject"] = Value::Null; }
-json!({"config": config, "deliveries": it["delivered"]["consumer_seq"], "position": position})
+        // A copy chooses another one each time that it connects.
+        if config["sourcing"] == true {
+            config["deliver_subject"] = Value::Null;
+        }
+        let deliveries = &it["delivered"]["consumer_seq"];
+        json!({"config": config, "deliveries": deliveries, "position": position})
     });
     json!({"config": info["config"], "messages": messages, "consumers": Vec::from_iter(consumers)})
 }

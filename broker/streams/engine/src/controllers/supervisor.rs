@@ -85,18 +85,20 @@ async fn lead(
     drop(restored);
     api.infos.announce(&api.accounts, local);
     let leadership = leader.leadership().clone();
+    let (cluster, replica) = (&api.cluster, &local.replica);
+    let env = &cluster.env;
     let rare_work = async {
         tokio::select! {
             biased;
-            () = dead_letters::run(&api.cluster.env, &api.cluster.meta, &api.cluster.registry, &local.replica, &leadership) => false,
-            () = follow_origin(&api.cluster.meta, &local.replica, &leadership) => false,
-            is_due = transfer::until_suspended(&api.federation, &local.replica) => is_due,
+            () = dead_letters::run(env, &cluster.meta, &cluster.registry, replica, &leadership) => false,
+            () = follow_origin(&cluster.meta, replica, &leadership) => false,
+            is_due = transfer::until_suspended(&api.federation, replica) => is_due,
         }
     };
     tokio::select! {
         biased;
         () = leader.run() => false,
-        () = when_woken(api.mqtt_stores.run(&api.cluster.env, &api.cluster.tasks, &local.replica, role_count)) => false,
+        () = when_woken(api.mqtt_stores.run(env, &cluster.tasks, replica, role_count)) => false,
         is_due = when_woken(rare_work) => is_due,
     }
 }
