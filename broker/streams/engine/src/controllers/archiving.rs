@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Backoff;
+use consensus::NodeId;
 use coordination::meta_group::MetaGroup;
 use coordination::{Cluster, LocalMember, Registry, Servers};
 use futures::{FutureExt, StreamExt};
@@ -40,16 +41,33 @@ struct Retry {
 }
 
 impl Retry {
-    fn after(previous: Option<Retry>) -> Retry {
+    fn after(previous: Option<Retry>, now: Instant) -> Retry {
         let retries = previous.map_or(0, |it| it.retries + 1);
         Retry {
             retries,
-            until: Instant::now() + BACKOFF.delay(retries),
+            until: now + BACKOFF.delay(retries),
         }
     }
+}
 
-    fn is_running(&self) -> bool {
-        Instant::now() < self.until
+/// The groups whose last pass has failed or left work.
+#[derive(Default)]
+struct Passes {
+    failed: BTreeMap<u64, Retry>,
+    unfinished: BTreeSet<u64>,
+}
+
+impl Passes {
+    fn may_run(&self, group: u64, now: Instant) -> bool {
+        self.failed.get(&group).is_none_or(|it| it.until <= now)
+    }
+
+    fn record(&mut self, group: u64, outcome: Option<bool>, now: Instant) {
+        let previous = self.failed.remove(&group);
+        match outcome {
+            Some(has_more) => self.unfinished.extend(has_more.then_some(group)),
+            None => drop(self.failed.insert(group, Retry::after(previous, now))),
+        }
     }
 }
 
@@ -82,8 +100,14 @@ impl Archiver {
             return report_missing_archive(&self.registry);
         };
         let owners = self.owners();
+        let prover = proof::Prover {
+            archiver: &self,
+            archive: &archive,
+            owners,
+            state: Default::default(),
+        };
         tokio::join!(
-            proof::Prover::new(&self, &archive, owners).run(),
+            prover.run(),
             self.watch_space(&archive),
             self.trim_cache(&archive),
             self.run_passes(&archive, owners),
@@ -93,21 +117,17 @@ impl Archiver {
 
     fn owners(&self) -> Owners {
         let (env, lineage) = (&self.env, self.member.lineage.borrow());
-        let Some(id) = lineage.cluster.filter(|_| env.is_clustered()) else {
-            let current = Owners::standalone_id(env.node(), standalone::is_rescued(env));
-            return Owners {
-                current,
-                founder: None,
-            };
+        let (current, founder) = match lineage.cluster.filter(|_| env.is_clustered()) {
+            Some(id) => {
+                let founders = self.member.founders.lock();
+                (id.0, sole_founder(&founders, !lineage.fenced.is_empty()))
+            }
+            None => {
+                let is_rescued = standalone::is_rescued(env);
+                (Owners::standalone_id(env.node(), is_rescued), None)
+            }
         };
-        let founders = self.member.founders.lock();
-        let founder = founders
-            .first()
-            .filter(|_| founders.len() == 1 && lineage.fenced.is_empty());
-        Owners {
-            current: id.0,
-            founder: founder.copied(),
-        }
+        Owners { current, founder }
     }
 
     /// Gives the space of downloaded segments to a full WAL.
@@ -151,40 +171,34 @@ impl Archiver {
     /// Runs a pass for every replica at each interval. In between, it runs passes for the replicas that have work left
     /// or have requested one.
     async fn run_passes(&self, archive: &Archive, owners: Owners) {
-        let (mut backoffs, mut unfinished) =
-            (BTreeMap::<u64, Retry>::new(), BTreeSet::<u64>::new());
+        let mut passes = Passes::default();
         let mut next_round = Instant::now() + interval(archive);
         loop {
-            let requested = match unfinished.is_empty() {
+            let requested = match passes.unfinished.is_empty() {
                 true => timeout_at(next_round, archive.requested_passes())
                     .await
                     .ok(),
                 false => archive.requested_passes().now_or_never(),
             };
-            unfinished.extend(requested.unwrap_or_default());
-            let groups = std::mem::take(&mut unfinished).into_iter();
+            passes.unfinished.extend(requested.unwrap_or_default());
+            let groups = std::mem::take(&mut passes.unfinished).into_iter();
             let mut locals =
                 Vec::from_iter(groups.filter_map(|group| self.registry.of_group(group)));
             if next_round <= Instant::now() {
                 (locals, next_round) = (self.registry.all(), Instant::now() + interval(archive));
-                backoffs.retain(|group, _| self.registry.of_group(*group).is_some());
+                let is_open = |group| self.registry.of_group(group).is_some();
+                passes.failed.retain(|group, _| is_open(*group));
             }
             let mut due = Vec::new();
             for local in locals {
                 let group = local.replica.id();
-                if local.replica.is_attached()
-                    && !backoffs.get(&group).is_some_and(Retry::is_running)
-                {
+                if local.replica.is_attached() && passes.may_run(group, Instant::now()) {
                     due.push(async move { (group, run_pass(&local.replica, owners).await) });
                 }
             }
-            let mut passes = futures::stream::iter(due).buffer_unordered(CONCURRENT_STREAMS);
-            while let Some((group, outcome)) = passes.next().await {
-                let previous = backoffs.remove(&group);
-                match outcome {
-                    Some(has_more) => unfinished.extend(has_more.then_some(group)),
-                    None => drop(backoffs.insert(group, Retry::after(previous))),
-                }
+            let mut running = futures::stream::iter(due).buffer_unordered(CONCURRENT_STREAMS);
+            while let Some((group, outcome)) = running.next().await {
+                passes.record(group, outcome, Instant::now());
                 tokio::task::consume_budget().await;
             }
         }
@@ -225,20 +239,38 @@ fn report_missing_archive(registry: &Registry) {
     }
 }
 
+/// The standalone server whose folders the cluster owns. A forced recovery gives them up.
+fn sole_founder(founders: &BTreeSet<NodeId>, is_recovered: bool) -> Option<NodeId> {
+    let first = founders.first().copied();
+    first.filter(|_| founders.len() == 1 && !is_recovered)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn failed_work_pauses_longer_each_time_up_to_a_limit() {
-        let mut previous = None;
-        for seconds in [1, 2, 4, 8, 16, 30, 30] {
-            let retry = Retry::after(previous);
-            tokio::time::advance(Duration::from_secs(seconds - 1)).await;
-            assert!(retry.is_running());
-            tokio::time::advance(Duration::from_secs(1)).await;
-            assert!(!retry.is_running());
-            previous = Some(retry);
+    #[test]
+    fn a_failing_stream_pauses_longer_each_time_until_a_pass_succeeds() {
+        let (mut passes, mut now) = (Passes::default(), Instant::now());
+        for has_more in [false, true] {
+            for seconds in [1, 2, 4, 8, 16, 30, 30] {
+                passes.record(1, None, now);
+                now += Duration::from_secs(seconds - 1);
+                assert!(!passes.may_run(1, now) && passes.may_run(2, now));
+                now += Duration::from_secs(1);
+                assert!(passes.may_run(1, now) && passes.unfinished.is_empty());
+            }
+            passes.record(1, Some(has_more), now);
+            assert_eq!(passes.unfinished.contains(&1), has_more);
         }
+    }
+
+    #[test]
+    fn a_cluster_inherits_folders_only_from_a_single_founder_and_until_a_recovery() {
+        let of = |count: u64, is_recovered| {
+            sole_founder(&(1..=count).map(NodeId).collect(), is_recovered)
+        };
+        assert_eq!(of(1, false), Some(NodeId(1)));
+        assert_eq!([of(0, false), of(3, false), of(1, true)], [None; 3]);
     }
 }

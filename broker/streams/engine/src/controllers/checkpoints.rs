@@ -85,14 +85,7 @@ impl Checkpointer {
             Some((log.size_bytes(), local))
         };
         let mut logs = Vec::from_iter(self.registry.all().into_iter().filter_map(with_log));
-        logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
-        let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
-        // Skip short logs only at the newest feature level. Below it, an older release may start next and replay a log
-        // to a different result. Do not skip them if there are few logs either, because those checkpoints all run in
-        // parallel.
-        if self.env.level.get() == Level::NEWEST && logs.len() > CONCURRENCY {
-            logs.truncate(long);
-        }
+        select_for_stop(&mut logs, self.env.level.get());
         let all =
             futures::stream::iter(logs).for_each_concurrent(CONCURRENCY, |(_, local)| async move {
                 let indexes = local.replica.read(|it| it.store().pending_indexes());
@@ -255,16 +248,11 @@ fn garbage_bytes(replica: &Replica) -> Option<u64> {
 /// next one deletes the replaced files.
 async fn collect_garbage(replica: &Replica) {
     let (mut before, deadline) = ([u64::MAX; 2], Instant::now() + SWEEP_INTERVAL);
-    while let Some(bytes) = garbage_bytes(replica) {
-        if before.iter().all(|earlier| bytes >= *earlier)
-            || Instant::now() >= deadline
-            || replica.stop_reason().is_some()
-            || !replica.checkpoint().await
-        {
-            return;
-        }
-        before = [before[1], bytes];
-    }
+    while garbage_bytes(replica).is_some_and(|bytes| is_shrinking(&mut before, bytes))
+        && Instant::now() < deadline
+        && replica.stop_reason().is_none()
+        && replica.checkpoint().await
+    {}
 }
 
 async fn trim(env: &StorageEnv) {
@@ -311,6 +299,25 @@ fn should_empty_log(grown: u64, size_bytes: u64, groups: usize) -> bool {
         || grown < SLOW_LOG_BYTES && size_bytes >= groups as u64 * FREED_PER_GROUP_BYTES
 }
 
+/// Orders logs by their size, and drops those that need no checkpoint before a stop.
+fn select_for_stop<T>(logs: &mut Vec<(u64, T)>, level: Level) {
+    logs.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
+    let long = logs.partition_point(|(bytes, _)| *bytes > SHORT_LOG_BYTES);
+    // Skip short logs only at the newest feature level. Below it, an older release may start next and replay a log
+    // to a different result. Do not skip them if there are few logs either, because those checkpoints all run in
+    // parallel.
+    if level == Level::NEWEST && logs.len() > CONCURRENCY {
+        logs.truncate(long);
+    }
+}
+
+/// Whether the garbage is smaller than at one of the two checks `before`.
+fn is_shrinking(before: &mut [u64; 2], bytes: u64) -> bool {
+    let [older, newer] = *before;
+    *before = [newer, bytes];
+    bytes < older.max(newer)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -321,5 +328,27 @@ mod tests {
         assert!(should_empty_log(1 << 20, 64 << 20, 10));
         assert!(!should_empty_log(1 << 20, 64 << 20, 10_000));
         assert!(!should_empty_log(SLOW_LOG_BYTES, u64::MAX, 1));
+    }
+
+    #[test]
+    fn a_stop_skips_only_many_short_logs_that_no_older_release_can_replay() {
+        for level in (Level::BASE.0..=Level::NEWEST.0).map(Level) {
+            for short in 0..2 * CONCURRENCY {
+                let long = [(SHORT_LOG_BYTES + 2, 'a'), (SHORT_LOG_BYTES + 1, 'b')];
+                let mut logs = vec![(SHORT_LOG_BYTES, 'c'); short];
+                logs.extend(long.into_iter().rev());
+                let may_skip = level == Level::NEWEST && logs.len() > CONCURRENCY;
+                select_for_stop(&mut logs, level);
+                assert_eq!(logs[..2], long);
+                assert_eq!(logs.len() - 2, if may_skip { 0 } else { short });
+            }
+        }
+    }
+
+    #[test]
+    fn garbage_collection_ends_after_two_checkpoints_that_free_nothing() {
+        let mut before = [u64::MAX; 2];
+        let continues = [9, 9, 5, 5, 5].map(|bytes| is_shrinking(&mut before, bytes));
+        assert_eq!(continues, [true, true, true, true, false]);
     }
 }

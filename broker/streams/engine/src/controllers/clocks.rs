@@ -178,7 +178,7 @@ impl ClockMonitor {
         loop {
             ticks.tick().await;
             let peers = self.servers.connected();
-            if votes.is_stale(&peers) || env.clock.read().is_outvoted {
+            if votes.is_stale(&peers, Instant::now()) || env.clock.read().is_outvoted {
                 votes.collect(env, peers).await;
             }
             let lags = self.follow_clock(&mut followed);
@@ -188,9 +188,7 @@ impl ClockMonitor {
             reported = reported.update(now, streams_off);
             let setback_ns = env.clock.setback_ns();
             let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
-            // Do not record the time while a stream still lags after a clock step. The next start would count that step
-            // as downtime.
-            if is_due && lags.iter().all(|lag_ns| *lag_ns <= 0) {
+            if is_due && may_record(&lags) {
                 for (file, ns) in writes(now.trusted_ns(), setback_ns, recorded_setback_ns) {
                     write_ns(env, file, ns).await;
                 }
@@ -219,27 +217,32 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
-    fn is_stale(&self, peers: &BTreeSet<NodeId>) -> bool {
+    fn is_stale(&self, peers: &BTreeSet<NodeId>, now: Instant) -> bool {
         let asked = self.asked.as_ref();
-        asked.is_none_or(|(asked, at)| asked != peers || at.elapsed() >= VOTE_INTERVAL)
+        asked.is_none_or(|(asked, at)| asked != peers || now - *at >= VOTE_INTERVAL)
     }
 
     /// Asks `peers`, and gives the result to the clock.
     async fn collect(&mut self, env: &Env, peers: BTreeSet<NodeId>) {
         let answers = join_all(peers.iter().map(|peer| ask(env, *peer))).await;
+        let answers = peers.into_iter().zip(answers).collect();
+        env.clock.set_peers(self.count(answers, Instant::now()));
+    }
+
+    /// Records the results of [`ask`], and returns the clocks that count.
+    fn count(&mut self, answers: Vec<(NodeId, Option<Option<i64>>)>, now: Instant) -> Vec<i64> {
         let mut answered = BTreeSet::new();
-        for (peer, answer) in peers.into_iter().zip(answers) {
+        for (peer, answer) in answers {
             match answer {
-                Some(Some(clock_ns)) => self.clocks.insert(peer, (clock_ns, Instant::now())),
+                Some(Some(clock_ns)) => self.clocks.insert(peer, (clock_ns, now)),
                 Some(None) => self.clocks.remove(&peer),
                 None => continue,
             };
             answered.insert(peer);
         }
-        self.asked = Some((answered, Instant::now()));
-        self.clocks.retain(|_, (_, at)| at.elapsed() < VOTE_TTL);
-        env.clock
-            .set_peers(self.clocks.values().map(|(ns, _)| *ns).collect());
+        self.asked = Some((answered, now));
+        self.clocks.retain(|_, (_, at)| now - *at < VOTE_TTL);
+        self.clocks.values().map(|(ns, _)| *ns).collect()
     }
 }
 
@@ -247,7 +250,10 @@ impl Votes {
 async fn ask(env: &Env, peer: NodeId) -> Option<Option<i64>> {
     let sent_ns = env.clock.monotonic_ns();
     let time_ns = rpc::call(&*env.peers, peer, &rpc::Time {}, RPC_TIMEOUT).await?;
-    let round_trip_ns = env.clock.monotonic_ns() - sent_ns;
+    offset(time_ns, sent_ns, env.clock.monotonic_ns() - sent_ns)
+}
+
+fn offset(time_ns: Option<i64>, sent_ns: i64, round_trip_ns: i64) -> Option<Option<i64>> {
     // A process that was stalled can read an answer long after the timeout.
     let is_timely = round_trip_ns <= RPC_TIMEOUT.as_nanos() as i64;
     is_timely.then(|| time_ns.map(|ns| ns.saturating_sub(sent_ns + round_trip_ns / 2)))
@@ -322,6 +328,12 @@ fn writes(now_ns: i64, setback_ns: i64, recorded_setback_ns: i64) -> Vec<(&'stat
     }
 }
 
+/// The time is not recorded while a stream still lags after a clock step. The next start would count that step as
+/// downtime.
+fn may_record(lags: &[i64]) -> bool {
+    lags.iter().all(|lag_ns| *lag_ns <= 0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -331,5 +343,35 @@ mod tests {
         assert_eq!(writes(9, 2, 1), [(SETBACK_FILE, 2), (FILE, 9)]);
         assert_eq!(writes(9, 1, 1), [(FILE, 9)]);
         assert_eq!(writes(9, 0, 1), [(FILE, 9), (SETBACK_FILE, 0)]);
+    }
+
+    #[test]
+    fn one_lagging_stream_keeps_the_time_from_being_recorded() {
+        assert!(may_record(&[]) && may_record(&[0, -1]));
+        assert!(!may_record(&[0, 1, -1]));
+    }
+
+    #[test]
+    fn a_response_counts_from_the_middle_of_its_round_trip_unless_it_is_late() {
+        assert_eq!(offset(Some(100), 10, 4), Some(Some(88)));
+        assert_eq!(offset(None, 10, 4), Some(None));
+        assert_eq!(offset(Some(100), 10, SECOND_NS + 1), None);
+    }
+
+    #[test]
+    fn a_vote_counts_until_it_is_replaced_withdrawn_or_expired() {
+        let (peer, start) = (NodeId(1), Instant::now());
+        let peers = BTreeSet::from([peer]);
+        for response in [None, Some(None), Some(Some(2))] {
+            for age in [Duration::ZERO, VOTE_TTL - POLL_INTERVAL, VOTE_TTL] {
+                let (mut votes, now) = (Votes::default(), start + age);
+                votes.count(vec![(peer, Some(Some(1)))], start);
+                let earlier = (age < VOTE_TTL).then_some(1);
+                let expected: Vec<i64> = Vec::from_iter(response.unwrap_or(earlier));
+                assert_eq!(votes.count(vec![(peer, response)], now), expected);
+                assert_eq!(votes.is_stale(&peers, now), response.is_none());
+                assert!(votes.is_stale(&peers, now + VOTE_INTERVAL));
+            }
+        }
     }
 }

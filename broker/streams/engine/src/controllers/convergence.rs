@@ -168,16 +168,15 @@ impl Convergence<'_> {
 
     /// True once the members are the assigned ones.
     async fn write_members(&self, group: &Group, assignment: &Assignment) -> bool {
-        let desired: BTreeSet<NodeId> = assignment.replicas.iter().copied().collect();
-        let here = self.env.node();
+        let desired = &assignment.replicas;
+        let (with_leader, is_final) = next_members(desired, self.env.node());
         let change = async {
-            let with_leader: BTreeSet<NodeId> = desired.iter().copied().chain([here]).collect();
             if !drift::has_members(group, &with_leader) {
-                let mut away = desired.clone();
+                let mut away = BTreeSet::from_iter(desired.iter().copied());
                 away.retain(|node| !self.servers.is_online(*node));
                 group.change_members_without(with_leader, &away).await?;
             }
-            if desired.contains(&here) {
+            if is_final {
                 return Ok(true);
             }
             // A leader that is leaving transfers first, which avoids an election. The next leader removes it.
@@ -237,6 +236,12 @@ fn needs_confirmation(assigned: u64, logged: u64, level: Level) -> bool {
     assigned < logged || assigned == 0 && !level.has(Feature::AssignmentVersions)
 }
 
+/// The members that a leader writes, and whether they are the assigned ones. A leader never removes itself.
+fn next_members(assigned: &[NodeId], leader: NodeId) -> (BTreeSet<NodeId>, bool) {
+    let members = assigned.iter().copied().chain([leader]);
+    (members.collect(), assigned.contains(&leader))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,5 +253,12 @@ mod tests {
         assert!(!needs_confirmation(0, 0, Level::NEWEST));
         // This server may learn of a raised level after the assignment.
         assert!(!needs_confirmation(2, 1, Level::BASE));
+    }
+
+    #[test]
+    fn a_leaving_leader_stays_a_member_and_does_not_finish_the_move() {
+        let [a, b, c] = [1, 2, 3].map(NodeId);
+        assert_eq!(next_members(&[a, b], a), (BTreeSet::from([a, b]), true));
+        assert_eq!(next_members(&[a, b], c), (BTreeSet::from([a, b, c]), false));
     }
 }

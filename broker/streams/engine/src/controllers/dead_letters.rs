@@ -5,7 +5,7 @@
 
 pub(crate) mod target;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use budget::Backoff;
@@ -41,15 +41,10 @@ pub(crate) async fn run(
     let mut names = leadership.dead_letters().await;
     let slots = Semaphore::new(BATCHES_IN_FLIGHT_MAX);
     let mut copiers = FuturesUnordered::new();
-    // `active` has the consumers with a running copier. `again` has those that got more dead letters since their copier
-    // started.
-    let (mut active, mut again) = (BTreeSet::new(), BTreeSet::new());
+    let mut running = Running::default();
     loop {
+        names.retain(|name| running.start(name));
         for name in std::mem::take(&mut names) {
-            if !active.insert(name.clone()) {
-                again.insert(name);
-                continue;
-            }
             let copier = Copier {
                 env,
                 meta,
@@ -64,12 +59,26 @@ pub(crate) async fn run(
         }
         tokio::select! {
             biased;
-            Some(name) = copiers.next() => {
-                active.remove(&name);
-                names.extend(again.take(&name));
-            }
+            Some(name) = copiers.next() => names.extend(running.finish(name)),
             more = leadership.dead_letters() => names = more,
         }
+    }
+}
+
+/// The consumers with a running copier, and whether each got more dead letters since its copier started.
+#[derive(Default)]
+struct Running(BTreeMap<String, bool>);
+
+impl Running {
+    /// Whether a consumer with new dead letters needs a copier.
+    fn start(&mut self, name: &str) -> bool {
+        let entry = self.0.entry(name.to_owned());
+        !*entry.and_modify(|has_more| *has_more = true).or_default()
+    }
+
+    /// Returns the name if the consumer needs another copier.
+    fn finish(&mut self, name: String) -> Option<String> {
+        self.0.remove(&name)?.then_some(name)
     }
 }
 
@@ -138,8 +147,7 @@ impl Copier<'_> {
         if !seqs.is_empty() {
             let numbers = Vec::from_iter(batch.letters.iter().map(|(number, _)| *number));
             let DeadLetterReceipt { through, error } = self.send(next.target, batch).await?;
-            let stored = numbers.partition_point(|number| *number <= through);
-            self.finish(epoch, &seqs[..stored], &[]);
+            self.finish(epoch, confirmed(&seqs, &numbers, through), &[]);
             return error.map_or(Ok(()), Err);
         }
         match next.unreadable {
@@ -284,6 +292,11 @@ fn next(machine: &StreamMachine, name: &str, working: &State, most: usize) -> Op
     Some(next)
 }
 
+/// The sequences of the letters whose numbers a receipt covers.
+fn confirmed<'a>(seqs: &'a [u64], numbers: &[u64], through: u64) -> &'a [u64] {
+    &seqs[..numbers.partition_point(|number| *number <= through)]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -293,5 +306,33 @@ mod tests {
         assert_eq!([0, 1, 9].map(batch_size), [MAX_BATCH_MESSAGES, 1, 1]);
         let pauses = [0, 1, 9].map(|failures| BACKOFF.delay(failures).as_millis());
         assert_eq!(pauses, [50, 100, 2000]);
+    }
+
+    #[test]
+    fn only_letters_that_the_target_has_stored_are_done() {
+        for batch in 0..64u64 {
+            let numbers = Vec::from_iter((1..=6u64).filter(|it| (batch >> (it - 1)) & 1 == 1));
+            let seqs = Vec::from_iter(numbers.iter().map(|number| 100 - number));
+            for through in 0..8 {
+                let done = confirmed(&seqs, &numbers, through);
+                for (seq, number) in seqs.iter().zip(&numbers) {
+                    assert_eq!(done.contains(seq), *number <= through);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_consumer_has_one_copier_and_misses_no_notification() {
+        let mut running = Running::default();
+        assert!(running.start("bystander"));
+        for notifications in [0, 1, 3, 0] {
+            assert!(running.start("C"));
+            for _ in 0..notifications {
+                assert!(!running.start("C"));
+            }
+            assert_eq!(running.finish("C".into()).is_some(), notifications > 0);
+        }
+        assert_eq!(running.finish("bystander".into()), None);
     }
 }

@@ -79,7 +79,8 @@ impl Archiver {
             if self.env.is_clustered() {
                 nodes.extend(&seen.1);
             }
-            if archive.ownership.is_proven() && !backoff.is_some_and(|it| it.is_running()) {
+            if archive.ownership.is_proven() && backoff.is_none_or(|it| it.until <= Instant::now())
+            {
                 let (is_full, noted) =
                     (next_full <= Instant::now(), archive.take_folders_to_check());
                 if is_full || !noted.is_empty() || cleaned.as_ref() != Some(&seen) {
@@ -95,7 +96,7 @@ impl Archiver {
                             noted
                                 .into_iter()
                                 .for_each(|folder| archive.check_later(folder));
-                            backoff = Some(Retry::after(backoff));
+                            backoff = Some(Retry::after(backoff, Instant::now()));
                         }
                     }
                 }
@@ -113,21 +114,15 @@ impl Archiver {
         noted: &BTreeSet<Folder>,
         is_full: bool,
     ) -> Result<(), ArchiveError> {
-        let is_ours = |folder: &Folder| match folder.is_shared {
-            true => owners.contains(folder.owner),
-            false => nodes.contains(&NodeId(folder.owner)),
-        };
         let (mut folders, mut unknown) = (Vec::new(), Vec::new());
         for owner in archive.owners().await? {
             match owners.contains(owner) || nodes.contains(&NodeId(owner)) {
-                true => {
-                    folders.extend(archive.folders_of(owner).await?.into_iter().filter(is_ours))
-                }
+                true => folders.extend(archive.folders_of(owner).await?),
                 false => unknown.push(owner),
             }
         }
         let (here, assignments) = (self.env.node(), self.meta.read(Assignments::of));
-        for folder in folders {
+        for folder in folders.into_iter().filter(|it| is_ours(*it, owners, nodes)) {
             let is_own = folder == Folder::own(here, folder.group);
             if assignments.is_deleted(folder) {
                 archive.delete(folder, archive.list(folder).await?).await?;
@@ -159,6 +154,13 @@ impl Archiver {
     }
 }
 
+fn is_ours(folder: Folder, owners: Owners, nodes: &BTreeSet<NodeId>) -> bool {
+    match folder.is_shared {
+        true => owners.contains(folder.owner),
+        false => nodes.contains(&NodeId(folder.owner)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,5 +186,23 @@ mod tests {
             },
             here
         ));
+    }
+
+    #[test]
+    fn shared_folders_belong_to_the_cluster_and_the_others_to_its_members() {
+        let owners = Owners {
+            current: 7,
+            founder: None,
+        };
+        for id in 0..10 {
+            for is_shared in [false, true] {
+                let folder = Folder {
+                    is_shared,
+                    ..Folder::own(NodeId(id), 16)
+                };
+                let expected = [(7, true), (1, false)].contains(&(id, is_shared));
+                assert_eq!(is_ours(folder, owners, &[NodeId(1)].into()), expected);
+            }
+        }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! See "Ownership" in `docs/internals/storage.md`.
 
-use std::collections::BTreeSet;
+mod rules;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,69 +17,30 @@ use replicas::format::json_version;
 use replicas::meta::MetaState;
 use replicas::peer::rpc;
 use replicas::replica::archive::survey;
+use rules::{Exchange, RENEWAL_INTERVAL_MAX, State, Step};
 use storage::format::Format;
 use tokio::time::{Instant, sleep};
 
 use super::{Archiver, INTERVAL_MIN, claim, interval};
 
 const FORMAT: Format = Format::new("archive ownership record", 1);
-const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// For this long after a shortage of space, the record is renewed at the shortest interval. That shortens the wait
 /// after a restart, during which the volume fills.
 const SHORTAGE_PERIOD: Duration = Duration::from_secs(60);
 const NAME_POLL: Duration = Duration::from_millis(100);
-/// A record that stays the same for this many of its intervals has no running owner.
-const SILENT_INTERVALS: u32 = 3;
 
 type Verdict = Result<(), Obstacle>;
 
-/// The claim after an exchange with the cluster's other servers.
-struct Exchange {
-    claim: Claim,
-    /// Whether a majority of the servers is online, has replied, and has the history on its disks.
-    is_connected: bool,
-    is_complete: bool,
-    is_durable: bool,
-    has_owning_peer: bool,
-}
-
 pub(super) struct Prover<'a> {
-    archiver: &'a Archiver,
-    archive: &'a Archive,
-    owners: Owners,
-    interval: Duration,
-    /// The store's claim was made at another location.
-    has_moved: bool,
-    /// This process has proven its ownership before.
-    was_owner: bool,
-    /// The record that was read or written last, and since when it has been the same.
-    seen: Option<(Option<Bytes>, Instant)>,
-    /// Since when the record has been that of another store.
-    foreign_since: Option<Instant>,
-    /// The record's generations at the last check.
-    generations: BTreeSet<u64>,
-    /// A check has failed since the last renewal, so a write that some server has given up may still arrive.
-    had_outage: bool,
+    pub archiver: &'a Archiver,
+    pub archive: &'a Archive,
+    pub owners: Owners,
+    pub state: State,
 }
 
-impl<'a> Prover<'a> {
-    pub(super) fn new(archiver: &'a Archiver, archive: &'a Archive, owners: Owners) -> Self {
-        Prover {
-            archiver,
-            archive,
-            owners,
-            interval: INTERVAL_MIN,
-            has_moved: false,
-            was_owner: false,
-            seen: None,
-            foreign_since: None,
-            generations: BTreeSet::new(),
-            had_outage: false,
-        }
-    }
-
+impl Prover<'_> {
     pub(super) async fn run(mut self) {
-        self.has_moved = loop {
+        self.state.has_moved = loop {
             match claim::load(&self.archiver.env, self.archive, self.location()).await {
                 Ok(has_moved) => break has_moved,
                 Err(error) => {
@@ -89,11 +51,11 @@ impl<'a> Prover<'a> {
         };
         self.check_name().await;
         loop {
-            self.interval = match *self.archiver.last_shortage.lock() {
+            self.state.interval = match *self.archiver.last_shortage.lock() {
                 Some(at) if at.elapsed() < SHORTAGE_PERIOD => INTERVAL_MIN,
                 _ => interval(self.archive).min(RENEWAL_INTERVAL_MAX),
             };
-            let mut pause = self.interval;
+            let mut pause = self.state.interval;
             match self.check().await {
                 Ok(verdict) => {
                     if verdict == Err(Obstacle::Unproven) {
@@ -103,9 +65,7 @@ impl<'a> Prover<'a> {
                 }
                 Err(ArchiveError::NotCurrent) => pause = INTERVAL_MIN,
                 Err(error) => {
-                    self.had_outage = true;
-                    // A running owner may have had the same trouble, so its silence up to now proves nothing.
-                    self.seen = self.seen.take().filter(|_| self.was_owner);
+                    self.state.record_outage();
                     tracing::warn!(%error, "cannot check the ownership of the archive; will retry");
                 }
             }
@@ -152,84 +112,47 @@ impl<'a> Prover<'a> {
 
     async fn check(&mut self) -> Result<Verdict, ArchiveError> {
         let (owner, read_at) = (self.owners.of_record(), Instant::now());
-        self.generations = self.archive.record_generations(owner).await?;
-        let content = match self.generations.last() {
+        self.state.generations = self.archive.record_generations(owner).await?;
+        let content = match self.state.generations.last() {
             Some(&newest) => Some(self.archive.read_record(owner, newest).await?),
             None => None,
         };
-        let same = self.seen.take().filter(|(seen, _)| *seen == content);
-        let (_, since) = self
-            .seen
-            .insert(same.unwrap_or((content.clone(), Instant::now())));
-        let age = read_at.saturating_duration_since(*since);
+        let age = self.state.observe(content.clone(), read_at, Instant::now());
         // The peers come second, so that they know the renewal that was read.
         let peers = self.exchange(|_| {}).await?;
         let Some(content) = content else {
-            return match peers.claim.accepted == Some(owner) {
-                true => {
-                    let obstacle = self.missing(&peers).await?;
-                    self.unless_approved(obstacle, None, &peers).await
-                }
-                false => self.acquire(None, &peers).await,
-            };
+            if peers.claim.accepted != Some(owner) {
+                return self.acquire(None, &peers).await;
+            }
+            let obstacle = self.missing(&peers).await?;
+            return self.unless_approved(obstacle, None, &peers).await;
         };
         FORMAT
             .check(json_version(&content))
             .map_err(std::io::Error::from)?;
         // A corrupt record counts as that of another store.
         let record = serde_json::from_slice::<Record>(&content).ok();
-        let interval = record.as_ref().map_or(self.interval, |it| it.interval);
-        let silence = SILENT_INTERVALS * interval.min(RENEWAL_INTERVAL_MAX);
-
-        if let Some(record) = record.as_ref().filter(|it| self.is_own(it, &peers)) {
-            self.foreign_since = None;
-            if self.was_owner {
+        let (record, start_id) = (record.as_ref(), self.archiver.env.options.start_id);
+        let times = (read_at, Instant::now());
+        match self.state.decide(record, age, &peers, start_id, times) {
+            Step::Keep(record) => self.accept(record.takeovers).await.map(Ok),
+            Step::Renew(record) => {
                 self.accept(record.takeovers).await?;
-                if age >= interval.min(self.interval) && peers.is_connected {
-                    self.renew(record.takeovers, Some(record.history.clone()))
-                        .await?;
-                }
-                return Ok(Ok(()));
+                let previous = Some(record.history.clone());
+                self.renew(record.takeovers, previous).await.map(Ok)
             }
-            // A fresh copy knows the record too, until the original renews it.
-            return match peers.has_owning_peer || age >= silence {
-                true => self.acquire(Some(record), &peers).await,
-                false => Ok(Err(Obstacle::Unproven)),
-            };
+            Step::Acquire => self.acquire(record, &peers).await,
+            Step::TakeBack => {
+                tracing::warn!("a copy of this store has claimed the archive; taking it back");
+                self.renew(peers.claim.takeovers, None).await.map(Ok)
+            }
+            Step::NeedApproval => {
+                let approval = approval("takeover", &&content[..]);
+                let obstacle = Obstacle::Behind { approval };
+                self.unless_approved(obstacle, record, &peers).await
+            }
+            Step::Wait(obstacle) => Ok(Err(obstacle)),
         }
-        if record
-            .as_ref()
-            .is_some_and(|it| self.is_of_own_copy(it, &peers))
-        {
-            tracing::warn!("a copy of this store has claimed the archive; taking it back");
-            return self.renew(peers.claim.takeovers, None).await.map(Ok);
-        }
-        let foreign_for = self.foreign_since.get_or_insert(read_at).elapsed();
-        if age >= silence {
-            let approval = approval("takeover", &&content[..]);
-            self.unless_approved(Obstacle::Behind { approval }, record.as_ref(), &peers)
-                .await
-        } else if peers.is_connected && foreign_for >= silence + age {
-            Ok(Err(Obstacle::InUse))
-        } else {
-            Ok(Err(Obstacle::Unproven))
-        }
-    }
-
-    fn is_own(&self, record: &Record, peers: &Exchange) -> bool {
-        match record.history.is_empty() {
-            true => !self.has_moved || peers.has_owning_peer,
-            false => peers.claim.history.includes(&record.history),
-        }
-    }
-
-    /// Whether a foreign record continues the history of this very process, without an approval. Its writer must then
-    /// have started from a copy, while this store could not renew the record.
-    fn is_of_own_copy(&self, record: &Record, peers: &Exchange) -> bool {
-        self.was_owner
-            && peers.is_complete
-            && record.takeovers == peers.claim.takeovers
-            && record.history.has_start(self.archiver.env.options.start_id)
     }
 
     /// All servers of a cluster report the same value, which holds until the archive is back or taken over.
@@ -331,16 +254,11 @@ impl<'a> Prover<'a> {
             renewed = claim.history.clone();
         });
         let is_durable = exchange.await?.is_durable;
-        // A late write, from before an outage or from the former owner, must not replace this one.
-        let step = u64::from(self.had_outage || previous.is_none());
-        let generation = self
-            .generations
-            .last()
-            .map_or(0, |it| it.saturating_add(step));
+        let generation = self.state.next_generation(previous.is_none());
         let record = Record {
             history: previous.filter(|_| !is_durable).unwrap_or(renewed),
             takeovers,
-            interval: self.interval,
+            interval: self.state.interval,
             nonce: env.random.draw(),
         };
         let content = Bytes::from(serde_json::to_vec(&record).map_err(std::io::Error::from)?);
@@ -348,9 +266,13 @@ impl<'a> Prover<'a> {
         self.archive
             .write_record(owner, generation, content.clone())
             .await?;
-        (self.seen, self.had_outage) = (Some((Some(content), Instant::now())), false);
+        (self.state.seen, self.state.had_outage) = (Some((Some(content), Instant::now())), false);
         self.accept(takeovers).await?;
-        if let Some(&oldest) = self.generations.first().filter(|it| **it < generation)
+        if let Some(&oldest) = self
+            .state
+            .generations
+            .first()
+            .filter(|it| **it < generation)
             && let Err(error) = self.archive.delete_record(owner, oldest).await
         {
             tracing::warn!(%error, "cannot delete a former ownership record; will retry");
@@ -362,18 +284,10 @@ impl<'a> Prover<'a> {
         self.update(|claim| {
             (claim.location, claim.is_behind) = (self.location(), false);
             claim.accepted = Some(self.owners.of_record());
-            // After a takeover, the approval must still work for peers that have an archive of their own.
-            if let Some(at) = claim
-                .missing_at
-                .take()
-                .filter(|_| takeovers <= claim.takeovers)
-            {
-                claim.recoveries = claim.recoveries.max(at + 1);
-            }
-            claim.takeovers = claim.takeovers.max(takeovers);
+            rules::count_acceptance(claim, takeovers);
         })
         .await?;
-        (self.was_owner, self.has_moved) = (true, false);
+        (self.state.was_owner, self.state.has_moved) = (true, false);
         // The proof holds even if the renewal fails, so that a full bucket can be emptied.
         self.publish(Ok(()));
         Ok(())
@@ -414,14 +328,12 @@ impl<'a> Prover<'a> {
             }
         };
         let (claim, _) = self.update(learn).await?;
+        let durable_peers = replies.iter().filter(|it| it.is_durable).count();
         Ok(Exchange {
             claim,
             is_connected: is_majority(others.len(), true),
             is_complete: is_majority(replies.len(), true),
-            is_durable: is_majority(
-                replies.iter().filter(|it| it.is_durable).count(),
-                is_durable,
-            ),
+            is_durable: is_majority(durable_peers, is_durable),
             has_owning_peer: replies.iter().any(|it| it.is_owner),
         })
     }
