@@ -57,7 +57,7 @@ pub(crate) use unarchive::{capacity, recall_segments};
 pub(crate) use workers::start as serve_requests;
 
 use crate::recovery::streams::Losses;
-use crate::router::{Admission, Job, RequestQueue, Router, lookup};
+use crate::router::{Admission, Job, Router, lookup};
 
 /// The request handlers, and the state that dispatching needs.
 pub(crate) struct Api {
@@ -85,20 +85,10 @@ impl Api {
         let infos = Arc::new(Infos::new(&cluster));
         let membership = Arc::new(MembershipChanges::new(&cluster));
         Arc::new(Api {
-            changes: changes::StreamChanges::new(
-                storage,
-                &cluster,
-                accounts.clone(),
-                infos.clone(),
-            ),
+            changes: changes::StreamChanges::new(storage, &cluster, &accounts, &infos),
             consumers: consumers::ConsumerRequests::new(&cluster, accounts.clone(), infos.clone()),
             moves: moves::Moves::new(&cluster, accounts.clone(), infos.clone()),
-            servers: servers::ServerRequests::new(
-                storage,
-                &cluster,
-                membership.clone(),
-                losses.clone(),
-            ),
+            servers: servers::ServerRequests::new(storage, &cluster, &membership, &losses),
             router: Router::new(cluster.clone()),
             federation: Federation::new(&cluster),
             membership,
@@ -214,33 +204,17 @@ const MOVING: &str = "moving to another cluster";
 /// Calls that only users of the system account may make.
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
 
-/// Listens for the API requests of one account.
-pub(crate) fn subscribe(env: &Env, account: &str, queue: &RequestQueue) -> Vec<SubscriptionId> {
-    listen(env, account, queue, SUBJECTS)
-}
-
-/// Subscribes to the system account's API subjects. The regular subjects are included, so that requests on them get the
-/// error that JetStream is not enabled for the account.
-pub(crate) fn subscribe_system(
-    env: &Env,
-    account: &str,
-    queue: &RequestQueue,
-) -> Vec<SubscriptionId> {
-    listen(env, account, queue, &[SYSTEM_SUBJECTS, SUBJECTS].concat())
-}
-
-fn listen(
-    env: &Env,
-    account: &str,
-    queue: &RequestQueue,
-    subjects: &[&str],
-) -> Vec<SubscriptionId> {
-    let handler: Arc<dyn Handler> = Arc::new(queue.clone());
+/// Listens for the API requests of one account. The system account gets the regular subjects too, so that requests on
+/// them get the error that JetStream is not enabled for the account.
+pub(crate) fn subscribe(api: &Api, account: &str, is_system: bool) -> Vec<SubscriptionId> {
+    let env = &api.cluster.env;
+    let handler: Arc<dyn Handler> = Arc::new(api.router.queue.clone());
     let subscribe = |subject: &&str| {
         let subject = format!("$JS.API.{subject}");
         env.bus.subscribe(account, &subject, handler.clone())
     };
-    subjects.iter().map(subscribe).collect()
+    let system = SYSTEM_SUBJECTS.iter().filter(|_| is_system);
+    system.chain(SUBJECTS).map(subscribe).collect()
 }
 
 /// Handles one request, now or once there is a leader.

@@ -85,7 +85,7 @@ impl Engine {
         let api = Api::new(&env, cluster.clone());
         let engine = Engine {
             mqtt_capture: Arc::new(Capture::new(&cluster)),
-            quotas: usage::Quotas::new(&cluster, api.accounts.clone(), api.federation.clone()),
+            quotas: usage::Quotas::new(&api),
             env,
             cluster,
             api,
@@ -214,29 +214,28 @@ impl Engine {
         usage::settle_offer(&cluster.env, &cluster.registry);
         cluster.member.ready.send_replace(true);
         tasks.spawn(reconciler.run());
-        let (env, registry) = (cluster.env.clone(), cluster.registry.clone());
+        let (env, registry) = (|| cluster.env.clone(), || cluster.registry.clone());
+        let (meta, servers) = (|| cluster.meta.clone(), || cluster.servers.clone());
         let stalls = Stalls::new(cluster);
-        tasks.spawn(housekeeping::run(env, registry, quotas(), stalls));
+        tasks.spawn(housekeeping::run(env(), registry(), quotas(), stalls));
         tasks.spawn(clocks.run(votes));
         let engine = self.clone();
         tasks.spawn(async move { engine.announce_leadership().await });
-        self.spawn_after_import(relocation::Relocator::new(cluster, self.uplinks.clone()).run());
+        let moves = relocation::run(env(), meta(), servers(), registry(), self.uplinks.clone());
+        self.spawn_after_import(moves);
         tasks.spawn(ReplicaRecovery::new(&self.env, cluster).run());
-        tasks.spawn(repacking::run(cluster.registry.clone()));
+        tasks.spawn(repacking::run(registry()));
         if self.env().is_clustered() {
             tasks.spawn(api.membership.clone().run());
             tasks.spawn(exclusion::run(cluster.member.clone()));
-            tasks.spawn(memory_reports::run(cluster.env.clone()));
+            tasks.spawn(memory_reports::run(env()));
             tasks.spawn(waiting_pulls::run(api.router.clone()));
             tasks.spawn(QuorumRecovery::new(cluster, api.losses.clone()).run());
         }
         tasks.spawn(archiving::Archiver::new(&self.env, cluster).run());
-        let copies =
-            copied::CopyConsumers::new(cluster, api.accounts.clone(), api.federation.clone());
-        self.spawn_after_import(copies.run(changed()));
+        self.spawn_after_import(copied::CopyConsumers::new(api).run(changed()));
         tasks.spawn(checkpoints::Checkpointer::new(&self.env, cluster).run());
-        let (meta, servers) = (cluster.meta.clone(), cluster.servers.clone());
-        tasks.spawn(upgrade::run(self.env.clone(), meta, servers));
+        tasks.spawn(upgrade::run(self.env.clone(), meta(), servers()));
     }
 
     /// This server's record in the meta state.

@@ -10,10 +10,8 @@ use futures::future::join_all;
 use jetstream::ApiError;
 use jetstream::api::Verb;
 use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
-use jetstream::config::Limits;
 use jetstream::level::API_LEVEL;
 use jetstream::stream::config_memory;
-use replicas::env::Env;
 use replicas::meta::Promised;
 use replicas::meta::allowance::{Allowance, TierUsage, add, total};
 use replicas::peer::{AccountReport, rpc};
@@ -129,20 +127,4 @@ pub(super) fn allowance_of(accounts: &Accounts, account: &str) -> Allowance {
 pub(crate) fn limits_of(accounts: &Accounts, account: &str, replicas: u64) -> AccountLimits {
     let allowance = allowance_of(accounts, account);
     allowance.of(replicas).cloned().unwrap_or_default()
-}
-
-/// The limits that a stream's configuration is checked against.
-pub(crate) fn config_limits(
-    env: &Env,
-    accounts: &Accounts,
-    account: &str,
-    replicas: u64,
-) -> Limits {
-    let limits = limits_of(accounts, account, replicas);
-    Limits {
-        max_duplicate_window_ns: env.offer().ceilings.duplicate_window_ns,
-        max_bytes_required: limits.max_bytes_required,
-        memory_max_stream_bytes: limits.memory_max_stream_bytes.max(0),
-        store_max_stream_bytes: limits.storage_max_stream_bytes.max(0),
-    }
 }

@@ -1,7 +1,6 @@
 //! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through `admit`.
 
 use budget::{Pressure, Reason, Share};
-use coordination::Registry;
 use coordination::accounts::Accounts;
 use coordination::assignment::{insufficient, probe};
 use coordination::candidates::required_tags;
@@ -55,7 +54,7 @@ impl changes::StreamChanges {
         config: &StreamConfig,
         old: Option<&StreamConfig>,
     ) -> Result<(), ApiError> {
-        let (env, registry, accounts) = (&*self.env, &*self.registry, &*self.accounts);
+        let (env, accounts) = (&*self.env, &*self.accounts);
         let mut others = plan.promises(account);
         if let Some(old) = old
             && let Some(tier) = others.get_mut(&replicas_of(old))
@@ -69,20 +68,15 @@ impl changes::StreamChanges {
                 reserved: reserved.saturating_sub(old.map_or(0, max_bytes).into()),
             }
         });
-        let admitted = decide(
-            &allowance_of(accounts, account),
-            &others,
-            server,
-            config,
-            old,
-        )?;
+        let allowance = allowance_of(accounts, account);
+        let admitted = decide(&allowance, &others, server, config, old)?;
         if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
             return Err(insufficient(Storage::Memory));
         }
         let share = env.memory.pool.share(account);
         let has_memory = match old {
             _ if !config_fits(&share, config, old) => Err(share.state_limit()),
-            None => check_memory_for_stream(env, registry, plan, &share),
+            None => self.check_memory_for_stream(plan, &share),
             Some(_) => Ok(()),
         };
         has_memory.map_err(|reason| memory::refuse(&share, reason, 1))?;
@@ -96,6 +90,26 @@ impl changes::StreamChanges {
         }
         Ok(())
     }
+
+    /// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.
+    fn check_memory_for_stream(&self, plan: &Plan<'_>, share: &Share) -> Result<(), Reason> {
+        /// The memory kept free for each of the account's streams, so that it can store its first messages.
+        const STATE_BYTES: u64 = 16 << 10;
+        let env = &self.env;
+        let (pressure, limit) = env.memory.pressure(share, |_| true);
+        // Replicas are charged when they open, which is after their proposal.
+        let planned = plan.load(env.node()).replicas.streams;
+        let promises = plan.promises(share.account()).into_values();
+        let own = planned.min(promises.map(|tier| tier.streams).sum()) as u64;
+        let unopened = own.min(planned.saturating_sub(self.registry.count()) as u64);
+        let needed =
+            (unopened + 1) * memory::idle_stream_bytes(env.is_clustered()) + own * STATE_BYTES;
+        match pressure {
+            Pressure::Exhausted | Pressure::Overdrawn => Err(limit),
+            _ if needed > share.headroom() => Err(share.state_limit()),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are
@@ -108,10 +122,6 @@ pub(crate) fn try_restore(
 ) -> Result<CreateLimits, ApiError> {
     let (cluster, accounts) = (&api.cluster, &api.accounts);
     let (env, replicas) = (&cluster.env, replicas_of(config));
-    let sized = |max_bytes| StreamConfig {
-        max_bytes,
-        ..config.clone()
-    };
     let is_new = {
         let plan = cluster.meta.plan();
         let is_new = plan.stream(account, &config.name).is_none();
@@ -121,15 +131,12 @@ pub(crate) fn try_restore(
         is_new
     };
     if is_new && !required_tags(config).is_empty() {
-        probe(&cluster.servers, &sized(-1), &[]).map_err(ApiError::cluster_no_peers)?;
+        let mut unlimited = config.clone();
+        unlimited.max_bytes = -1;
+        probe(&cluster.servers, &unlimited, &[]).map_err(ApiError::cluster_no_peers)?;
     }
-    decide(
-        &allowance_of(accounts, account),
-        earlier,
-        None,
-        config,
-        None,
-    )?;
+    let allowance = allowance_of(accounts, account);
+    decide(&allowance, earlier, None, config, None)?;
     earlier.entry(replicas).or_default().add(config);
     Ok(consumers::limits(env, accounts, account, replicas, false))
 }
@@ -198,29 +205,6 @@ fn is_reachable(
     let added = max_bytes(config).saturating_sub(old.map_or(0, max_bytes));
     let reserved = plan.load(env.node()).replicas.bytes(Storage::Memory);
     env.is_clustered() || added == 0 || reserved + u128::from(added) <= capacity.into()
-}
-
-/// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.
-fn check_memory_for_stream(
-    env: &Env,
-    registry: &Registry,
-    plan: &Plan<'_>,
-    share: &Share,
-) -> Result<(), Reason> {
-    /// The memory kept free for each of the account's streams, so that it can store its first messages.
-    const STATE_BYTES: u64 = 16 << 10;
-    let (pressure, limit) = env.memory.pressure(share, |_| true);
-    // Replicas are charged when they open, which is after their proposal.
-    let planned = plan.load(env.node()).replicas.streams;
-    let promises = plan.promises(share.account()).into_values();
-    let own = planned.min(promises.map(|tier| tier.streams).sum()) as u64;
-    let unopened = own.min(planned.saturating_sub(registry.count()) as u64);
-    let needed = (unopened + 1) * memory::idle_stream_bytes(env.is_clustered()) + own * STATE_BYTES;
-    match pressure {
-        Pressure::Exhausted | Pressure::Overdrawn => Err(limit),
-        _ if needed > share.headroom() => Err(share.state_limit()),
-        _ => Ok(()),
-    }
 }
 
 /// Maps an API error to the limit that caused it, for refusals that were decided without access to the account's counters.

@@ -13,7 +13,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::api::{ApiRequest, Verb};
 use jetstream::config::{
-    ConsumerLimits, Context, is_same_config, validate_create, validate_update,
+    ConsumerLimits, Context, Limits, is_same_config, validate_create, validate_update,
 };
 use jetstream::consumer::config::check_consumers;
 use jetstream::{ApiError, StreamConfig, level};
@@ -54,8 +54,8 @@ impl StreamChanges {
     pub(super) fn new(
         storage: &Arc<StorageEnv>,
         cluster: &Cluster,
-        accounts: Arc<Accounts>,
-        infos: Arc<Infos>,
+        accounts: &Arc<Accounts>,
+        infos: &Arc<Infos>,
     ) -> StreamChanges {
         StreamChanges {
             env: cluster.env.clone(),
@@ -63,8 +63,8 @@ impl StreamChanges {
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
-            accounts,
-            infos,
+            accounts: accounts.clone(),
+            infos: infos.clone(),
         }
     }
 
@@ -75,8 +75,14 @@ impl StreamChanges {
         config: &StreamConfig,
         pedantic: bool,
     ) -> Context {
+        let limits = account::limits_of(&self.accounts, account, replicas_of(config));
         Context {
-            limits: account::config_limits(&self.env, &self.accounts, account, replicas_of(config)),
+            limits: Limits {
+                max_duplicate_window_ns: self.env.offer().ceilings.duplicate_window_ns,
+                max_bytes_required: limits.max_bytes_required,
+                memory_max_stream_bytes: limits.memory_max_stream_bytes.max(0),
+                store_max_stream_bytes: limits.storage_max_stream_bytes.max(0),
+            },
             clustered: self.env.is_clustered(),
             pedantic,
             streams: plan.neighbours(account, config),
@@ -84,14 +90,10 @@ impl StreamChanges {
     }
 
     pub(crate) async fn create(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
-        self.wait_for_backup(&job.account, request.stream).await;
-        Ok(match self.propose_new(job, request)? {
-            New::Proposed(outcome) => outcome,
-            New::Exists { created_ns } => {
-                self.info_once_led(&job.account, request.stream, created_ns)
-                    .await
-            }
-        })
+        let (account, name) = (&job.account, request.stream);
+        self.wait_for_backup(account, name).await;
+        let created_ns = self.propose_unless_exists(job, request)?;
+        Ok(self.info_once_led(account, name, created_ns).await)
     }
 
     /// Waits until a restore of this stream has completed or been aborted.
@@ -133,7 +135,8 @@ impl StreamChanges {
         None
     }
 
-    fn propose_new(&self, job: &Job, request: &ApiRequest<'_>) -> Result<New, ApiError> {
+    /// Returns the creation time if the stream exists already, or is being created. Otherwise the request ends here.
+    fn propose_unless_exists(&self, job: &Job, request: &ApiRequest<'_>) -> Result<i64, Outcome> {
         let (config, pedantic) = checked_config(job, request)?;
         admission::check_tier(&self.accounts, &job.account, &config)?;
         let mut plan = self.meta.plan();
@@ -147,10 +150,9 @@ impl StreamChanges {
         }
         let config = validated?;
         if let Some(existing) = plan.stream(&job.account, &config.name) {
-            let created_ns = existing.created_ns;
             return match is_same_config(&existing.config, &config) {
-                true => Ok(New::Exists { created_ns }),
-                false => Err(ApiError::STREAM_NAME_EXIST),
+                true => Ok(existing.created_ns),
+                false => Err(ApiError::STREAM_NAME_EXIST.into()),
             };
         }
         check_after(&config, None)?;
@@ -160,7 +162,7 @@ impl StreamChanges {
             stream: Box::new(stream),
             reply: Some(job.reply_to()),
         };
-        Ok(New::Proposed(propose(&mut plan, &command)))
+        Err(propose(&mut plan, &command))
     }
 
     pub(crate) async fn update(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
@@ -186,7 +188,6 @@ impl StreamChanges {
 
     fn propose_update(
         &self,
-
         job: &Job,
         request: &ApiRequest<'_>,
         known: &Known,
@@ -267,7 +268,6 @@ impl StreamChanges {
     /// stream, it asks one that does.
     async fn check_consumers_of(
         &self,
-
         stream: &Assignment,
         limits: &ConsumerLimits,
     ) -> Option<ApiError> {
@@ -330,15 +330,6 @@ impl StreamChanges {
         }
         replicas
     }
-}
-
-/// The outcome of validating a creation.
-enum New {
-    Proposed(Outcome),
-    /// The stream exists already, or is being created.
-    Exists {
-        created_ns: i64,
-    },
 }
 
 /// What earlier attempts at an update have established.

@@ -51,7 +51,6 @@ impl ConsumerRequests {
 
     pub(crate) async fn create(
         &self,
-
         local: &Arc<LocalStream>,
         job: &Job,
         request: &ApiRequest<'_>,
@@ -69,26 +68,8 @@ impl ConsumerRequests {
         let lock = ConsumerLock::acquire(local, &body.config.name)
             .await
             .ok_or(Outcome::Leaderless)?;
-        let name = body.config.name.clone();
-        self.create_locked(local, job, body, &lock).await?;
-        let info = self.infos.consumer_info(local, &name);
-        let info = info.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
-        Ok(Outcome::Consumer {
-            headers,
-            response: respond(request.verb.response_name(), &info),
-            lock,
-        })
-    }
-
-    async fn create_locked(
-        &self,
-        local: &Arc<LocalStream>,
-        job: &Job,
-        body: CreateRequest,
-        lock: &ConsumerLock,
-    ) -> Result<(), Outcome> {
         let (replica, name) = (&local.replica, body.config.name.clone());
-        match prepare(&self.env, &self.accounts, replica, body, lock)? {
+        match prepare(&self.env, &self.accounts, replica, body, &lock)? {
             Prepared::Unchanged => advisory::consumer_still_paused(replica, &name),
             Prepared::Create(config) => {
                 lock.begin_change();
@@ -113,7 +94,13 @@ impl ConsumerRequests {
                 leadership.with_settled_consumers(replica, |it| it.resume(replica, &name, &asked));
             }
         }
-        Ok(())
+        let info = self.infos.consumer_info(local, &name);
+        let info = info.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
+        Ok(Outcome::Consumer {
+            headers,
+            response: respond(request.verb.response_name(), &info),
+            lock,
+        })
     }
 
     pub(crate) fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {

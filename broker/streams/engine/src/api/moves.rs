@@ -91,7 +91,6 @@ impl Moves {
 
     fn moved(
         &self,
-
         plan: &Plan<'_>,
         stream: &Assignment,
         body: &StreamMoveRequest,

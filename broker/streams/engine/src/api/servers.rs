@@ -35,15 +35,15 @@ impl ServerRequests {
     pub(super) fn new(
         storage: &Arc<StorageEnv>,
         cluster: &Cluster,
-        membership: Arc<MembershipChanges>,
-        losses: Arc<Losses>,
+        membership: &Arc<MembershipChanges>,
+        losses: &Arc<Losses>,
     ) -> ServerRequests {
         ServerRequests {
             env: storage.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
-            membership,
-            losses,
+            membership: membership.clone(),
+            losses: losses.clone(),
         }
     }
 
@@ -172,7 +172,6 @@ impl ServerRequests {
     /// Whether the other servers can take this one's replicas of the selected streams.
     fn check_movable(
         &self,
-
         node: NodeId,
         is_selected: impl Fn(&Assignment) -> bool,
     ) -> Result<(), ApiError> {

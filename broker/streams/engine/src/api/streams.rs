@@ -86,13 +86,11 @@ impl Infos {
         let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
         let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
         let missing: Vec<String> = missing.cloned().collect();
-        let absent = missing
-            .iter()
-            .filter_map(|name| {
-                offline::absent_info(&self.env, &self.meta, &self.servers, &job.account, name)
-            })
-            .filter_map(|info| serde_json::to_value(info).ok());
-        streams.extend(absent);
+        streams.extend(missing.iter().filter_map(|name| {
+            let info =
+                offline::absent_info(&self.env, &self.meta, &self.servers, &job.account, name);
+            serde_json::to_value(info?).ok()
+        }));
         streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
         let offline = missing.iter().filter_map(|name| {
             let key = (job.account.clone(), name.clone());
@@ -240,7 +238,6 @@ impl Infos {
     /// The infos of streams in all clusters that respond.
     async fn gather_everywhere(
         &self,
-
         federation: &Federation,
         account: &str,
         names: &[String],

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use coordination::accounts::Accounts;
 use coordination::meta_group::MetaGroup;
-use coordination::{Cluster, Registry, Servers, read_index};
+use coordination::{Registry, Servers, read_index};
 use federation::Federation;
 use federation::wire::Refresh;
 use jetstream::command::Action;
@@ -23,7 +23,7 @@ use replicas::leader::LocalStream;
 use replicas::replica::Replica;
 use tokio::sync::Notify;
 
-use crate::api::readers;
+use crate::api::{Api, readers};
 
 /// The interval of periodic checks. They catch changes that happened while another server led the stream.
 const LOOK: Duration = Duration::from_secs(10);
@@ -47,18 +47,15 @@ pub(crate) struct CopyConsumers {
 }
 
 impl CopyConsumers {
-    pub(crate) fn new(
-        cluster: &Cluster,
-        accounts: Arc<Accounts>,
-        federation: Arc<Federation>,
-    ) -> Self {
+    pub(crate) fn new(api: &Api) -> Self {
+        let cluster = &api.cluster;
         CopyConsumers {
             env: cluster.env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
-            accounts,
-            federation,
+            accounts: api.accounts.clone(),
+            federation: api.federation.clone(),
         }
     }
 

@@ -40,23 +40,17 @@ pub(super) async fn improve(
     }
     let streams = exposed.iter().filter_map(|key| meta.assignment(key));
     let groups = streams.map(|stream| stream.group).collect();
-    let spaces = measure(env, servers, registry, rpc::ReportSpace { groups }).await;
-    spaces.is_some_and(|spaces| start_moves(env, meta, servers, exposed, &spaces))
-}
-
-/// Asks every server for its space. `None` if one does not answer.
-async fn measure(
-    env: &Env,
-    servers: &Servers,
-    registry: &Registry,
-    request: rpc::ReportSpace,
-) -> Option<BTreeMap<NodeId, Space>> {
+    // Every server must report its space.
+    let request = rpc::ReportSpace { groups };
     let nodes = servers.online_members();
     let call = |node: &NodeId| rpc::call(&*env.peers, *node, &request, RPC_TIMEOUT);
     let replies = join_all(nodes.iter().map(call)).await;
     let here = (env.node(), usage::space(env, registry, &request.groups));
-    let replies: Vec<Space> = replies.into_iter().collect::<Option<_>>()?;
-    Some(nodes.into_iter().zip(replies).chain([here]).collect())
+    let Some(replies) = replies.into_iter().collect::<Option<Vec<Space>>>() else {
+        return false;
+    };
+    let spaces = BTreeMap::from_iter(nodes.into_iter().zip(replies).chain([here]));
+    start_moves(env, meta, servers, exposed, &spaces)
 }
 
 fn start_moves(

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use consensus::NodeId;
 use coordination::accounts::Accounts;
 use coordination::meta_group::MetaGroup;
-use coordination::{Cluster, Registry, Servers};
+use coordination::{Registry, Servers};
 use federation::Federation;
 use jetstream::ApiError;
 use jetstream::config::Storage;
@@ -58,19 +58,16 @@ pub(crate) struct Quotas {
 }
 
 impl Quotas {
-    pub(crate) fn new(
-        cluster: &Cluster,
-        accounts: Arc<Accounts>,
-        federation: Arc<Federation>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(api: &crate::api::Api) -> Arc<Self> {
+        let cluster = &api.cluster;
         Arc::new(Quotas {
             env: cluster.env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
             tasks: cluster.tasks.clone(),
-            accounts,
-            federation,
+            accounts: api.accounts.clone(),
+            federation: api.federation.clone(),
             ledger: Mutex::default(),
             elsewhere: Mutex::default(),
             of_accounts: Mutex::default(),

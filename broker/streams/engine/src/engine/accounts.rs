@@ -44,7 +44,7 @@ impl Engine {
                 self.cluster.env.bus.unsubscribe(id);
             }
         } else if account.subscriptions.is_empty() {
-            account.subscriptions = api::subscribe(&self.cluster.env, name, &self.api.router.queue);
+            account.subscriptions = api::subscribe(&self.api, name, false);
         }
         drop(accounts);
         if has_new_limits {
@@ -56,7 +56,7 @@ impl Engine {
     pub fn enable_system_account(&self, name: &str) {
         self.env().system.set(name.to_owned()).ok();
         // These subscriptions last as long as the server.
-        api::subscribe_system(&self.cluster.env, name, &self.api.router.queue);
+        api::subscribe(&self.api, name, true);
     }
 
     /// Forgets a removed account. Its streams remain, and are served again if the account returns.

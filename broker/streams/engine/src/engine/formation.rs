@@ -42,11 +42,10 @@ impl Founding {
     /// of a cluster founded by this server.
     pub fn new(name: String, expected: usize, settle: Duration, cluster: u64) -> Self {
         let (events, waiting) = mpsc::channel(MAX_WAITING);
-        let settle_ms = settle.as_millis() as u64;
         let settings = Settings {
             name,
             expected,
-            settle_ms,
+            settle_ms: settle.as_millis() as u64,
             cluster: ClusterId(cluster),
         };
         Founding {

@@ -137,12 +137,8 @@ impl Engine {
             }
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
-            coordination::dead_letters::check_route(
-                &self.env,
-                self.meta(),
-                &local.replica.key(),
-                info,
-            );
+            let origin = local.replica.key();
+            coordination::dead_letters::check_route(&self.env, self.meta(), &origin, info);
         }
         numbers
     }

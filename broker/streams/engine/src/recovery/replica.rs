@@ -114,7 +114,6 @@ impl ReplicaRecovery {
     /// [`start_of`].
     pub(crate) async fn reopen(
         &self,
-
         assignment: Assignment,
         missing: Option<u64>,
         start: Option<Start>,

@@ -128,7 +128,6 @@ impl QuorumRecovery {
 
     async fn ask(
         &self,
-
         node: NodeId,
         groups: &[u64],
         fenced: &BTreeSet<NodeId>,

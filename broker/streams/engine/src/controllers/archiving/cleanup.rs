@@ -108,7 +108,6 @@ impl Archiver {
     /// Runs one cleanup. A full cleanup also searches the folders of this server's current replicas.
     async fn clean(
         &self,
-
         archive: &Archive,
         (owners, nodes): (Owners, &BTreeSet<NodeId>),
         noted: &BTreeSet<Folder>,
