@@ -23,7 +23,7 @@ jobs:
         # All that .ci/run checks, and the long runs that it leaves out. The suites of a job share one build.
         include:
           - { name: lint, suites: format lint docs test-ci rustdoc }
-          - { name: test, suites: test quickstart compare-core import-core }
+          - { name: test, suites: test test-models quickstart compare-core import-core }
           - { name: bridge, suites: test-bridge }
           - { name: slow, suites: test-slow }
           - { name: simulation, suites: test-sim }

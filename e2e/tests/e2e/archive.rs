@@ -63,6 +63,7 @@ async fn check(context: &Context) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn old_segments_leave_the_disk_and_are_read_back() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let archive = dir.path().join("archive");
@@ -125,6 +126,7 @@ async fn old_segments_leave_the_disk_and_are_read_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn replicas_with_keys_of_their_own_share_one_archive_and_a_new_one_downloads_nothing() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     share_an_archive(Options::new(format!("file://{}", dir.path().display()))).await;

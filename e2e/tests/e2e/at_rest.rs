@@ -101,6 +101,7 @@ async fn refused(setup: Setup, why: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_key_hides_everything_and_can_be_changed() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let plain = Setup::alone("solo", dir.path());

@@ -290,6 +290,7 @@ async fn a_restored_stream_does_not_source_again_what_it_had_removed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn every_kind_of_login_and_a_domain_work() {
     let mut site = Site::start().await;
     site.stream(json!({})).await;

@@ -233,6 +233,7 @@ fn chart_values_become_a_cluster_with_the_same_logins() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
 fn only_servers_that_were_open_get_an_anonymous_login() {
     let logins = |config: &str| {
         convert(format!("nats: {{config: {config}}}"), &[]).spec("Cluster", "main")["logins"]
@@ -302,6 +303,7 @@ fn values_are_found_in_flux_and_argo_resources() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
 fn values_from_elsewhere_are_reported_and_open_no_cluster() {
     let flux = |chart: Value, values: Value| {
         helm_release("nats", &json!({"chart": {"spec": chart}, "values": values}))

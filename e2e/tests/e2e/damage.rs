@@ -103,6 +103,7 @@ async fn a_write_that_was_torn_by_the_crash_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_changed_byte_is_reported_and_never_served() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let (setup, _) = dead_broker(files.path()).await;

@@ -367,6 +367,7 @@ async fn bad_settings_and_changes_that_would_lose_dead_letters_are_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn redrive_sends_back_what_is_selected_and_keeps_the_rest() {
     let (rig, broker, _dir) = standalone().await;
     rig.target("CREATE", json!({"subjects": ["bridged"]})).await;

@@ -125,6 +125,7 @@ async fn each_login_sees_its_own_problems_and_is_told_what_it_cannot_see() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_hung_broker_is_named_first_even_if_its_address_comes_first() {
     let cluster = Cluster::start(3).await;
     let urls = cluster.urls().join(",");

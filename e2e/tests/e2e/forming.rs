@@ -4,6 +4,7 @@ use async_nats::jetstream;
 use e2e::{Broker, Cluster, Ledger, create_stream, read_stream, stream_config, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn three_fresh_brokers_form_a_cluster_though_they_come_one_after_the_other() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let setups = Cluster::setups(3, files.path());
@@ -69,6 +70,7 @@ async fn a_broker_that_lost_its_store_rejoins_under_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_of_two_replicas_survives_the_loss_of_either_store() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
@@ -148,6 +150,7 @@ async fn brokers_without_jetstream_do_not_count_for_the_bootstrap() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_broker_with_another_clusters_data_is_refused() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let other = files.path().join("other");

@@ -121,6 +121,7 @@ async fn a_stopped_broker_hands_over_before_it_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_lame_duck_hands_over_before_it_leaves() {
     hands_over_before_it_leaves(Signal::USR2).await;
 }

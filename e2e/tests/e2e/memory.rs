@@ -211,6 +211,7 @@ fn purgeable_bucket(storage: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_full_bucket_can_be_emptied_at_each_limit() {
     let limits = [
         "jetstream: on",
@@ -241,6 +242,7 @@ async fn a_broker_that_restarts_above_its_limit_can_be_emptied() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_copy_stops_where_a_publisher_would_reports_it_and_resumes() {
     let origin = json!({"name": "KEYS"});
     for (field, origins, info) in [

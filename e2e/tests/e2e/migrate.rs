@@ -166,6 +166,7 @@ async fn backups_and_requests_fit_the_payload_limit_of_the_account() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn deletions_after_the_copy_and_consumer_positions_reach_the_target() {
     for size in TARGET_SIZES {
         let pair = Pair::start(true, size).await;
@@ -274,6 +275,7 @@ async fn finished_work_is_repeated_only_with_consent() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_slow_job_stops_a_cut_over_and_keeps_the_mirror() {
     let pair = Pair::start(true, 1).await;
     pair.stream("JOBS", json!({})).await;

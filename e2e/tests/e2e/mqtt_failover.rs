@@ -148,6 +148,7 @@ async fn qos_2_is_exactly_once_while_the_brokers_are_killed_in_turn() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn acknowledged_publishes_are_in_their_streams_while_the_brokers_are_killed_in_turn() {
     let (mut cluster, ports, _files) = start().await;
     let context = cluster.jetstream().await;

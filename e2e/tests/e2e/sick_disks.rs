@@ -61,6 +61,7 @@ async fn until_stored(ledger: &Ledger, context: &Context) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_hung_leader_is_replaced_and_still_routes_reports_and_stops() {
     for workers in [2, 16].into_iter().filter(|_| can_trace()) {
         let files = tempfile::tempdir().expect("temporary directories can be made");
@@ -116,6 +117,7 @@ async fn a_hung_leader_is_replaced_and_still_routes_reports_and_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_replica_is_reopened_after_its_segment_failed_to_sync() {
     if !can_trace() {
         return;

@@ -120,6 +120,7 @@ async fn clusters_that_create_the_same_stream_at_once_get_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_lost_region_costs_no_acknowledged_message() {
     let mut regions = Regions::start(&[1, 1, 3], FAR).await;
     let clients = futures::future::join_all((0..3).map(|region| regions.client(region))).await;
@@ -305,6 +306,7 @@ async fn a_stream_moves_under_load_with_its_consumers() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_move_survives_crashes_of_both_clusters_and_can_be_cancelled() {
     let mut regions = Regions::start(&[1, 1], FAR).await;
     let east = regions.client(EAST).await;

@@ -131,6 +131,7 @@ fn what_cannot_be_had_ends_with_the_reasons() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn old_credentials_are_refused_by_every_broker_and_their_connections_close() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (file, port) = (dir.path().join("users.yaml"), free_up_port());
@@ -200,6 +201,7 @@ async fn old_credentials_are_refused_by_every_broker_and_their_connections_close
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
 fn every_example_works_or_says_what_it_needs() {
     let examples = Path::new(EXAMPLE).parent().expect("a directory");
     let port = free_up_port();
@@ -348,6 +350,7 @@ fn stdin_is_read_and_forgetting_it_later_revokes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_directory_is_watched_and_an_emptied_file_revokes_nothing() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (manifests, log, port) = (

@@ -106,6 +106,7 @@ async fn standalone_data_survives_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-models"]
 async fn clustered_data_survives_restarts() {
     let dir = TempDir::new().unwrap();
     let mut options = options(&dir);

@@ -178,6 +178,7 @@ fn is_archived(cluster: &Cluster, text: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn three_replicas_upload_one_copy_and_a_rebuilt_one_downloads_none() {
     for is_encrypted in [false, true] {
         play(

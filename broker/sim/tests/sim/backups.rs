@@ -78,6 +78,7 @@ async fn until_info(client: &mut Client, stream: &str, is_expected: impl Fn(&Val
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn any_state_is_restored_equal() {
     play(async |cluster| {
         until_newest_level(cluster).await;
@@ -113,6 +114,7 @@ fn any_state_is_restored_equal() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn any_state_moves_to_another_cluster_equal() {
     let plan = Plan {
         clusters: 2,
@@ -197,6 +199,7 @@ fn a_replacement_survives_the_crash_of_any_broker_before_and_after_the_swap() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_replacement_that_is_not_swapped_in_is_discarded() {
     play(async |cluster| {
         until_newest_level(cluster).await;

@@ -247,6 +247,7 @@ async fn assert_ids_are_known(client: &mut Client) {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_promoted_mirror_detects_duplicates() {
     for replicas in [1, 3] {
         // The first has recorded no ids, the second all; the third has removed messages whose ids it recorded.
@@ -353,6 +354,7 @@ fn a_sourced_message_costs_the_same_beside_more_sources() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn copies_take_no_leader_change_for_a_rewind() {
     // More than a stream remembers epochs.
     const TRANSFERS: u64 = 70;

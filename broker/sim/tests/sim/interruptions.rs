@@ -382,6 +382,7 @@ fn promotion_of_a_mirror() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn fencing() {
     crash_after_each_step(&brokers(5), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;

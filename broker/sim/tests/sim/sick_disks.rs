@@ -73,6 +73,7 @@ fn terms(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_broker_with_a_faulty_disk_leads_nothing_until_that_works_again() {
     for expected in [DiskFault::Hung, DiskFault::Full] {
         for is_meta_leader in [false, true] {
@@ -187,6 +188,7 @@ fn disks_that_are_all_slow_or_all_hung_cause_no_election() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_full_cluster_restarts_purges_and_deletes() {
     for (free_bytes, restarts) in [(0, true), (0, false), (200_000, true), (200_000, false)] {
         with_stream(async |cluster, client| {

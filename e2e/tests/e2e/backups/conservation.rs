@@ -96,6 +96,7 @@ impl Site {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn no_job_is_lost_between_a_queue_and_its_dead_letters() {
     let site = Site::with_jobs().await;
     for _ in 0..20 {

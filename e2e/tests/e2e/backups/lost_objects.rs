@@ -5,6 +5,7 @@ use super::*;
 const MESSAGES: u64 = 45;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_backup_saves_the_rest_and_an_approval_lets_consumers_go_on() {
     let site = Site::start().await;
     let url = format!("file://{}", site.path("archive").display());

@@ -52,6 +52,7 @@ async fn an_account_at_its_limits_is_backed_up_and_restored() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn mappings_imports_and_rates_do_not_block_a_backup() {
     const OTHER: &str = "---
 apiVersion: weir.dev/v1alpha1
@@ -78,6 +79,7 @@ spec: {jetstreamLimits: {fileStore: 1Gi}, exports: [{subject: '$JS.API.>', type:
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn clients_that_hold_all_snapshot_slots_do_not_block_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let (_up, client, site) = start(dir.path(), SHOP).await;

@@ -210,6 +210,7 @@ async fn a_stream_is_put_back_over_the_part_that_was_restored() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_killed_restore_and_the_next_one_name_the_safety_backup() {
     let site = Site::without_staging().await;
     let (contents, said) = interrupt_restore(&site, Signal::KILL).await;
@@ -302,6 +303,7 @@ async fn the_safety_backup_has_what_was_published_while_the_replacement_was_sent
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn jobs_that_are_redriven_into_a_full_queue_between_two_readings_are_saved() {
     let site = Site::with_jobs().await;
     let queue = json!({"name": "JOBS", "retention": "workqueue", "max_msgs": JOBS});

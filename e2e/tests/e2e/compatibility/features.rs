@@ -177,6 +177,7 @@ async fn super_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn credential_ledger() {
     for (_, dir) in of_each_release("ledger") {
         ledger::resume(e2e::weir(), dir.path()).await;

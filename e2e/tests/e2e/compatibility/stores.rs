@@ -40,21 +40,25 @@ async fn upgrade_each(name: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn standalone() {
     upgrade_each("standalone").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn encrypted() {
     upgrade_each("encrypted").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn compressed() {
     upgrade_each("compressed").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn archived() {
     for (release, dir) in of_each_release("archived") {
         let own = files(&dir.path().join("archive"), "");
@@ -95,6 +99,7 @@ async fn killed_mid_write() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn clustered() {
     for (release, dir) in of_each_release("clustered") {
         let mut setups = fixture::setups("clustered", dir.path());
@@ -118,6 +123,7 @@ async fn clustered() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn weir_up_directory() {
     for (_, dir) in of_each_release("up") {
         // Read first: these are the copies that applications still hold.

@@ -179,21 +179,25 @@ async fn moves_under_load(retention: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn copies_of_limits_streams_move_under_load() {
     moves_under_load("limits").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn copies_of_interest_streams_move_under_load() {
     moves_under_load("interest").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn copies_of_work_queues_move_under_load() {
     moves_under_load("workqueue").await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn idle_streams_have_their_original_configuration() {
     for size in TARGET_SIZES {
         let application = Application::with_every_combination();

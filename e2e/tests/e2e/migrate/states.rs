@@ -59,6 +59,7 @@ async fn in_random_states(pair: &Pair) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn any_state_is_migrated_equal() {
     let modes = [true, false].map(async |is_offline| {
         let pair = Pair::start(true, 1).await;
@@ -93,6 +94,7 @@ async fn any_state_is_migrated_equal() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn any_state_is_backed_up_proved_and_restored_equal() {
     let pair = Pair::start(false, 1).await;
     let before = in_random_states(&pair).await;

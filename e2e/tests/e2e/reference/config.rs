@@ -140,6 +140,7 @@ fn row(option: &Setting) -> [String; 6] {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-interfaces"]
 fn the_documented_options_are_those_of_the_broker() {
     let sections = sections();
     let mut survey = Survey {

@@ -46,6 +46,7 @@ fn refused(yaml: &str, line: usize, field: &str, message: &str) {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn examples_are_valid_and_can_be_applied_together() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
     let mut found = HashSet::new();
@@ -358,6 +359,7 @@ fn rules_are_judged_as_api_servers_do() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn what_servers_can_not_change_is_refused() {
     let change = |old: &str, new: &str, message: &str| {
         let failures = read_one(new).check_rules(Some(&read_one(old)));

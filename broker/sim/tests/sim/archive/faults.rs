@@ -83,6 +83,7 @@ fn losses(cluster: &Cluster) -> Vec<(u64, std::ops::RangeInclusive<u64>, String)
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
     for (level, is_corrupt) in [
         (Level::NEWEST, false),
@@ -186,6 +187,7 @@ fn an_approved_loss_waits_for_an_offline_replica() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn no_fault_of_the_archive_stops_a_stream_that_gets_delete_markers() {
     // Without a fault of the requests, an object is corrupt.
     for (fault, after) in [

@@ -216,6 +216,7 @@ fn the_original_takes_the_archive_back_after_its_own_outage() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_recovery_from_snapshots_needs_one_approval_and_keeps_later_objects() {
     in_every_shape(async |original, shape| {
         let mut recovered = shape.copy(original, "production");
@@ -257,6 +258,7 @@ fn remove_claims(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_store_with_the_wrong_archive_keeps_its_segments() {
     for is_upgrade in [false, true] {
         in_every_shape(async |cluster, shape| {

@@ -508,6 +508,7 @@ proptest! {
     /// Whatever order messages come in, whoever dies when: never two clusters; and when all is well
     /// again, one cluster of all.
     #[test]
+    #[ignore = "slow: .ci/full test-models"]
     fn there_is_never_more_than_one_cluster(
         (count, steps) in (1..=5u64).prop_flat_map(|count| (Just(count), steps(count))),
         settle_ms in prop_oneof![Just(0u64), Just(1000)],

@@ -130,6 +130,7 @@ fn one_certificate_covers_all_managed_listeners_and_follows_their_names() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn a_client_that_reads_its_secret_every_three_weeks_always_connects() {
     let mut model = managed();
     let first = model.pass();

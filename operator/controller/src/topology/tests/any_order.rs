@@ -228,6 +228,7 @@ async fn check(seed: u64) -> u32 {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-models"]
 async fn the_brokers_end_in_the_state_that_the_policies_require() {
     let first = std::env::var("TOPOLOGY_FIRST").map_or(1, |it| it.parse().unwrap());
     let mut kills = 0;

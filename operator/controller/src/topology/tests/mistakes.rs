@@ -208,6 +208,7 @@ fn wrong_values(schema: &Value, path: &[String]) -> Vec<(Vec<String>, Value)> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: .ci/full test-models"]
 async fn a_wrong_value_in_any_field() {
     /// Servers cannot take these back. They remove no message.
     const ONE_WAY: [&str; 6] = [
@@ -249,6 +250,7 @@ async fn a_wrong_value_in_any_field() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: .ci/full test-models"]
 async fn a_missing_file() {
     for seed in seeds() {
         let mut model = Model::new(seed).await;
@@ -264,6 +266,7 @@ async fn a_missing_file() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: .ci/full test-models"]
 async fn a_move_that_prunes_the_namespace() {
     for seed in seeds() {
         let mut model = Model::new(seed).await;
@@ -334,6 +337,7 @@ async fn an_unreadable_namespace() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: .ci/full test-models"]
 async fn a_replacement_that_is_not_usable() {
     for (name, field, value) in [
         ("team/new", "ttl", json!("1ms")),

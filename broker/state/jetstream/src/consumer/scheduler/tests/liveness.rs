@@ -74,6 +74,7 @@ fn fail_all(rig: &mut Rig) -> usize {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn a_tenant_with_too_many_retries_waits_alone_and_is_reported() {
     let limit = 50_000;
     let mut rig = Rig::new(ConsumerConfig {

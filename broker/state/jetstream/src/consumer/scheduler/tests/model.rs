@@ -392,6 +392,7 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn keys_stay_in_order_and_every_message_is_delivered() {
     for seed in seeds() {
         assert!(!play(
@@ -404,6 +405,7 @@ fn keys_stay_in_order_and_every_message_is_delivered() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn the_guarantees_hold_with_rates_and_few_lanes() {
     let with_backlogs = seeds().filter(|&seed| {
         let settings = CROWDED_SETTINGS[seed as usize % CROWDED_SETTINGS.len()];

@@ -45,6 +45,7 @@ fn serve_campaigns(rig: &mut Rig, campaigns: usize, bystander_class: &str) -> Ve
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-models"]
 fn limited_tenants_keep_their_weights_and_delay_no_bystander() {
     for case in 0..108 {
         let (order, limit, weight) = (ORDERS[case % 3], LIMITS[case / 3 % 3], 2 + case % 7);
