@@ -77,6 +77,11 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/full "$SUITE"
+      - uses: actions/upload-artifact@v4
+        if: always() && matrix.suite == 'soak'
+        with:
+          name: soak
+          path: target/soak
 
   # On Debian, whose packages release/cross-tools installs.
   arm64:

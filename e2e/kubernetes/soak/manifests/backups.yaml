@@ -1,0 +1,13 @@
+apiVersion: weir.dev/v1alpha1
+kind: ScheduledBackup
+metadata: {name: regular, namespace: messaging}
+spec:
+  schedule: "@every 2m"
+  immediate: true
+  verifyRestoreEvery: 10m
+  clusterRef: {name: main}
+  includeTenants: true
+  repository:
+    s3: {bucket: backups, endpoint: "${s3}", secretName: s3}
+  passphraseSecretRef: {name: passphrase, key: passphrase}
+  retention: {keepLast: 3}
