@@ -295,15 +295,12 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
     });
     *local.leadership.lock() = Some(leadership.clone());
     leadership.copying.lock().follow_config(&local.replica);
-    if !local.replica.env.is_clustered() {
-        forget_memory_consumers(&local.replica);
-    }
     leadership
 }
 
 /// Deletes the consumers with memory storage that date from before this server started. Their clients create new ones,
 /// and would otherwise receive deliveries from both.
-fn forget_memory_consumers(replica: &Replica) {
+pub fn forget_memory_consumers(replica: &Replica) {
     let names: Vec<String> = replica.read(|machine| {
         let consumers = machine.consumers().iter();
         let in_memory = consumers.filter(|(_, consumer)| consumer.config.mem_storage);

@@ -240,3 +240,22 @@ async fn a_scratch_broker_ends_with_the_command_and_takes_its_files_along() {
     broker.wait().await.unwrap();
     assert!(!dir.path().exists());
 }
+
+/// Every watcher of a bucket and every reader of an object has such a consumer.
+#[tokio::test]
+async fn a_consumer_in_memory_is_proved_and_restored() {
+    let site = Site::start().await;
+    site.call("STREAM.CREATE.READ", json!({"name": "READ"}))
+        .await;
+    let config = json!({"durable_name": "reader", "mem_storage": true});
+    let request = json!({"stream_name": "READ", "config": config});
+    site.call("CONSUMER.CREATE.READ.reader", request).await;
+    site.back_up("").await;
+    let prove = "backup verify repo --restore --scratch-dir .";
+    assert_says(&site.weir(prove).await.unwrap(), "came back equal");
+    site.restore("--replace").await.unwrap();
+    // A deletion would be applied before this publish.
+    site.client.request("READ", "".into()).await.unwrap();
+    let info = site.call("CONSUMER.INFO.READ.reader", Value::Null).await;
+    assert_eq!(info["num_pending"], 1);
+}

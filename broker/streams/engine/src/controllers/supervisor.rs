@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::OptionFuture;
 use jetstream::consumer::End;
 use mqtt::limits::STREAM;
-use replicas::leader::{Leader, Leadership, LocalStream};
+use replicas::leader::{Leader, Leadership, LocalStream, forget_memory_consumers};
 use replicas::replica::Replica;
 use task_cpu::when_woken;
 
@@ -74,6 +74,10 @@ async fn lead(
 ) -> bool {
     if !local.replica.is_staged() {
         transfer::until_servable(&api.federation, &local.replica, freezes).await;
+    }
+    // This precedes a restore, which keeps the consumers of its backup.
+    if !api.cluster.env.is_clustered() {
+        forget_memory_consumers(&local.replica);
     }
     // A stream that awaits its backup serves nothing until the restore is complete.
     let restored = restore::run(api, local).await;
