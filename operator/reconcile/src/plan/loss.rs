@@ -115,7 +115,7 @@ fn stream_rule(field: &str) -> Option<Rule> {
         // Assume the worst case: one subject has all messages, except one for each other subject.
         "max_msgs_per_subject" => |found, contents, _| {
             let others = contents.subjects.saturating_sub(1);
-            exceeds(contents.messages.saturating_sub(others), found)
+            is_lowered(found) && exceeds(contents.messages.saturating_sub(others), found)
         },
         "max_age" => |found, contents, now_ns| {
             // Messages of unknown age may be older than any limit.

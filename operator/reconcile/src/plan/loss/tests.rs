@@ -156,3 +156,25 @@ fn messages_that_an_interest_stream_keeps_after_max_deliver_are_outstanding() {
         );
     }
 }
+
+#[test]
+fn only_a_lower_history_needs_approval() {
+    let contents = Contents {
+        messages: 5000,
+        subjects: 1000,
+        ..Contents::default()
+    };
+    let config =
+        |history: i64| Config([("max_msgs_per_subject".to_owned(), json!(history))].into());
+    for (old, new, is_loss) in [(5, 8, false), (5, -1, false), (8, 5, true), (-1, 8, true)] {
+        for fields in [STREAM_FIELDS, BUCKET_FIELDS] {
+            let differences = compare(&config(new), &config(old), fields);
+            let loss = find(&Address::Stream("S".to_owned()), &differences, &contents, 0);
+            assert_eq!(
+                matches!(loss, Loss::Unrequested(_)),
+                is_loss,
+                "{old} to {new}"
+            );
+        }
+    }
+}
