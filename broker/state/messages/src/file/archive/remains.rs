@@ -6,7 +6,7 @@ use std::path::Path;
 use storage::format::NewerFormat;
 use storage::fs::{FileSystem, read_either_copy};
 
-use super::super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
+use super::super::codec::{Decoder, checked, put_varint, refuse_newer};
 use super::super::segment::means_missing;
 use super::super::sidecar::Sidecar;
 use super::remains_file;
@@ -21,17 +21,27 @@ pub(in super::super) struct Remains {
 }
 
 pub(super) fn encode_remains(index: &[u8], times: &[i64]) -> Vec<u8> {
-    let mut out = MAGIC.to_vec();
-    put_bytes(&mut out, index);
+    let (head, tail) = envelope(index, times);
+    [head.as_slice(), index, tail.as_slice()].concat()
+}
+
+/// The bytes of the file before and after the index.
+pub(super) fn envelope(index: &[u8], times: &[i64]) -> (Vec<u8>, Vec<u8>) {
+    let (mut head, mut tail) = (MAGIC.to_vec(), Vec::new());
+    put_varint(&mut head, index.len() as u64);
     let mut previous = 0;
     for time_ns in times {
         let step = time_ns.wrapping_sub(previous);
         // Zigzag encoding keeps small positive and negative deltas short.
-        put_varint(&mut out, ((step << 1) ^ (step >> 63)) as u64);
+        put_varint(&mut tail, ((step << 1) ^ (step >> 63)) as u64);
         previous = *time_ns;
     }
-    put_checksum(&mut out);
-    out
+    let mut crc = crc32fast::Hasher::new();
+    for part in [head.as_slice(), index, tail.as_slice()] {
+        crc.update(part);
+    }
+    tail.extend_from_slice(&crc.finalize().to_le_bytes());
+    (head, tail)
 }
 
 impl Remains {

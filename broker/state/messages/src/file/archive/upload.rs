@@ -1,11 +1,14 @@
 //! Moves a segment into the archive.
+//!
+//! A transfer is charged for two buffers of a segment's size, and with long subjects the index is one of them. So the
+//! index is not copied, and the segment is decoded one frame at a time.
 
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use storage::fs::{FileSystem, OpenMode, read_exact_at, write_file_twice};
+use storage::fs::{FileSystem, OpenMode, read_exact_at, write_parts_twice};
 
 use crate::index::{Block, Index};
 use crate::store::Records;
@@ -16,7 +19,7 @@ use super::super::frames::{Form, Frames};
 use super::super::segment::{IndexPlace, Segment, SegmentName, means_missing};
 use super::super::times::Times;
 use super::super::{FileRecords, record, sidecar};
-use super::remains::encode_remains;
+use super::remains::envelope;
 use super::{Object, Remains, remains_file};
 
 /// A segment that is to be archived.
@@ -40,7 +43,8 @@ pub struct Upload {
 pub struct Uploading {
     fs: Arc<dyn FileSystem>,
     content: Bytes,
-    remains: Vec<u8>,
+    index: Vec<u8>,
+    envelope: (Vec<u8>, Vec<u8>),
     done: Uploaded,
 }
 
@@ -78,11 +82,7 @@ impl Upload {
             Err(error) if means_missing(&error) => return Ok(None),
             read => read?,
         }
-        let unpacked = self
-            .frames
-            .as_ref()
-            .map(|frames| frames.unpack(&content, self.size_bytes, self.fs.keys()));
-        let Some(times) = self.times(unpacked.as_deref().unwrap_or(&content)) else {
+        let Some(times) = self.times(&content) else {
             return Ok(None);
         };
         let object = Object {
@@ -121,7 +121,7 @@ impl Upload {
         Uploading {
             fs: self.fs,
             content,
-            remains: encode_remains(&self.index, times),
+            envelope: envelope(&self.index, times),
             done: Uploaded {
                 dir: self.dir,
                 segment: self.segment,
@@ -131,16 +131,30 @@ impl Upload {
                 index_crc: checked(&self.index).map_or(0, crc32fast::hash),
                 times: times.iter().copied().collect(),
             },
+            index: self.index,
         }
     }
 
     /// The time of each record, if all messages are intact.
-    fn times(&self, records: &[u8]) -> Option<Vec<i64>> {
+    fn times(&self, content: &[u8]) -> Option<Vec<i64>> {
+        let (mut unpacked_at, mut unpacked) = (None, Vec::new());
         let mut last_ns = 0;
         let mut times = Vec::with_capacity(self.records.len());
         for (range, is_live) in &self.records {
-            let record = records.get(range.start as usize..range.end as usize)?;
             if *is_live {
+                let (start, records) = match &self.frames {
+                    None => (0, content),
+                    Some(frames) => {
+                        let frame = frames.holding(range)?;
+                        if unpacked_at.replace(frame.at) != Some(frame.at) {
+                            let stored = content.get(frame.at as usize..)?;
+                            unpacked = frame.unpack(stored, self.fs.keys())?;
+                        }
+                        (frame.start, unpacked.as_slice())
+                    }
+                };
+                let offset = (range.start - start) as usize;
+                let record = records.get(offset..offset + range.len())?;
                 last_ns = record::time_ns(record).filter(|_| record::is_intact(record))?;
             }
             times.push(last_ns);
@@ -167,7 +181,11 @@ impl Uploading {
     }
 
     fn write_remains(self) -> Result<Uploaded, Error> {
-        write_file_twice(&*self.fs, &self.done.remains_path(), &self.remains)?;
+        // Make room for the encrypted index.
+        drop(self.content);
+        let (head, tail) = self.envelope;
+        let parts = [head.as_slice(), self.index.as_slice(), tail.as_slice()];
+        write_parts_twice(&*self.fs, &self.done.remains_path(), &parts)?;
         Ok(self.done)
     }
 }
@@ -296,5 +314,41 @@ impl FileRecords {
         self.archived_files
             .push((self.generation + 1, done.segment));
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::fs::SimFs;
+
+    use super::Remains;
+    use crate::tests::{encrypted, put};
+    use crate::{Archival, Compression, FileOptions, FileStore, MessageStore};
+
+    #[test]
+    fn a_segment_of_many_frames_is_archived_without_copying_its_index() {
+        let fs = encrypted(&SimFs::new(1), "secret", None, 0);
+        let options = FileOptions {
+            segment_size_bytes: 256 << 10,
+            ..FileOptions::default()
+        };
+        let mut store = FileStore::open(fs.clone(), "/store", options).expect("opened");
+        for seq in 1..=200 {
+            put(&mut store, seq, &format!("{seq:x<3000}"));
+        }
+        store.checkpoint(b"").expect("durable");
+        let work = store.next_upload(Compression::None, i64::MAX, 1);
+        let work = work.expect("a finished segment");
+        assert!(work.frames.as_ref().expect("encrypted").list.len() > 1);
+        let (index, address) = (work.index.clone(), work.index.as_ptr());
+        let times = Vec::from_iter(work.seqs().map(|seq| seq as i64 * 1_000_000_000));
+
+        let work = work.read().expect("read").expect("intact");
+        assert_eq!(work.index.as_ptr(), address);
+        let done = work.write_remains().expect("written");
+        let remains = Remains::read(&*fs, &done.dir, &done.object());
+        let remains = remains.expect("read").expect("intact");
+        assert_eq!(remains.times, times);
+        assert_eq!(remains.index.into_bytes(), index);
     }
 }
