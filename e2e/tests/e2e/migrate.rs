@@ -215,7 +215,12 @@ async fn exhausted_messages_and_those_before_a_start_time_survive() {
         json!({"deliver_policy": "by_start_time", "opt_start_time": "2200-01-01T00:00:00Z"});
     let mut names = Vec::new();
     for retention in ["limits", "interest"] {
-        for mut config in [json!({"max_deliver": 1}), future.clone()] {
+        let limited = json!({"max_deliver": 1});
+        for (mut config, is_lifted) in [
+            (limited.clone(), false),
+            (limited, true),
+            (future.clone(), false),
+        ] {
             let name = format!("S{}", names.len());
             let stream = json!({"name": name, "retention": retention});
             api(&pair.old, &format!("STREAM.CREATE.{name}"), stream).await;
@@ -236,6 +241,11 @@ async fn exhausted_messages_and_those_before_a_start_time_survive() {
             for verb in [verb, "+ACK"] {
                 let reply = next_message(&pair.old, &name).await.reply.unwrap();
                 pair.old.request(reply, verb.into()).await.unwrap();
+            }
+            if is_lifted {
+                config["max_deliver"] = json!(-1);
+                let update = json!({"stream_name": name, "config": config});
+                api(&pair.old, &format!("CONSUMER.CREATE.{name}.c"), update).await;
             }
             let held = info(&pair.old, &name).await["state"]["messages"].take();
             names.push((name, held));

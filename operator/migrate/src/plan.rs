@@ -412,6 +412,9 @@ fn why_consumer_not_live(
     // One slow job must not discard a mirror. The cut-over waits for it, or stops.
     let is_stuck =
         !is_mirrored && (survey.source.stuck).contains(&(stream.name().to_owned(), name.clone()));
+    // Messages that reached a former `max_deliver` still count as redelivered, but not as pending.
+    let may_have_exhausted =
+        consumer.config.max_deliver > 0 || consumer.num_redelivered > consumer.num_ack_pending;
     if !consumer.can_be_reset() && !choices.rewrite_consumers {
         let policy = consumer.deliver_policy();
         Some(format!(
@@ -421,9 +424,9 @@ fn why_consumer_not_live(
         Some(format!(
             "consumer {name} has a position for each key or tenant, which only a backup keeps (see --rewrite-consumers)"
         ))
-    } else if stream.config.retention == Retention::Interest && consumer.config.max_deliver > 0 {
+    } else if stream.config.retention == Retention::Interest && may_have_exhausted {
         Some(format!(
-            "consumer {name} has max_deliver, and only a backup keeps the messages that reach it"
+            "consumer {name} has or had max_deliver, and only a backup keeps the messages that reach it"
         ))
     } else if consumer.config.opt_start_time > Some(stream.state.last_ts)
         && consumer.num_pending + consumer.num_ack_pending > 0
