@@ -259,3 +259,30 @@ async fn a_consumer_in_memory_is_proved_and_restored() {
     let info = site.call("CONSUMER.INFO.READ.reader", Value::Null).await;
     assert_eq!(info["num_pending"], 1);
 }
+
+#[tokio::test]
+async fn a_restart_keeps_the_backlog_of_a_durable_consumer_in_memory() {
+    let mut site = Site::start().await;
+    let retentions = ["limits", "interest", "workqueue"];
+    for name in retentions {
+        let stream = json!({"name": name, "retention": name});
+        site.call(&format!("STREAM.CREATE.{name}"), stream).await;
+        let config = json!({"durable_name": "c", "ack_policy": "explicit", "mem_storage": true});
+        let request = json!({"stream_name": name, "config": config});
+        site.call(&format!("CONSUMER.CREATE.{name}.c"), request)
+            .await;
+        site.client.request(name, "".into()).await.unwrap();
+    }
+    site.broker = e2e::Broker::start(site.broker.kill().await).await;
+    site.client = site.broker.client().await;
+    for name in retentions {
+        site.client.request(name, "".into()).await.unwrap();
+        let info = site.call(&format!("STREAM.INFO.{name}"), Value::Null).await;
+        assert_eq!(info["state"]["messages"], 2, "{name}");
+        assert_eq!(
+            info["state"]["consumer_count"],
+            u64::from(name == "interest"),
+            "{name}"
+        );
+    }
+}
