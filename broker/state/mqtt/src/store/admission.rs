@@ -18,7 +18,7 @@ const STORAGE_OVERDRAFT_BYTES: i64 = 4 << 20;
 pub struct Resources {
     /// The size at which the store is full. Other users of memory can push it below the store's present size.
     pub memory_bytes: usize,
-    /// How much the journal may grow. Negative beyond a quota.
+    /// How much the journal may grow. Negative beyond a quota, and `i64::MIN` on a full disk.
     pub storage_bytes: i64,
     /// The account may add nothing at all.
     pub is_overdrawn: bool,

@@ -41,7 +41,10 @@ impl Store {
             - self.stats.subscriptions as usize * (SUBSCRIPTION_BYTES - JOURNALED_ENTITY_BYTES);
         let slack = MIN_SLACK_BYTES.max(self.resources.storage_bytes.max(0) as usize / 8);
         let limit = (2 * state_bytes + SLACK_BYTES).min(2 * checkpoint_bytes + slack);
-        if self.state.journal_bytes > limit {
+        // Beyond a quota, the journal cannot grow to that limit. On a full disk, the copy would not fit.
+        let is_beyond_quota = (i64::MIN + 1..=0).contains(&self.resources.storage_bytes);
+        let has_garbage = self.state.journal_bytes > state_bytes + state_bytes / 8 + slack;
+        if self.state.journal_bytes > limit || is_beyond_quota && has_garbage {
             self.force_checkpoint();
         }
     }

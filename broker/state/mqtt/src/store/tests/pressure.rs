@@ -225,3 +225,19 @@ fn a_message_that_every_queue_drops_is_not_confirmed() {
         assert_eq!(round.confirmations, [("reply".into(), expected)]);
     }
 }
+
+#[test]
+fn garbage_is_collected_although_the_state_takes_most_of_a_quota() {
+    for quota in [1_000_000, 1_200_000] {
+        let (mut world, writer) = small_world();
+        let (payload, mut rounds_beyond) = ("x".repeat(20_000), 0);
+        for number in 0..200 {
+            let used = world.journal.iter().map(Vec::len).sum::<usize>() as i64;
+            rounds_beyond = if used > quota { rounds_beyond + 1 } else { 0 };
+            assert!(rounds_beyond < 8, "{used} of {quota}");
+            world.store.resources.storage_bytes = quota - used;
+            world.publish(writer, retained(&(number % 40).to_string(), &payload));
+        }
+        world.check_replay();
+    }
+}
