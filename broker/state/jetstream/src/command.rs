@@ -53,6 +53,8 @@ pub struct Command {
 pub enum Action {
     /// Messages to store in order. Each is validated separately.
     PublishBatch(Vec<Publish>),
+    /// Like `PublishBatch`, but an [incomplete object](crate::stream::objects) replaces no other. Needs feature level 5.
+    ObjectBatch(Vec<Publish>),
     /// Messages to store in order, some of which belong to fast batches. Each is validated separately.
     FastBatch {
         messages: Vec<Publish>,

@@ -32,6 +32,7 @@ mod invariants;
 mod limits;
 pub mod lineages;
 mod manage;
+pub mod objects;
 mod prefetch;
 mod publish;
 mod rehearse;
@@ -189,6 +190,7 @@ impl StreamMachine {
         match &command.action {
             // No leader proposes these commands after a freeze. If one does, ignore it so that nothing is acknowledged.
             Action::PublishBatch(_)
+            | Action::ObjectBatch(_)
             | Action::FastBatch { .. }
             | Action::AtomicBatch { .. }
             | Action::Copy(_)
@@ -196,6 +198,9 @@ impl StreamMachine {
                 if self.is_frozen() => {}
             Action::PublishBatch(messages) => {
                 self.publish_batch(messages, &mut changes, effects)?
+            }
+            Action::ObjectBatch(messages) => {
+                self.publish_objects(messages, &mut changes, effects)?
             }
             Action::FastBatch {
                 messages,

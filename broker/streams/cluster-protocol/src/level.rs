@@ -124,6 +124,8 @@ features! {
         ArchiveCoordination,
         /// Servers compare the delays of their disks.
         SlowDisks,
+        /// The log entry that counts an object's chunks before it replaces another.
+        CompleteObjects,
     }
 }
 

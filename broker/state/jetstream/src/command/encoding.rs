@@ -49,6 +49,7 @@ const COPY_NOTE: u8 = 20;
 const BEGIN_EPOCH: u8 = 21;
 const SET_TTLS: u8 = 22;
 const ARCHIVE: u8 = 23;
+const OBJECT_BATCH: u8 = 24;
 
 const NOTE_NO_MARK: u8 = 1;
 const NOTE_MARK: u8 = 2;
@@ -106,12 +107,17 @@ impl Command {
 
     /// Whether an encoded command has only plain publishes or consumers' progress.
     pub fn is_traffic(encoded: &[u8]) -> bool {
-        matches!(encoded, [PUBLISH_BATCH | CONSUMER_PROGRESS, ..])
+        matches!(
+            encoded,
+            [PUBLISH_BATCH | OBJECT_BATCH | CONSUMER_PROGRESS, ..]
+        )
     }
 
     fn size_hint(&self) -> usize {
         match &self.action {
-            Action::PublishBatch(messages) | Action::AtomicBatch { messages, .. } => {
+            Action::PublishBatch(messages)
+            | Action::ObjectBatch(messages)
+            | Action::AtomicBatch { messages, .. } => {
                 128 + messages
                     .iter()
                     .map(|message| message.size() + 12)
@@ -165,6 +171,7 @@ impl Action {
     fn kind(&self) -> u8 {
         match self {
             Action::PublishBatch(_) => PUBLISH_BATCH,
+            Action::ObjectBatch(_) => OBJECT_BATCH,
             Action::FastBatch { .. } => FAST_BATCH,
             Action::AtomicBatch { .. } => ATOMIC_BATCH,
             Action::Copy(copied) if copied.note.is_some() => COPY_NOTE,
@@ -193,7 +200,9 @@ impl Action {
 
 fn write_action(out: &mut Writer, action: &Action) {
     match action {
-        Action::PublishBatch(messages) => out.list(messages, write_message),
+        Action::PublishBatch(messages) | Action::ObjectBatch(messages) => {
+            out.list(messages, write_message)
+        }
         Action::FastBatch {
             messages,
             replies,
@@ -255,6 +264,7 @@ fn write_action(out: &mut Writer, action: &Action) {
 fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
     Ok(match kind {
         PUBLISH_BATCH => Action::PublishBatch(read_messages(input, MAX_BATCH_MESSAGES)?),
+        OBJECT_BATCH => Action::ObjectBatch(read_messages(input, MAX_BATCH_MESSAGES)?),
         FAST_BATCH => read_fast_batch(input)?,
         ATOMIC_BATCH => Action::AtomicBatch {
             id: read_name(input)?,

@@ -42,6 +42,7 @@ fn every_command_is_read_back() {
     let messages = vec![publish("a.b", vec![]), publish("c", vec![7; 300])];
     for action in [
         Action::PublishBatch(messages.clone()),
+        Action::ObjectBatch(messages.clone()),
         Action::FastBatch {
             messages,
             replies: vec![Bytes::new(), Bytes::from_static(b"p.b.9.fail.1.0.$FI")],

@@ -55,6 +55,7 @@ impl StreamMachine {
             Action::StoreDeadLetters(batch) => self.store_dead_letters(batch, changes, effects),
             Action::Restore(part) => self.restore(part, changes),
             Action::PublishBatch(_)
+            | Action::ObjectBatch(_)
             | Action::FastBatch { .. }
             | Action::AtomicBatch { .. }
             | Action::Copy(_)

@@ -72,6 +72,7 @@ impl StreamMachine {
         match action {
             _ if !self.config.allow_msg_counter => Vec::new(),
             Action::PublishBatch(messages)
+            | Action::ObjectBatch(messages)
             | Action::FastBatch { messages, .. }
             | Action::AtomicBatch { messages, .. } => messages.iter().filter_map(last).collect(),
             Action::Copy(copied) => copied

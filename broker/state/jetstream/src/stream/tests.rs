@@ -8,6 +8,7 @@ mod determinism;
 mod fast;
 mod growth;
 mod limits;
+mod objects;
 mod publish;
 mod rehearse;
 mod restore;

@@ -25,6 +25,7 @@ impl LogGate {
         matches!(
             action,
             Action::PublishBatch(_)
+                | Action::ObjectBatch(_)
                 | Action::FastBatch { .. }
                 | Action::AtomicBatch { .. }
                 | Action::Copy(_)

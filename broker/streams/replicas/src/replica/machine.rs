@@ -65,6 +65,7 @@ impl Machine for Replica {
             match (command.action, waiter) {
                 (
                     Action::PublishBatch(publishes)
+                    | Action::ObjectBatch(publishes)
                     | Action::FastBatch {
                         messages: publishes,
                         ..

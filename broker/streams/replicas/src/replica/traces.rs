@@ -64,7 +64,9 @@ impl Traces {
                 _ => continue,
             };
             match action {
-                Action::PublishBatch(messages) | Action::FastBatch { messages, .. } => {
+                Action::PublishBatch(messages)
+                | Action::ObjectBatch(messages)
+                | Action::FastBatch { messages, .. } => {
                     let found = self.0.binary_search_by_key(position, |(at, _)| *at);
                     if let (Ok(index), Some(message)) = (found, messages.get(*position)) {
                         tell(&*self.0[index].1, machine, message, outcome);
