@@ -7,11 +7,13 @@ use bytes::Bytes;
 use consensus::{Group, ProposeError};
 use jetstream::command::{Action, ConsumerProgress};
 use jetstream::staging::is_batched;
+use jetstream::stream::objects::metadata_bucket;
 use jetstream::{ApiError, Publish};
 
 use super::atomic::AtomicBatches;
 use super::consumers::Collected;
 use crate::bus::Outgoing;
+use crate::level::Feature;
 use crate::replica::acks::publish_reply;
 use crate::replica::batch::{PublishBatch, place};
 use crate::replica::proposals::Waiter;
@@ -113,6 +115,11 @@ impl Proposal {
                 replies: self.batch.places(),
                 bounds: replica.admission.batches.bounds(),
             },
+            None if messages.iter().any(|it| metadata_bucket(it).is_some())
+                && replica.env.level.has(Feature::CompleteObjects) =>
+            {
+                Action::ObjectBatch(messages)
+            }
             None => Action::PublishBatch(messages),
         }
     }
