@@ -127,9 +127,12 @@ fn serve(flags: Flags, options: Options, log: logging::Log) -> anyhow::Result<()
         builder.worker_threads(WORKERS_MIN);
     }
     let runtime = builder.enable_all().build()?;
-    // If the stuck worker was the one that polled sockets and timers, the others sleep until they get a task.
     let handle = runtime.handle().clone();
-    storage::fs::start_watchdog(move || drop(handle.spawn(async {})))?;
+    storage::fs::start_watchdog(move || {
+        task_cpu::resume_yielded();
+        // If the stuck worker was the one that polled sockets and timers, the others sleep until they get a task.
+        handle.spawn(async {});
+    })?;
     let outcome = runtime.block_on(start::serve(flags, options, log));
     runtime.shutdown_timeout(THREADS_TIMEOUT);
     outcome

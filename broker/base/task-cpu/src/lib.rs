@@ -5,6 +5,7 @@
 
 pub mod chain;
 mod when_woken;
+mod yielding;
 
 use std::pin::Pin;
 use std::sync::OnceLock;
@@ -13,8 +14,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use cpu_time::ThreadTime;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, coop};
 pub use when_woken::when_woken;
+pub use yielding::{resume_yielded, yield_now};
 
 /// Reading a thread's CPU clock is a system call, so a task times one poll for about this much work.
 const SAMPLE_INTERVAL_NS: u64 = 2_000_000;
@@ -48,7 +50,11 @@ pub fn measure<F: Future>(kind: &'static str, task: F) -> Measured<F> {
         stride: 1,
         polls: 0,
     };
-    Measured { task, meter }
+    Measured {
+        task,
+        meter,
+        yielded: None,
+    }
 }
 
 /// The CPU time of one kind of task since the process started.
@@ -79,6 +85,7 @@ pin_project_lite::pin_project! {
         #[pin]
         task: F,
         meter: Meter,
+        yielded: Option<yielding::Registration>,
     }
 }
 
@@ -93,6 +100,8 @@ impl<F: Future> Future for Measured<F> {
         if let Some(started) = started {
             this.meter.add(thread_time().saturating_sub(started));
         }
+        let has_yielded = poll.is_pending() && !coop::has_budget_remaining();
+        *this.yielded = has_yielded.then(|| yielding::register(context));
         poll
     }
 }

@@ -329,7 +329,7 @@ async fn handle_requests(shared: Arc<Shared>, mut requests: mpsc::Receiver<Reque
             request.queue.share().refuse(Reason::RequestQueue, 1);
         }
         // Yields so that consecutive expensive responses do not starve this thread's other tasks.
-        tokio::task::yield_now().await;
+        task_cpu::yield_now().await;
     }
 }
 

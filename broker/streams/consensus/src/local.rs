@@ -205,7 +205,7 @@ impl Local {
             }
             loop {
                 match self.apply_some(&**machine, &mut batch).await {
-                    Some(true) => tokio::task::yield_now().await,
+                    Some(true) => task_cpu::yield_now().await,
                     Some(false) => break,
                     None => return,
                 }
@@ -392,7 +392,7 @@ async fn replay(
         let mut batch: Vec<(u64, Bytes)> = (next..).zip(commands).collect();
         OptionFuture::from(machine.apply_batch(&mut batch)).await;
         next += count;
-        tokio::task::yield_now().await;
+        task_cpu::yield_now().await;
     }
     Ok(next)
 }

@@ -346,7 +346,7 @@ async fn lead(
             // The log is busy or full. Wait for it, but wake up regularly to handle timers.
             let _ = tokio::time::timeout(Duration::from_millis(10), applied).await;
         } else if more {
-            tokio::task::yield_now().await;
+            task_cpu::yield_now().await;
         } else if let Some(next_turn) = intake.next_turn() {
             tokio::select! {
                 biased;

@@ -348,7 +348,7 @@ impl RaftStateMachine<Types> for State {
                 self.flush(log_id).await?;
                 last = None;
                 // A long replay must leave the thread to others now and then.
-                tokio::task::yield_now().await;
+                task_cpu::yield_now().await;
             }
         }
         if let Some(last) = last {

@@ -10,8 +10,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use replicas::replica::advisory;
 use replicas::turns::Turns;
+use task_cpu::yield_now;
 use tokio::runtime::Handle;
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Api, serve};

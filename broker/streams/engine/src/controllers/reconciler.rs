@@ -26,9 +26,9 @@ use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, MetaEvent, ReplyTo, StreamKey, replaced_key, staged_key};
 use replicas::replica::{Replica, advisory};
 use step::{Meta, Step};
+use task_cpu::yield_now;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::sync::{Notify, mpsc};
-use tokio::task::yield_now;
 use tokio::time::MissedTickBehavior;
 
 use super::responses;

@@ -184,7 +184,7 @@ impl Answer {
             pacer.sent(self.piece.drain(..).map(|message| message.size()).sum());
             match rest {
                 Rest::Nothing | Rest::Unreadable(_) | Rest::Offline => return,
-                Rest::Readable => tokio::task::yield_now().await,
+                Rest::Readable => task_cpu::yield_now().await,
                 Rest::Archived(seq) => {
                     let get =
                         archived.get_or_insert_with(|| ArchivedGet::new(replica, Instant::now()));

@@ -177,7 +177,7 @@ async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiv
         local.replica.env.bus.publish(&account, &replies);
         drop((replies, charges));
         if bytes >= SEND_BYTES_MAX {
-            tokio::task::yield_now().await;
+            task_cpu::yield_now().await;
         }
         let mut open = local.gets.lanes.open.lock();
         if running.is_empty() && gets.is_empty() {
