@@ -23,6 +23,8 @@ const PADDED_UPDATES: usize = 4;
 const PADDING_BYTES: usize = 100_000;
 const ACKS_BEFORE_KILL: u64 = 500;
 const PUBLISHES_IN_FLIGHT: u64 = 200;
+/// [`surface::list`] fails if a kind of name is missing, as some are in the sources of earlier levels.
+const SURFACE_LEVEL_MIN: u64 = 3;
 
 /// Records the named parts, which are fixtures or `surface`, or else all.
 pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, parts: &[String]) {
@@ -30,7 +32,9 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
     let [server, weir, operator] =
         ["weir-server", "weir", "weir-operator"].map(|name| programs.join(name));
     let is_wanted = |name: &str| parts.is_empty() || parts.iter().any(|part| part == name);
-    if is_wanted("surface") {
+    if is_wanted("surface") && release.level < SURFACE_LEVEL_MIN {
+        println!("keeping surface.txt: this release predates the files that it is now read from");
+    } else if is_wanted("surface") {
         let mut names = surface::list(source, &server, &weir, &operator);
         if release.has("bridges") {
             names.extend(surface::bridge_flags(&bridges::program()));
