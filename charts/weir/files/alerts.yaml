@@ -160,14 +160,14 @@ groups:
       - alert: WeirWorkRefused
         # A counter appears with its first refusals, which increase() misses. So a new series counts too, provided that its broker
         # was scraped 10 minutes ago or has started since. Otherwise a gap in the scrapes would make old refusals look new.
-        # Of the omitted reasons, two are routine, and WeirSlowConsumers and WeirMqttLimitReached report the others.
+        # Of the omitted reasons, three are routine, and WeirSlowConsumers and WeirMqttLimitReached report the others.
         expr: |
           sum by (namespace, cluster, account, reason) (
             (
-              (weir_refusals_total{reason!~"stale_connection|stream_rate|max_pending|write_deadline|mqtt_store"} unless weir_refusals_total offset 10m)
+              (weir_refusals_total{reason!~"stale_connection|stream_rate|wildcard_index|max_pending|write_deadline|mqtt_store"} unless weir_refusals_total offset 10m)
               and on (namespace, cluster, pod) (weir_server_uptime_seconds offset 10m or weir_server_uptime_seconds < 600)
             )
-            or increase(weir_refusals_total{reason!~"stale_connection|stream_rate|max_pending|write_deadline|mqtt_store"}[10m])
+            or increase(weir_refusals_total{reason!~"stale_connection|stream_rate|wildcard_index|max_pending|write_deadline|mqtt_store"}[10m])
           ) > 0
         labels: {severity: warning}
         annotations:

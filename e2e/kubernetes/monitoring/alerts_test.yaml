@@ -412,6 +412,7 @@ tests:
       - {series: 'weir_server_uptime_seconds{pod="c-0"}', values: "9000+60x30"}
       - {series: 'weir_refusals_total{pod="c-0", account="a", reason="stale_connection"}', values: "_x15 1+1x15"}
       - {series: 'weir_refusals_total{pod="c-0", account="a", reason="stream_rate"}', values: "_x15 1+1x15"}
+      - {series: 'weir_refusals_total{pod="c-0", account="a", reason="wildcard_index"}', values: "_x15 1+1x15"}
       - {series: 'weir_refusals_total{pod="c-0", account="a", reason="max_pending"}', values: "_x15 1+1x15"}
       - {series: 'weir_refusals_total{pod="c-0", account="a", reason="write_deadline"}', values: "_x15 1+1x15"}
       - {series: 'weir_refusals_total{pod="c-0", account="a", reason="mqtt_store"}', values: "_x15 1+1x15"}

@@ -369,3 +369,22 @@ async fn an_account_far_above_its_quota_overwrites_in_batches_and_adds_readers()
     assert_eq!(answer["error"]["err_code"], 10028, "{answer}");
     assert_eq!(refusals(&broker, "A", "state_quota").await, Some(1));
 }
+
+#[tokio::test]
+async fn a_token_index_that_does_not_fit_is_reported() {
+    for (quota, fits) in [("100MB", true), ("1MB", false)] {
+        let files = TempDir::new().unwrap();
+        let (broker, client, _) = start(&files, "jetstream: on", 256 * MIB).await;
+        client.create_stream(bucket(1)).await;
+        assert_eq!(add_keys(&client, 10).await, None);
+        broker.stop().await;
+        let quota = format!("jetstream: on, limits {{ max_state: {quota} }}");
+        let (broker, client, _) = start(&files, &quota, 256 * MIB).await;
+        for _ in 0..10 {
+            let search = json!({"subjects_filter": "key.*.*.absent"});
+            client.api("STREAM.INFO.KEYS", search).await;
+        }
+        let count = refusals(&broker, "A", "wildcard_index").await;
+        assert_eq!(count.is_none(), fits);
+    }
+}

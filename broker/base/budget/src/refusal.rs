@@ -41,6 +41,8 @@ reasons! {
         "raise that broker's memory limit or the account's max_state, or delete data";
     StateQuota "state_quota" "the account's quota for state is used up"
         "raise its max_state, or delete data";
+    WildcardIndex "wildcard_index" "no memory is spare to index a stream for filters with a *, so those lookups are slower"
+        "raise the broker's memory limit or the account's max_state";
     QueueMemory "queue_memory" "the account's queues have filled the broker's free memory"
         "raise the broker's memory limit (the container's, or GOMEMLIMIT), or find the slow subscriber or stream";
     StreamStalled "stream_stalled" "a stream has stopped storing messages and its queue is full"

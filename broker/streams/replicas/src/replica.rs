@@ -111,7 +111,7 @@ impl Replica {
         let activity = Arc::<Activity>::default();
         let replica = Arc::new_cyclic(|this| Replica {
             this: this.clone(),
-            admission: Admission::new(&env, &assignment.account),
+            admission: Admission::new(&env, &assignment.account, assignment.config.name.clone()),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             assignment: Assigned::new(assignment),
             owner: Owner::new(machine, activity.clone()),

@@ -38,7 +38,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    pub(super) fn new(env: &Env, account: &str) -> Admission {
+    pub(super) fn new(env: &Env, account: &str, stream: String) -> Admission {
         let memory = Arc::new(env.memory.pool.share(account).holding(Purpose::State));
         Admission {
             memory: memory.clone(),
@@ -46,6 +46,10 @@ impl Admission {
                 let fits = bytes < memory.share().spare();
                 if fits {
                     memory.add(bytes);
+                } else if bytes > 0 {
+                    memory
+                        .share()
+                        .refuse_at(Some(&stream), Reason::WildcardIndex, 1);
                 }
                 fits
             }),
