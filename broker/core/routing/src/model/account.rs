@@ -26,7 +26,7 @@ use super::{
 use crate::{
     lookups::{Caches, Lookups},
     mappings::{Mapping, Mappings},
-    memory::CONNECTION_BYTES,
+    memory::{CONNECTION_BYTES, subscription_bytes},
     policy::LinkKind,
     rate_limits::RateLimits,
     remote_counts::RemoteCounts,
@@ -42,6 +42,25 @@ pub const UNLIMITED: i64 = -1;
 const RESERVED_CONNECTIONS: usize = 8;
 /// The subscriptions that a client needs to make requests and to consume. They are admitted like its connection.
 const FIRST_SUBSCRIPTIONS: usize = 8;
+/// The command-line tools that an account may connect to each server while it has no memory for sessions.
+const TOOLS_MAX: usize = 8;
+/// Their clients' names begin like this. Anyone can claim such a name, so it must lift no configured limit.
+const TOOL_NAMES: [&str; 2] = ["NATS CLI", "weir "];
+/// The most memory that one subscription of such a tool may take without a check.
+const TOOL_SUBSCRIPTION_BYTES: u64 = 4096;
+
+/// Exempts a tool from the limit on memory, so that an account's applications cannot lock its owner out.
+pub struct ToolSlot {
+    _counted: Arc<()>,
+}
+
+impl ToolSlot {
+    /// Whether the exemption covers one more subscription, whose queue and sid together are `other_bytes` long.
+    pub fn covers(&self, existing: usize, filter: &[u8], other_bytes: usize) -> bool {
+        existing < FIRST_SUBSCRIPTIONS
+            && subscription_bytes(filter, other_bytes) <= TOOL_SUBSCRIPTION_BYTES
+    }
+}
 
 /// The limits on an account's connections. Negative = no limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +118,8 @@ pub struct Account {
     /// Clients on this server, without those on reserved connections.
     pub connections: AtomicUsize,
     reserved_connections: AtomicUsize,
+    /// Each [`ToolSlot`] holds a clone.
+    tools: Arc<()>,
     pub mqtt_connections: AtomicUsize,
     /// The ids of its clients on this server.
     pub(crate) members: Mutex<BTreeSet<u64>>,
@@ -157,6 +178,7 @@ impl Account {
             remote_measurements: OnceLock::new(),
             connections: AtomicUsize::new(0),
             reserved_connections: AtomicUsize::new(0),
+            tools: Arc::default(),
             mqtt_connections: AtomicUsize::new(0),
             members: Mutex::default(),
             memory: memory.share(name).holding(Purpose::Sessions),
@@ -243,7 +265,17 @@ impl Account {
 
     /// Counts a client, if the cluster-wide limit allows it. As in nats-server, this server's leafnodes count too.
     pub fn join(&self) -> Result<(), wire::Error> {
-        let has_memory = self.share().admits_session(Priority::Connection);
+        self.join_as("").map(drop)
+    }
+
+    /// Like [`Account::join`], for a client with a name. A tool gets a slot if the account is short of memory.
+    pub fn join_as(&self, name: &str) -> Result<Option<ToolSlot>, wire::Error> {
+        let is_tool = TOOL_NAMES.iter().any(|prefix| name.starts_with(prefix));
+        let slot = (is_tool && !self.share().admits_session(Priority::Ordinary))
+            .then(|| self.tools.clone())
+            .filter(|tools| Arc::strong_count(tools) - 1 <= TOOLS_MAX)
+            .map(|tools| ToolSlot { _counted: tools });
+        let has_memory = slot.is_some() || self.share().admits_session(Priority::Connection);
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
         self.memory.add(CONNECTION_BYTES);
         let (reason, error) = match self.is_full_with(before) {
@@ -251,7 +283,7 @@ impl Account {
                 Reason::AccountConnections,
                 wire::Error::MaxAccountConnections,
             ),
-            false if has_memory => return Ok(()),
+            false if has_memory => return Ok(slot),
             false => (Reason::Memory, wire::Error::NoMemoryForConnection),
         };
         self.leave();

@@ -9,7 +9,7 @@ mod traced;
 use std::sync::{Arc, atomic::Ordering};
 
 use routing::{
-    account::Account,
+    account::{Account, ToolSlot},
     backpressure,
     connection::{Connection, traits},
     deliver::{MaybeTrace, Message, NoTrace},
@@ -45,6 +45,7 @@ pub(crate) struct Session {
     limits: wire::client::Limits,
     /// Present after the login.
     sender: Option<Sender>,
+    tool_slot: Option<ToolSlot>,
     max_subscriptions: usize,
     verbose: bool,
     pedantic: bool,
@@ -176,6 +177,7 @@ impl Session {
             connection,
             limits,
             sender: None,
+            tool_slot: None,
             max_subscriptions: usize::MAX,
             verbose: defaults.verbose,
             pedantic: defaults.pedantic,
@@ -194,6 +196,7 @@ impl Session {
     }
 
     fn leave_account(&mut self) {
+        self.tool_slot = None;
         if let Some(sender) = self.sender.take() {
             self.drop_subscriptions(sender.account());
             match std::mem::take(&mut self.connection.facts.lock().is_reserved) {
@@ -440,8 +443,12 @@ impl Session {
         }
         let account = sender.account();
         let count = self.connection.subs.lock().len();
-        if count >= self.reserved_subscriptions() {
-            account.admit_subscription(count, count >= self.subscriptions_allowed(account))?;
+        let is_at_limit = count >= self.subscriptions_allowed(account);
+        let covers =
+            |slot: &ToolSlot| slot.covers(count, subject, sid.len() + queue.map_or(0, <[u8]>::len));
+        let is_exempt = !is_at_limit && self.tool_slot.as_ref().is_some_and(covers);
+        if count >= self.reserved_subscriptions() && !is_exempt {
+            account.admit_subscription(count, is_at_limit)?;
         }
         let is_field = |text| Field::new(text).is_some();
         if !(subject::is_valid_subscribe(subject) && queue.is_none_or(is_field) && is_field(sid)) {

@@ -270,3 +270,35 @@ async fn a_refusal_for_memory_names_memory() {
         "{refusals:?}"
     );
 }
+
+#[tokio::test]
+async fn a_few_tools_connect_after_applications_have_taken_all_memory() {
+    const REFUSAL: &str = "-ERR 'server memory is nearly full'\r\n";
+    for tool in ["NATS CLI Version 0.5.1", "weir backup"] {
+        let server = with_memory(16 * MIB, Users::default()).await;
+        let connect = async |name: &str| {
+            let mut client = server.connect().await;
+            let line = format!("CONNECT {{\"verbose\":false,\"name\":\"{name}\"}}\r\n");
+            client.send(line).await;
+            client
+        };
+        let _applications = share(&server, "$G").hold(Purpose::Sessions, 15 * MIB);
+        connect("weir-bridge a").await.expect(REFUSAL).await;
+        let mut tools = Vec::new();
+        for _ in 0..8 {
+            let mut client = connect(tool).await;
+            let lines =
+                String::from_iter((0..8).map(|sid| format!("SUB _INBOX.{sid}.* {sid}\r\n")));
+            client.send(lines + "PING\r\nSUB ninth 9\r\n").await;
+            client
+                .expect("PONG\r\n-ERR 'maximum subscriptions exceeded")
+                .await;
+            tools.push(client);
+        }
+        connect(tool).await.expect(REFUSAL).await;
+        tools.pop();
+        let account = server.hub.router.account("$G");
+        eventually("a tool has left", || account.connections_in_cluster() == 7).await;
+        subscribe(connect(tool).await).await;
+    }
+}

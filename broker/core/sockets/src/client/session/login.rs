@@ -37,7 +37,7 @@ impl Session {
         if options.no_responders && !headers {
             return Err(Error::NoRespondersRequiresHeaders);
         }
-        if let Err(error) = self.join_account(&login) {
+        if let Err(error) = self.join_account(&login, &options.name) {
             login::record_rejected_login(&self.clients.shared, &self.connection, login);
             return Err(error);
         }
@@ -98,7 +98,7 @@ impl Session {
     }
 
     /// Moves the connection into the login's account.
-    fn join_account(&mut self, login: &Login) -> Result<(), Error> {
+    fn join_account(&mut self, login: &Login, client_name: &str) -> Result<(), Error> {
         let account = self.clients.router.account(&login.account);
         if self
             .account()
@@ -109,7 +109,7 @@ impl Session {
         self.leave_account();
         match login.is_management && account.join_reserved() {
             true => self.connection.facts.lock().is_reserved = true,
-            false => account.join()?,
+            false => self.tool_slot = account.join_as(client_name)?,
         }
         self.sender = Some(Sender::new(
             &self.clients.router,
