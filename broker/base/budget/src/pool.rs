@@ -162,7 +162,7 @@ impl Pool {
 
     /// The memory that each account may add, regardless of the other accounts. Well above the limit, all accounts divide
     /// the floors of sixteen.
-    fn floor(&self) -> u64 {
+    pub fn floor(&self) -> u64 {
         match self.estimate() >= self.limit() + self.limit() / 8 {
             true => self.limit() / 32 / self.shares.lock().len().max(16) as u64,
             false => self.limit() / 512,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Pool, Pressure, Purpose, Reason, Share};
+use budget::{Holding, Pool, Pressure, Purpose, Reason, Share, Slots};
 use consensus::NodeId;
 use jetstream::ApiError;
 pub use messages::ReadCache;
@@ -47,6 +47,8 @@ pub struct Memory {
     cache_charge: Holding,
     /// Counts the part of each account's state that consumers use for lanes.
     pub(crate) lanes: Arc<Pool>,
+    /// Counts the consumers that each account has added while it was overdrawn.
+    pub(crate) emergency_consumers: Slots,
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
@@ -77,6 +79,7 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             lanes: Pool::unlimited(),
+            emergency_consumers: Slots::default(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),

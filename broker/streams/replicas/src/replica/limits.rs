@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use budget::{Holding, Pressure, Priority, Purpose, Reason};
+use budget::{Holding, Lease, Pressure, Priority, Purpose, Reason};
 use jetstream::stream::Growth;
 use jetstream::{ApiError, Publish, StreamMachine};
 use parking_lot::{Mutex, RwLock};
@@ -17,6 +17,8 @@ use crate::memory;
 /// The consumers that a stream may add while its account is overdrawn, and the emergency memory of each.
 const EMERGENCY_CONSUMERS_MAX: usize = 32;
 const EMERGENCY_CONSUMER_BYTES: u64 = 16 << 10;
+/// Regardless of those limits, an account may add one consumer for each this many bytes of its floor in the pool.
+const FLOOR_BYTES_PER_CONSUMER: u64 = 4 << 10;
 /// A stream's write size while memory is short.
 const SMALL_WRITE_BYTES: usize = 8 << 10;
 /// A write buffer is charged in whole steps of this size. The fixed charge of a stream covers the remainder.
@@ -31,7 +33,7 @@ pub struct Admission {
     /// The store's write buffer. The server chooses its size, so the account is not charged.
     buffer: Holding,
     /// The consumers that were added while the account was overdrawn, by name.
-    emergency_consumers: Mutex<Vec<(String, Holding)>>,
+    emergency_consumers: Mutex<Vec<(String, Holding, Lease)>>,
     storage: RwLock<Share>,
     /// The stream's open fast batches.
     pub(crate) batches: OpenBatches,
@@ -101,9 +103,11 @@ impl Replica {
 
     /// Reports its memory to the server's pool.
     pub fn update_memory(&self) {
+        // The consumers that were added in one shortage do not count in the next.
+        let is_overdrawn = self.memory_pressure().0 == Pressure::Overdrawn;
         self.read(|machine| {
-            let exists = |(name, _): &(String, Holding)| machine.consumers().contains_key(name);
-            self.admission.emergency_consumers.lock().retain(exists);
+            (self.admission.emergency_consumers.lock())
+                .retain(|(name, ..)| is_overdrawn && machine.consumers().contains_key(name));
             self.charge_memory(machine);
         });
     }
@@ -131,11 +135,15 @@ impl Replica {
         };
         let share = self.memory_share();
         let mut added = self.admission.emergency_consumers.lock();
-        if added.len() >= EMERGENCY_CONSUMERS_MAX || !share.admits_session(Priority::Consumer) {
+        let lease = self.env.memory.emergency_consumers.lease(share.account());
+        lease.set(1);
+        let fits = lease.count_of_account() * FLOOR_BYTES_PER_CONSUMER <= share.pool().floor()
+            || (added.len() < EMERGENCY_CONSUMERS_MAX && share.admits_session(Priority::Consumer));
+        if !fits {
             return Err(limit);
         }
         let memory = share.hold(Purpose::Sessions, EMERGENCY_CONSUMER_BYTES);
-        added.push((name.to_owned(), memory));
+        added.push((name.to_owned(), memory, lease));
         Ok(())
     }
 
