@@ -216,7 +216,9 @@ pub struct Store {
 impl Store {
     /// `id` tells it from every other store, and stays the same across failovers.
     pub fn new(id: u64, mut state: State, limits: Limits, now_ms: u64) -> Store {
-        let last_message = state.count_references();
+        let last_message = state.messages.iter().next_back().map_or(0, |(id, _)| id);
+        // A journal that a user has purged can lack messages that are in use.
+        state.messages.retain(|stored| !stored.packed.is_empty());
         let last_session = state.sessions.iter().next_back().map_or(0, |(key, _)| key);
         let mut store = Store {
             id,

@@ -254,8 +254,46 @@ pub enum ReplayError {
 }
 
 impl State {
-    pub fn replay(&mut self, mut record: &[u8]) -> Result<(), ReplayError> {
+    /// The first pass over a journal. It skips the messages, because most of them may be obsolete.
+    pub fn replay(&mut self, record: &[u8]) -> Result<(), ReplayError> {
         self.journal_bytes += record.len();
+        self.decode(record, State::apply)
+    }
+
+    /// Ends the first pass: adds an empty message for each id in use, and counts its references.
+    pub fn count_references(&mut self) {
+        let entries = self.sessions.values().flat_map(|it| it.entries());
+        let named = entries.map(|entry| &entry.message);
+        for id in named.chain(self.retained.values()) {
+            if let Some(stored) = self.messages.get_mut(id) {
+                stored.references += 1;
+            } else {
+                let stored = Stored {
+                    packed: Bytes::new(),
+                    expires_ms: None,
+                    references: 1,
+                };
+                self.messages.insert(*id, stored);
+            }
+        }
+    }
+
+    /// The second pass over a journal. It loads the messages that are in use.
+    pub fn load_messages(&mut self, record: &[u8]) -> Result<(), ReplayError> {
+        self.decode(record, |state, change| {
+            if let Change::Message(id, expires_ms, packed) = change
+                && let Some(stored) = state.messages.get_mut(&id)
+            {
+                (stored.packed, stored.expires_ms) = (packed.into(), expires_ms);
+            }
+        })
+    }
+
+    fn decode(
+        &mut self,
+        mut record: &[u8],
+        apply: fn(&mut State, Change),
+    ) -> Result<(), ReplayError> {
         match u16::take(&mut record) {
             Some(FORMAT) => {}
             Some(FORMAT_WITH_TICKETS) => self.has_tickets = true,
@@ -263,7 +301,10 @@ impl State {
             _ => return Err(ReplayError::Malformed),
         }
         while !record.is_empty() {
-            self.apply(Change::take(&mut record).ok_or(ReplayError::Malformed)?);
+            apply(
+                self,
+                Change::take(&mut record).ok_or(ReplayError::Malformed)?,
+            );
         }
         Ok(())
     }
@@ -280,34 +321,12 @@ impl State {
                     session.alter(alteration);
                 }
             }
-            Change::Message(id, expires_ms, packed) => {
-                let stored = Stored {
-                    packed: packed.into(),
-                    expires_ms,
-                    references: 0,
-                };
-                self.messages.insert(id, stored);
-            }
+            Change::Message(..) => {}
             Change::Retained(subject, Some(id)) => drop(self.retained.insert(subject, id)),
             Change::Retained(subject, None) => drop(self.retained.remove(&subject)),
             Change::Edge(edge, Some(progress)) => drop(self.edges.insert(edge, progress)),
             Change::Edge(edge, None) => drop(self.edges.remove(&edge)),
         }
-    }
-
-    /// Ends a replay: counts what names each message, and drops the others. Returns the highest id in use.
-    pub(super) fn count_references(&mut self) -> MessageId {
-        let mut last = 0;
-        let entries = self.sessions.values().flat_map(|it| it.entries());
-        let named = entries.map(|entry| &entry.message);
-        for id in named.chain(self.retained.values()) {
-            last = last.max(*id);
-            if let Some(stored) = self.messages.get_mut(id) {
-                stored.references += 1;
-            }
-        }
-        self.messages.retain(|stored| stored.references > 0);
-        last
     }
 }
 

@@ -64,7 +64,19 @@ impl World {
         for record in &self.journal {
             state.replay(record).unwrap();
         }
-        Store::new(1, state, self.limits, self.now_ms)
+        assert_eq!(state.messages.len(), 0);
+        state.count_references();
+        for record in &self.journal {
+            state.load_messages(record).unwrap();
+        }
+        let loaded = state.messages.len();
+        let store = Store::new(1, state, self.limits, self.now_ms);
+        assert_eq!(
+            store.state.messages.len(),
+            loaded,
+            "a replay loads exactly the messages in use"
+        );
+        store
     }
 
     fn fail_over(&mut self) {

@@ -57,44 +57,18 @@ impl<'a> Journal<'a> {
         replica: &'a Arc<Replica>,
         role_count: u64,
     ) -> Result<(Journal<'a>, State), Failure> {
-        let (mut state, mut next_seq) = (State::default(), 1);
-        loop {
-            let mut last_seq = 0;
-            let read = replica.read_messages(|machine| {
-                last_seq = machine.store().last_seq();
-                machine.store().read_batch(next_seq, READ)
-            });
-            let batch = match read.await {
-                Ok(batch) => batch,
-                Err(messages::Error::Archived { seq }) => {
-                    let fetched = replica.bring_back(seq).await;
-                    fetched.map_err(|error| Failure::Archive(error.to_string()))?;
-                    continue;
-                }
-                Err(error) => {
-                    repair_if_corrupt(replica, &error);
-                    return Err(error.into());
-                }
-            };
-            if batch.is_empty() {
-                let journal = Journal {
-                    replica,
-                    role_count,
-                    last_seq,
-                    checkpoint_seq: 0,
-                };
-                return Ok((journal, state));
-            }
-            for message in batch {
-                let seq = message.seq;
-                if message.subject == wire::mqtt::STATE {
-                    let replayed = state.replay(&message.payload);
-                    replayed.map_err(|cause| Failure::Replay { seq, cause })?;
-                }
-                next_seq = seq + 1;
-            }
-            tokio::task::yield_now().await;
-        }
+        let mut state = State::default();
+        // If a record is appended after this pass, the first append fails, and the store starts over.
+        let last_seq = read_records(replica, |record| state.replay(record)).await?;
+        replicas::blocking::run(true, || state.count_references());
+        read_records(replica, |record| state.load_messages(record)).await?;
+        let journal = Journal {
+            replica,
+            role_count,
+            last_seq,
+            checkpoint_seq: 0,
+        };
+        Ok((journal, state))
     }
 
     /// Appends the round's record, and returns when it is durable on a quorum. Quotas do not apply, because a full
@@ -144,5 +118,43 @@ impl<'a> Journal<'a> {
                 Err(error) => return Err(Failure::Propose(error)),
             }
         }
+    }
+}
+
+/// Visits every record of the stream, and returns its last sequence.
+async fn read_records(
+    replica: &Arc<Replica>,
+    mut visit: impl FnMut(&[u8]) -> Result<(), ReplayError>,
+) -> Result<u64, Failure> {
+    let mut next_seq = 1;
+    loop {
+        let mut last_seq = 0;
+        let read = replica.read_messages(|machine| {
+            last_seq = machine.store().last_seq();
+            machine.store().read_batch(next_seq, READ)
+        });
+        let batch = match read.await {
+            Ok(batch) => batch,
+            Err(messages::Error::Archived { seq }) => {
+                let fetched = replica.bring_back(seq).await;
+                fetched.map_err(|error| Failure::Archive(error.to_string()))?;
+                continue;
+            }
+            Err(error) => {
+                repair_if_corrupt(replica, &error);
+                return Err(error.into());
+            }
+        };
+        if batch.is_empty() {
+            return Ok(last_seq);
+        }
+        for message in batch {
+            let seq = message.seq;
+            if message.subject == wire::mqtt::STATE {
+                visit(&message.payload).map_err(|cause| Failure::Replay { seq, cause })?;
+            }
+            next_seq = seq + 1;
+        }
+        tokio::task::yield_now().await;
     }
 }

@@ -201,7 +201,10 @@ fn damaged_frames_and_records_cause_no_panic() {
         };
         let mut world = World::new(Limits::default());
         let mut state = State::default();
-        if state.replay(&spoil(include_bytes!("format-1.bin"))).is_ok() {
+        let record = spoil(include_bytes!("format-1.bin"));
+        if state.replay(&record).is_ok() {
+            state.count_references();
+            state.load_messages(&record).unwrap();
             world.store = Store::new(1, state, world.limits, 0);
         }
         let device = world.open(1, persistent("reader"));
