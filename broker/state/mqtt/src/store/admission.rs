@@ -20,6 +20,8 @@ pub struct Resources {
     pub memory_bytes: usize,
     /// How much the journal may grow. Negative beyond a quota, and `i64::MIN` on a full disk.
     pub storage_bytes: i64,
+    /// The size of the journal at the moment when `storage_bytes` was read. It matters only beyond a quota.
+    pub journal_bytes: usize,
     /// The account may add nothing at all.
     pub is_overdrawn: bool,
 }
@@ -28,6 +30,7 @@ impl Resources {
     pub(super) const UNLIMITED: Resources = Resources {
         memory_bytes: usize::MAX,
         storage_bytes: i64::MAX,
+        journal_bytes: 0,
         is_overdrawn: false,
     };
 }
@@ -44,9 +47,20 @@ impl Store {
         (self.limits, self.resources) = (limits, resources);
     }
 
+    /// Whether a storage quota would be exceeded by this much even after a checkpoint.
+    fn exceeds_storage_by(&self, bytes: i64) -> bool {
+        let Resources {
+            storage_bytes,
+            journal_bytes,
+            ..
+        } = self.resources;
+        let obsolete_bytes = || journal_bytes.saturating_sub(self.checkpoint_bytes()) as i64;
+        storage_bytes <= 0 && storage_bytes + obsolete_bytes() <= -bytes
+    }
+
     /// The size at which the store is full.
     pub(super) fn capacity(&self) -> usize {
-        match self.resources.is_overdrawn || self.resources.storage_bytes <= 0 {
+        match self.resources.is_overdrawn || self.exceeds_storage_by(0) {
             true => 0,
             false => self.limits.max_state_bytes.min(self.resources.memory_bytes),
         }
@@ -69,7 +83,7 @@ impl Store {
         let limit = self.limits.max_state_bytes;
         let full_bytes = self.full_at.map_or(limit, |it| it.state_bytes.min(limit));
         self.resources.is_overdrawn
-            || self.resources.storage_bytes < -STORAGE_OVERDRAFT_BYTES
+            || self.exceeds_storage_by(STORAGE_OVERDRAFT_BYTES)
             || self.stats.state_bytes as usize >= full_bytes.saturating_add(limit / 8)
     }
 

@@ -34,13 +34,17 @@ enum Cursor {
 }
 
 impl Store {
+    /// An estimate of the journal's size after a checkpoint.
+    pub(super) fn checkpoint_bytes(&self) -> usize {
+        self.stats.state_bytes as usize
+            - self.state.sessions.len() * (SESSION_BYTES - JOURNALED_ENTITY_BYTES)
+            - self.stats.subscriptions as usize * (SUBSCRIPTION_BYTES - JOURNALED_ENTITY_BYTES)
+    }
+
     pub(super) fn begin_checkpoint(&mut self) {
         let state_bytes = self.stats.state_bytes as usize;
-        let checkpoint_bytes = state_bytes
-            - self.state.sessions.len() * (SESSION_BYTES - JOURNALED_ENTITY_BYTES)
-            - self.stats.subscriptions as usize * (SUBSCRIPTION_BYTES - JOURNALED_ENTITY_BYTES);
         let slack = MIN_SLACK_BYTES.max(self.resources.storage_bytes.max(0) as usize / 8);
-        let limit = (2 * state_bytes + SLACK_BYTES).min(2 * checkpoint_bytes + slack);
+        let limit = (2 * state_bytes + SLACK_BYTES).min(2 * self.checkpoint_bytes() + slack);
         // Beyond a quota, the journal cannot grow to that limit. On a full disk, the copy would not fit.
         let is_beyond_quota = (i64::MIN + 1..=0).contains(&self.resources.storage_bytes);
         let has_garbage = self.state.journal_bytes > state_bytes + state_bytes / 8 + slack;

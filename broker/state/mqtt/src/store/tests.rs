@@ -26,6 +26,7 @@ struct World {
     limits: Limits,
     journal: Vec<Vec<u8>>,
     checkpoint_at: usize,
+    storage_quota: Option<usize>,
     now_ms: u64,
     links: Vec<Link>,
     /// Edges whose frames are lost, in both directions.
@@ -47,6 +48,7 @@ impl World {
             limits,
             journal: Vec::new(),
             checkpoint_at: 0,
+            storage_quota: None,
             now_ms: 0,
             links: (0..2).map(|edge| Link::new(edge, 5000, 0)).collect(),
             cut: Vec::new(),
@@ -118,7 +120,17 @@ impl World {
         }
     }
 
+    /// The size of the journal's stream, with the subject, header and metadata of each message.
+    fn stored_bytes(&self) -> usize {
+        self.journal.iter().map(|record| record.len() + 90).sum()
+    }
+
     fn run_store(&mut self) {
+        if let Some(quota) = self.storage_quota {
+            let used = self.stored_bytes();
+            self.store.resources.journal_bytes = used;
+            self.store.resources.storage_bytes = quota as i64 - used as i64;
+        }
         let round = self.store.run(&mut self.inputs, self.now_ms);
         assert_eq!(round.violation, None);
         if round.begins_checkpoint {

@@ -148,16 +148,25 @@ impl Rounds {
 
     fn resources(&self) -> Resources {
         let (quotas, (pressure, _)) = (self.replica.quotas(), self.replica.memory_pressure());
-        let of_account = quotas.account_left().unwrap_or(i64::MAX);
+        let left = || {
+            let of_account = quotas.account_left().unwrap_or(i64::MAX);
+            of_account.min(quotas.server.left().unwrap_or(i64::MAX))
+        };
+        let (storage_bytes, journal_bytes) = match left() {
+            _ if self.replica.is_full() => (i64::MIN, 0),
+            // Read both under the stream's lock, because a purge changes both.
+            ..=0 => self
+                .replica
+                .read(|it| (left(), it.store().bytes() as usize)),
+            bytes => (bytes, 0),
+        };
         Resources {
             memory_bytes: match pressure {
                 Pressure::None => self.memory.ceiling() as usize,
                 _ => 0,
             },
-            storage_bytes: match self.replica.is_full() {
-                true => i64::MIN,
-                false => of_account.min(quotas.server.left().unwrap_or(i64::MAX)),
-            },
+            storage_bytes,
+            journal_bytes,
             is_overdrawn: pressure == Pressure::Overdrawn,
         }
     }

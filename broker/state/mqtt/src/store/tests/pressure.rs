@@ -241,3 +241,38 @@ fn garbage_is_collected_although_the_state_takes_most_of_a_quota() {
         world.check_replay();
     }
 }
+
+#[test]
+fn only_live_state_fills_a_storage_quota() {
+    let (quota, payload) = (10_000_000, "x".repeat(100_000));
+    for percent in [35, 50, 70, 95] {
+        let mut world = World::new(Limits::default());
+        world.storage_quota = Some(quota);
+        let writer = world.device("writer");
+        // Each step is one round, so that new topics also arrive during checkpoints.
+        for step in 0..300 {
+            let (old, new) = (format!("old.{}", step % percent), format!("new.{step}"));
+            for message in [retained(&old, &payload), retained(&new, "x")] {
+                let packet_id = 1;
+                world.send(writer, Request::Publish { message, packet_id });
+            }
+            world.flush_links();
+            world.run_store();
+            world.flush_store();
+            assert!(world.stored_bytes() < 3 * quota);
+        }
+        let answers = world.take(writer);
+        assert_eq!(answers.len(), 600);
+        assert!(
+            answers
+                .iter()
+                .all(|it| *it == Event::Answer(Outcome::NoSubscribers))
+        );
+        let is_accepted = |number: &usize| {
+            world.publish(writer, retained(&number.to_string(), &payload)) != Outcome::QuotaExceeded
+        };
+        let total = percent + (0..100).take_while(is_accepted).count();
+        assert!((98..=101).contains(&total), "{total}");
+        world.check_replay();
+    }
+}
