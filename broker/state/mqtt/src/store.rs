@@ -367,7 +367,7 @@ impl Store {
         self.continue_checkpoint();
         (self.output_bytes, self.search_steps) = (0, 0);
         self.last_record_bytes = self.record.0.len();
-        self.state.journal_bytes += self.record.0.len();
+        self.state.journal_bytes += state::stored_size(&self.record.0);
         Round {
             record: self.record.take(self.state.has_tickets),
             interest: self.subscriptions.take_interest(),

@@ -17,6 +17,9 @@ pub(super) const FORMAT: u16 = 1;
 /// Replaces it once a store has issued [tickets](super::tickets).
 const FORMAT_WITH_TICKETS: u16 = 2;
 
+/// About what the stream adds to each record: a subject, a header and metadata.
+const RECORD_OVERHEAD_BYTES: usize = 96;
+
 /// Deliveries of a session take the packet identifiers in rotation.
 const PACKET_IDS: u64 = u16::MAX as u64;
 
@@ -189,6 +192,14 @@ binary!(enum Alteration {
     10 => Ticket(packet_id, ticket),
 });
 
+/// What a record takes of a storage quota. An empty one is not stored.
+pub(super) fn stored_size(record: &[u8]) -> usize {
+    match record.len() {
+        0 => 0,
+        bytes => bytes + RECORD_OVERHEAD_BYTES,
+    }
+}
+
 /// The changes of one round. The `put_` methods write a [`Change`] without owning its parts.
 #[derive(Default)]
 pub(super) struct Record(pub Vec<u8>);
@@ -256,7 +267,7 @@ pub enum ReplayError {
 impl State {
     /// The first pass over a journal. It skips the messages, because most of them may be obsolete.
     pub fn replay(&mut self, record: &[u8]) -> Result<(), ReplayError> {
-        self.journal_bytes += record.len();
+        self.journal_bytes += stored_size(record);
         self.decode(record, State::apply)
     }
 

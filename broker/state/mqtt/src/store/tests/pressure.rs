@@ -276,3 +276,17 @@ fn only_live_state_fills_a_storage_quota() {
         world.check_replay();
     }
 }
+
+#[test]
+fn small_records_leave_most_of_a_storage_quota_free() {
+    let ((mut world, device), quota) = (small_world(), 500_000);
+    world.storage_quota = Some(quota);
+    world.publish(device, retained("ballast", &"x".repeat(50_000)));
+    world.subscribe(device, "a", AtLeastOnce);
+    for _ in 0..1000 {
+        world.publish(device, message("a", "x"));
+        assert_eq!(world.drain(device).len(), 1);
+        assert!(world.stored_bytes() < quota / 2);
+    }
+    world.check_replay();
+}
