@@ -1,6 +1,7 @@
-"""Redis pub/sub and core NATS lose messages only in a failure, never repeat one, and resume afterwards."""
+"""Redis pub/sub and core NATS lose messages only in a failure, and resume afterwards. A Redis channel gets no repeats."""
 
 import itertools
+import signal
 from collections.abc import Callable
 
 import pytest
@@ -150,6 +151,46 @@ def test_denied_subject_is_an_outage(rig: Rig, program: str) -> None:
     bridge.stop()
     rig.bridge(source.source(), {"nats": {"subject": f"{stream.name}.a"}})
     assert list(map(number_of, collect(stream, 20))) == list(range(20))
+
+
+@pytest.mark.parametrize("program", ["weir", "nats-server"])
+@pytest.mark.parametrize("inbox", ["allowed", "denied"])
+@pytest.mark.parametrize("subjects", ["dddd", "aada", "daad"])
+def test_revoked_subject_loses_nothing(rig: Rig, program: str, inbox: str, subjects: str) -> None:
+    """Subject d is denied for a while under a running bridge. Messages to subject a repeat at most once."""
+    unreadable = "_INBOX_bridge.>" if inbox == "denied" else "other"
+    permissions = f'{{publish: {{deny: out.none}}, subscribe: {{deny: "{unreadable}"}}}}'
+    settings = f"authorization {{ users: [{{user: u, password: p, permissions: {permissions}}}] }}\nno_auth_user: u"
+    [server] = rig.start_broker(program, 1, settings).processes.values()
+    source, receive = rig.place("redis"), from_nats(rig, "out.*")
+    bridge = rig.bridge(source.source(), {"nats": {"subject": "out.{header.To}"}})
+    source.write([Record(b"-1", {"To": b"d"})])
+    until("the first message is delivered", lambda: bridge.status()["delivered"])
+    assert ("[ERR]" in server.log.read_text()) == (inbox == "denied")
+
+    def reload(old: str, new: str) -> None:
+        done = "Reloaded server configuration"
+        before = server.log.read_text().count(done)
+        server.config.write_text(server.config.read_text().replace(old, new))
+        server.send(signal.SIGHUP)
+        until("the server has reloaded", lambda: server.log.read_text().count(done) > before)
+
+    reload("out.none", "out.d")
+    source.write([Record(b"%d" % number, {"To": subject.encode()}) for number, subject in enumerate(subjects)])
+    assert "Permissions Violation for Publish" in bridge.fails_with("Retrying", "SinkUnavailable")
+    until("the bridge has retried", lambda: bridge.metric("errors_total") >= 4)
+    assert bridge.status()["delivered"] == 1 + subjects.index("d")
+    reload("out.d", "out.none")
+    source.write([Record(b"9", {"To": b"a"})])
+    arrived: list[int] = []
+
+    def has_last() -> bool:
+        arrived.extend(map(number_of, receive()))
+        return 9 in arrived
+
+    until("the last message has arrived", has_last)
+    for number, subject in enumerate(subjects):
+        assert arrived.count(number) in ([1] if subject == "d" else [1, 2]), arrived
 
 
 def test_core_nats_overflow_is_counted(rig: Rig) -> None:

@@ -14,6 +14,8 @@ use tokio::sync::{Mutex, watch};
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A request to a leader that has died is never answered.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// No token may follow `>`, so every server refuses a subscription that ends like this.
+const INVALID_SUFFIX: &str = ".>.flush";
 
 pub struct Nats {
     flags: Flags,
@@ -32,6 +34,10 @@ pub struct Connection {
     pub timeout: Duration,
     /// Why the connection is of no more use.
     failure: Arc<watch::Sender<Option<String>>>,
+    /// Whether [`Connection::round_trip`] is waiting for its answer.
+    awaits_refusal: watch::Sender<bool>,
+    /// It has the inbox prefix, so that the server logs no permissions violation.
+    invalid_subject: Arc<str>,
 }
 
 /// Fails for settings that cannot work. A file that cannot be read is no such error, since it may yet be written.
@@ -46,6 +52,18 @@ pub fn check_flags(flags: &Flags) -> Result<()> {
 fn servers(login: &Login) -> Result<Vec<ServerAddr>> {
     let parse = |url: &String| url.parse().with_context(|| format!("invalid URL {url}"));
     login.urls.iter().map(parse).collect()
+}
+
+/// Whether a server's error can be its answer to the subscription of [`Connection::round_trip`].
+fn refuses_subscription(error: &str) -> bool {
+    let error = error.to_lowercase();
+    [
+        "invalid subject",
+        "maximum subscriptions exceeded",
+        INVALID_SUFFIX,
+    ]
+    .iter()
+    .any(|text| error.contains(*text))
 }
 
 impl Nats {
@@ -108,6 +126,8 @@ impl Nats {
     ) -> Result<Connection> {
         let failure = Arc::new(watch::Sender::new(None));
         let events = failure.clone();
+        let awaits_refusal = watch::Sender::new(false);
+        let awaited = awaits_refusal.clone();
         let timeout = login.timeout.unwrap_or(REQUEST_TIMEOUT);
         let defaults = ConnectOptions::new()
             .name(format!("weir-bridge {}", self.id))
@@ -121,7 +141,11 @@ impl Nats {
                 Event::Disconnected | Event::Closed => {
                     Some("the connection to NATS was lost".to_owned())
                 }
-                Event::ServerError(error) => Some(format!("NATS says: {error}")),
+                Event::ServerError(error) => {
+                    let error = format!("NATS says: {error}");
+                    let is_expected = refuses_subscription(&error) && awaited.send_replace(false);
+                    (!is_expected).then_some(error)
+                }
                 _ => None,
             };
             events.send_if_modified(|first| {
@@ -141,11 +165,15 @@ impl Nats {
             .iter()
             .filter_map(|url| url.parse().ok())
             .collect();
+        let prefix = login.inbox_prefix.clone();
+        let prefix = prefix.unwrap_or_else(|| self.id.inbox_prefix());
         Ok(Connection {
             client,
             api: login.api().into(),
             timeout,
             failure,
+            awaits_refusal,
+            invalid_subject: format!("{prefix}{INVALID_SUFFIX}").into(),
         })
     }
 }
@@ -167,6 +195,20 @@ impl Connection {
             .ok()
             .and_then(|cause| cause.clone());
         anyhow!(cause.unwrap_or_default())
+    }
+
+    /// Returns once the server has processed everything sent so far, and fails if that caused an error. It is not for
+    /// the shared connection, because answers cannot be told apart.
+    ///
+    /// The client library has no call that waits for a `PONG`. An invalid subscription serves instead: it needs no
+    /// permission, the protocol keeps the connection open, and its refusal arrives after all earlier errors.
+    pub async fn round_trip(&self) -> Result<()> {
+        self.awaits_refusal.send_replace(true);
+        let subject = self.invalid_subject.to_string();
+        let _subscriber = self.client.subscribe(subject).await?;
+        let mut awaited = self.awaits_refusal.subscribe();
+        awaited.wait_for(|is_awaited| !*is_awaited).await?;
+        self.check()
     }
 
     /// Runs an operation until the connection fails.

@@ -1,27 +1,22 @@
 //! Core NATS as a source and a sink.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Result;
 use async_trait::async_trait;
 use bridge_spec::{BridgeId, NatsSource};
 use futures::StreamExt;
 use futures::stream::select_all;
-use tokio::time::timeout;
 
 use super::connection::{Connection, Nats};
 use super::headers;
 use crate::buffer::Buffer;
-use crate::endpoint::{PEER_TIMEOUT, Sink, within};
+use crate::endpoint::{CONFIRM_TIMEOUT, PEER_TIMEOUT, Sink, within};
 use crate::message::{Cause, Message, copy, pending};
 use crate::status::Status;
 use crate::subscription::Subscription;
 
 const WINDOW: usize = 1024;
-/// How long a sink waits for the server to deny its first message. The client library offers no round trip that needs
-/// no permission: its flush only writes to the socket.
-const DENIAL_WAIT: Duration = Duration::from_millis(500);
 
 /// The instances of a bridge form a queue group.
 pub async fn subscribe(
@@ -56,19 +51,13 @@ pub async fn subscribe(
     Ok(Subscription::start(messages, failure, buffer, status))
 }
 
-/// A denied message fails the sink. The next sink holds its first message back if that is denied too, so a lasting
-/// denial does not drain the source.
-pub struct CoreSink {
-    connection: Connection,
-    has_published: bool,
-}
+/// Confirms a window once the server has processed it without an error. An error does not identify its message, so
+/// the messages of a failed window are sent one at a time. A lasting denial then does not keep repeating the others.
+pub struct CoreSink(Connection);
 
 impl CoreSink {
     pub async fn open(nats: &Nats) -> Result<CoreSink> {
-        Ok(CoreSink {
-            connection: nats.shared().await?,
-            has_published: false,
-        })
+        nats.connect().await.map(CoreSink)
     }
 }
 
@@ -79,8 +68,9 @@ impl Sink for CoreSink {
     }
 
     async fn send(&mut self, messages: &mut [Message]) -> Result<()> {
-        self.connection.check()?;
-        let client = &self.connection.client;
+        self.0.check()?;
+        let client = &self.0.client;
+        let mut count = 0;
         let sending = async {
             for message in pending(messages) {
                 let (headers, body) = (headers::outgoing(message), message.body());
@@ -98,20 +88,25 @@ impl Sink for CoreSink {
                 client
                     .publish_with_headers(message.outgoing.target.to_string(), headers, body)
                     .await?;
-                if !self.has_published
-                    && let Ok(error) = timeout(DENIAL_WAIT, self.connection.failed()).await
-                {
-                    return Err(error);
+                count += 1;
+                if message.failures > 0 {
+                    break;
                 }
-                self.has_published = true;
-                message.confirm();
             }
-            anyhow::Ok(client.flush().await?)
+            self.0.round_trip().await
         };
-        self.connection.guard(within(PEER_TIMEOUT, sending)).await
+        let result = self.0.guard(within(CONFIRM_TIMEOUT, sending)).await;
+        for message in pending(messages).take(count) {
+            if result.is_ok() {
+                message.confirm();
+            } else {
+                message.failures = message.failures.saturating_add(1);
+            }
+        }
+        result
     }
 
     async fn probe(&mut self) -> Result<()> {
-        self.connection.check()
+        self.0.check()
     }
 }

@@ -26,6 +26,10 @@ impl Shared {
     /// Logs a rejected client operation.
     #[cold]
     pub(crate) fn log_violation(&self, connection: &Connection, error: &Error) {
+        // nats-server does not log this either. A bridge causes it on purpose, as a round trip.
+        if matches!(error, Error::InvalidSubject) {
+            return;
+        }
         let line = || {
             let label = protocol_log::name(connection);
             let message = text(error, &connection.facts.lock().claimed);
