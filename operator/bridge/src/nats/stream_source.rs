@@ -47,6 +47,8 @@ pub struct StreamSource {
     inbox: String,
     deliveries: Subscriber,
     pull: Pull,
+    /// The most messages of one request. A server's `max_request_batch` can lower it.
+    max_batch: usize,
     /// The consumer sequence of the last delivery.
     delivered: u64,
     /// The stream sequence of the newest message.
@@ -66,6 +68,8 @@ struct Pull {
     number: u64,
     messages: usize,
     bytes: usize,
+    /// Whether its first message alone exceeded the byte limit, having been stored under a higher `max_payload`.
+    was_too_small: bool,
 }
 
 #[derive(Deserialize)]
@@ -108,6 +112,10 @@ impl StreamSource {
             filters: spec.subjects.clone(),
             inbox,
             pull: Pull::default(),
+            max_batch: usize::deserialize(&config["max_batch"])
+                .ok()
+                .filter(|max| *max > 0)
+                .map_or(PULL_MESSAGES, |max| max.min(PULL_MESSAGES)),
             delivered: 0,
             newest: 0,
             unacknowledged: VecDeque::new(),
@@ -214,11 +222,15 @@ impl StreamSource {
 
     async fn request(&mut self) -> Result<()> {
         let client = &self.connection.client;
-        let pull = Pull {
+        let mut pull = Pull {
             number: self.pull.number + 1,
-            messages: PULL_MESSAGES,
+            messages: self.max_batch,
             bytes: BATCH_BYTES.max(client.max_payload() + ENVELOPE_BYTES),
+            was_too_small: false,
         };
+        if self.pull.was_too_small {
+            (pull.messages, pull.bytes) = (1, i32::MAX as usize);
+        }
         let request = json!({"batch": pull.messages, "max_bytes": pull.bytes, "expires": POLL.as_nanos() as u64});
         let subject = format!(
             "{}.CONSUMER.MSG.NEXT.{}",
@@ -262,14 +274,14 @@ impl StreamSource {
         let Some(reply) = delivery.reply else {
             let status = delivery.status.map_or(0, |status| status.as_u16());
             let description = delivery.description.unwrap_or_default();
-            let is_end = status == 408
-                || description.contains("MaxBytes")
-                || description == "Batch Completed";
+            let is_full = description.contains("Exceeds MaxBytes");
+            let is_end = status == 408 || is_full || description == "Batch Completed";
             ensure!(is_end, "the consumer answers {status} {description}");
             if delivery
                 .subject
                 .ends_with(&format!(".{}", self.pull.number))
             {
+                self.pull.was_too_small = is_full && self.pull.messages == self.max_batch;
                 self.pull.messages = 0;
             }
             return Ok(());
@@ -381,12 +393,16 @@ async fn declare(
             json!({"stream_name": spec.name, "config": config}),
         )
     };
-    if unless(codes::MAX_ACK_PENDING_EXCEEDED, create(&config).await)?.is_none() {
-        // The account's limit applies.
-        config["max_ack_pending"] = 0.into();
-        create(&config).await?;
-    }
-    Ok((config, is_new))
+    let created = unless(codes::MAX_ACK_PENDING_EXCEEDED, create(&config).await)?;
+    let created = match created {
+        Some(created) => created,
+        None => {
+            // The account's limit applies.
+            config["max_ack_pending"] = 0.into();
+            create(&config).await?
+        }
+    };
+    Ok((created.config.json().clone(), is_new))
 }
 
 #[async_trait]
