@@ -48,12 +48,12 @@ impl Adapters {
     pub fn new(
         id: BridgeId,
         spec: Pipeline,
-        flags: client::Flags,
+        nats: Nats,
         secrets: Secrets,
         allowed: AllowedDestinations,
         status: Arc<Status>,
     ) -> Adapters {
-        let nats = Arc::new(Nats::new(flags, id.clone()));
+        let nats = Arc::new(nats);
         let stream = spec.stream().filter(|_| spec.has_state());
         let history = Arc::new(History::new(status.clone(), spec.sink.stream.is_none()));
         Adapters {

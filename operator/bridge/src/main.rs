@@ -76,6 +76,9 @@ struct Arguments {
     /// Connect only to these servers, besides NATS: HOST or *.DOMAIN, optionally with :PORT
     #[arg(long, value_name = "PATTERN")]
     allow_destination: Vec<String>,
+    /// The payload limit of the NATS account or user, if it is below the server's
+    #[arg(long, value_name = "BYTES")]
+    max_payload: Option<usize>,
     /// Validate the manifest and exit
     #[arg(long)]
     check: bool,
@@ -164,7 +167,8 @@ async fn run(arguments: Arguments, manifest: Manifest) -> Result<()> {
         directory: arguments.secrets,
     };
     let allowed = AllowedDestinations(arguments.allow_destination);
-    let mut adapters = Adapters::new(id, spec, arguments.nats, secrets, allowed, status.clone());
+    let nats = nats::Nats::new(arguments.nats, id.clone(), arguments.max_payload);
+    let mut adapters = Adapters::new(id, spec, nats, secrets, allowed, status.clone());
     adapters.listen(arguments.listen).await?;
 
     let (stop, stopping) = watch::channel(false);

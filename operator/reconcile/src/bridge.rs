@@ -69,5 +69,12 @@ pub fn restrict(bridge: &Bridge, policy: &BridgePolicy) -> Result<Vec<String>, H
         .collect())
 }
 
+/// The argument that gives `weir-bridge` its Account's payload limit. Another image may be too old to accept it.
+#[must_use]
+pub fn payload_limit(bridge: &Bridge, account: &Account) -> Option<String> {
+    let bytes = account.spec.limits.as_ref()?.max_payload?.bytes();
+    (bytes > 0 && bridge.spec.image.is_none()).then(|| format!("--max-payload={bytes}"))
+}
+
 #[cfg(test)]
 mod tests;

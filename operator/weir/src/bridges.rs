@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use api::{Bridge, Reason, Resource};
-use reconcile::bridge::{Health, account_of, admit, restrict};
+use reconcile::bridge::{Health, account_of, admit, payload_limit, restrict};
 use reconcile::{Directory, Entry, Outcome, Reconciler, Report};
 
 use crate::manifests::{Manifests, Name};
@@ -205,8 +205,9 @@ fn launch(
     if pipeline.paused {
         return Err(Health::paused());
     }
-    admit(&manifests.set, bridge)?;
+    let account = admit(&manifests.set, bridge)?;
     let mut arguments = restrict(bridge, &manifests.bridge_policy)?;
+    arguments.extend(payload_limit(bridge, &account));
     let user = Resource::User(Box::new(bridge.user())).id();
     let creds = keys.path(&Entry::UserCreds {
         namespace: user.namespace.clone(),

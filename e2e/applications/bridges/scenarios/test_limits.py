@@ -31,3 +31,17 @@ def test_messages_above_a_lowered_max_payload(rig: Rig, program: str) -> None:
     rig.broker.start()
     rig.bridge(stream.source(), sink.sink())
     assert list(map(number_of, collect(sink, 4))) == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize("kind", ["stream", "nats"])
+def test_payload_limit_of_the_account(rig: Rig, program: str, kind: str) -> None:
+    account = "jetstream: enabled, limits: {max_payload: 8192}, users: [{user: u, password: p}]"
+    rig.start_broker(program, 1, f"accounts {{ A {{ {account} }} }}\nno_auth_user: u")
+    rig.connection = ["--no-context", "--server", rig.broker.address, "--max-payload=8192"]
+    source, stream, dead = rig.place("redis"), rig.stream(), rig.stream()
+    records = [numbered(number, size) for number, size in enumerate([100, 20_000, 7_700])]
+    source.write(records)
+    sink = stream.sink() if kind == "stream" else {"nats": {"subject": f"{stream.name}.a"}}
+    rig.bridge(source.source(), sink, deadLetter=dead.dead_letter())
+    assert list(map(number_of, collect(stream, 2))) == [0, 2]
+    assert b"".join(part.payload or b"" for part in dead.read()) == records[1].payload

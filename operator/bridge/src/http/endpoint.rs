@@ -324,8 +324,14 @@ async fn request(Shared(inner): Shared<Arc<Inner>>, request: Request) -> Result<
         .shared()
         .await
         .map_err(|_| problem(StatusCode::SERVICE_UNAVAILABLE, "NATS is unreachable"))?;
+    let outgoing = nats::headers::outgoing(&message);
+    let max = connection.max_payload;
+    if nats::headers::wire_size(&outgoing) + message.body().len() > max {
+        let text = format!("a request may have at most {max} bytes with its headers");
+        return Err(problem(StatusCode::PAYLOAD_TOO_LARGE, text));
+    }
     let request = NatsRequest::new()
-        .headers(nats::headers::outgoing(&message))
+        .headers(outgoing)
         .payload(message.body())
         .timeout(Some(*limit));
     let reply = connection

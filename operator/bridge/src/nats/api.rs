@@ -109,6 +109,6 @@ impl Connection {
         ]
         .into_iter()
         .filter_map(|bytes| usize::try_from(client::limit(bytes)?).ok())
-        .fold(self.client.max_payload(), usize::min)
+        .fold(self.max_payload, usize::min)
     }
 }

@@ -20,6 +20,8 @@ const INVALID_SUFFIX: &str = ".>.flush";
 pub struct Nats {
     flags: Flags,
     id: BridgeId,
+    /// The limit of the account or user. The client library ignores the `INFO` that announces it.
+    max_payload: usize,
     shared: Mutex<Option<Connection>>,
     /// The other members of the cluster, as the last connection learnt them.
     discovered: Mutex<Vec<ServerAddr>>,
@@ -32,6 +34,8 @@ pub struct Connection {
     pub api: Arc<str>,
     /// How long an answer may take.
     pub timeout: Duration,
+    /// The largest message, with its headers, that may be published.
+    pub max_payload: usize,
     /// Why the connection is of no more use.
     failure: Arc<watch::Sender<Option<String>>>,
     /// Whether [`Connection::round_trip`] is waiting for its answer.
@@ -67,10 +71,11 @@ fn refuses_subscription(error: &str) -> bool {
 }
 
 impl Nats {
-    pub fn new(flags: Flags, id: BridgeId) -> Nats {
+    pub fn new(flags: Flags, id: BridgeId, max_payload: Option<usize>) -> Nats {
         Nats {
             flags,
             id,
+            max_payload: max_payload.unwrap_or(usize::MAX),
             shared: Mutex::default(),
             discovered: Mutex::default(),
         }
@@ -168,6 +173,7 @@ impl Nats {
         let prefix = login.inbox_prefix.clone();
         let prefix = prefix.unwrap_or_else(|| self.id.inbox_prefix());
         Ok(Connection {
+            max_payload: client.max_payload().min(self.max_payload),
             client,
             api: login.api().into(),
             timeout,

@@ -76,7 +76,7 @@ impl Sink for CoreSink {
                 let (headers, body) = (headers::outgoing(message), message.body());
                 let (size, limit) = (
                     headers::wire_size(&headers) + body.len(),
-                    client.max_payload(),
+                    self.0.max_payload,
                 );
                 if size > limit {
                     message.refuse(

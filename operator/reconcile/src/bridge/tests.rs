@@ -57,6 +57,22 @@ fn every_destination_must_be_allowed_and_the_image_must_enforce_that() {
 }
 
 #[test]
+fn the_default_image_is_given_the_payload_limit() {
+    let limited = "{limits: {maxPayload: 8Ki}}";
+    for (spec, more, expected) in [
+        ("{}", "", None),
+        (limited, "", Some("--max-payload=8192")),
+        (limited, "image: mine", None),
+    ] {
+        let accounts = api::parse_documents(&ACCOUNT.replace("{}", spec)).expect("it is valid");
+        let set: ResourceSet = accounts.into_iter().map(|it| it.value).collect();
+        let bridge = bridge("default", more);
+        let account = account_of(&set, &bridge).expect("it exists");
+        assert_eq!(payload_limit(&bridge, &account).as_deref(), expected);
+    }
+}
+
+#[test]
 fn a_report_is_bounded_and_keeps_no_control_characters() {
     let text = format!("a\n\u{1b}[2J{}", "é".repeat(100_000));
     let reading = Reading::from(Report {

@@ -49,7 +49,7 @@ pub struct Inputs<'a> {
     pub url: String,
     /// Whether the User's Secret has the brokers' CA.
     pub has_authority: bool,
-    /// Arguments that restrict destinations.
+    /// Arguments that restrict destinations and message sizes.
     pub restrictions: Vec<String>,
 }
 

@@ -4,7 +4,7 @@ use api::status::READY;
 use api::{Account, Reason, User};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
-use reconcile::bridge::{Health, Reading, State, admit, restrict};
+use reconcile::bridge::{Health, Reading, State, admit, payload_limit, restrict};
 
 use super::build::{self, Inputs};
 use super::{Halt, Reconciliation, observe};
@@ -20,7 +20,8 @@ impl Reconciliation<'_> {
         }
         let account = admit(&self.topology.world, bridge)?;
         let cluster = self.cluster(&account)?;
-        let restrictions = restrict(bridge, &cluster.bridge_policy())?;
+        let mut restrictions = restrict(bridge, &cluster.bridge_policy())?;
+        restrictions.extend(payload_limit(bridge, &account));
         let user = self.owned.ensure(build::user(bridge)).await?;
         if let Some(service) = build::service(bridge) {
             self.owned.ensure(service).await?;
