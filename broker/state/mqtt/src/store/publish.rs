@@ -283,7 +283,7 @@ impl Store {
         let Some(entry) = self.entry(id, recipient) else {
             return false;
         };
-        let (limits, is_overdrawn) = (self.limits, self.is_overdrawn());
+        let limits = self.limits;
         // What a new subscription is sent is in memory anyway. It has a limit of its own, and displaces no live message.
         // Entries do not tell it from live messages with the retain flag, so those get space for it besides their own.
         let (initial_count, initial_bytes) = match entry.retain {
@@ -302,7 +302,7 @@ impl Store {
                 ),
             };
             match is_new_subscriber {
-                true => count >= limits.max_retained_messages.saturating_mul(2) || is_overdrawn,
+                true => count >= limits.max_retained_messages.saturating_mul(2),
                 false => {
                     count.saturating_sub(initial_count) >= limits.max_queued_messages
                         || bytes.saturating_sub(initial_bytes) >= limits.max_queued_bytes

@@ -123,6 +123,7 @@ impl Store {
         key: SessionKey,
         filter: &Filter,
         options: SubscriptionOptions,
+        has_space: bool,
     ) {
         let mut found = Vec::new();
         for pattern in filter.subjects() {
@@ -132,6 +133,10 @@ impl Store {
                     .filter(|(subject, _)| !filter.hides(subject))
                     .map(|(_, id)| id),
             );
+        }
+        if !has_space {
+            self.stats.dropped_messages += found.len() as u64;
+            return;
         }
         for id in found {
             let stored = self.state.messages.get(&id);

@@ -144,7 +144,9 @@ impl Store {
             return Outcome::Detached;
         };
         let is_new = session.find(&filter).is_err();
-        let is_allowed = !self.is_overdrawn()
+        // Decided once, so that a new subscription is either refused or sent all of its retained messages.
+        let has_space = !self.is_overdrawn();
+        let is_allowed = has_space
             && session.subscriptions.len() < self.limits.max_session_subscriptions
             && filter.size() <= MAX_FILTER_BYTES
             && session.filter_bytes + filter.size() <= MAX_SESSION_FILTER_BYTES
@@ -168,7 +170,7 @@ impl Store {
             RetainHandling::Never => false,
         };
         if wants_retained && filter.share.is_empty() {
-            self.send_retained(key, &filter, options);
+            self.send_retained(key, &filter, options, has_space);
         }
         Outcome::Done
     }

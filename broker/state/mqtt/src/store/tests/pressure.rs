@@ -290,3 +290,20 @@ fn small_records_leave_most_of_a_storage_quota_free() {
     }
     world.check_replay();
 }
+
+#[test]
+fn a_new_subscription_is_refused_or_gets_all_retained_messages() {
+    for topics in [100, 700, 3000] {
+        let (mut world, writer) = small_world();
+        for number in 0..topics {
+            world.publish(writer, retained(&format!("r.{number}"), "x"));
+        }
+        let mut readers = Vec::from_iter((0..30).map(|it| world.device(&it.to_string())));
+        world.store.resources.memory_bytes = 0;
+        readers.retain(|it| world.ask(*it, subscription("r.>", AtLeastOnce)) == Outcome::Done);
+        assert!((1..30).contains(&readers.len()));
+        for reader in readers {
+            assert_eq!(world.drain(reader).len(), topics);
+        }
+    }
+}
