@@ -260,6 +260,60 @@ async fn exhausted_messages_and_those_before_a_start_time_survive() {
 }
 
 #[tokio::test]
+async fn pending_messages_do_not_hide_a_lifted_max_deliver() {
+    for is_mirrored in [false, true] {
+        let pair = Pair::start(true, 1).await;
+        pair.stream("S", json!({"retention": "interest"})).await;
+        pair.await_link().await;
+        if is_mirrored {
+            pair.migrate(&[]).await.unwrap();
+        }
+        for (max_deliver, verbs) in [(1, ["-NAK", "+ACK"]), (-1, ["+WPI", "+WPI"])] {
+            let config =
+                json!({"durable_name": "c", "ack_policy": "explicit", "max_deliver": max_deliver});
+            let update = json!({"stream_name": "S", "config": config});
+            api(&pair.old, "CONSUMER.CREATE.S.c", update).await;
+            for verb in verbs {
+                let reply = next_message(&pair.old, "S").await.reply.unwrap();
+                pair.old.request(reply, verb.into()).await.unwrap();
+            }
+        }
+        if let Err(refusal) = pair.migrate(&["--cut-over"]).await {
+            assert!(is_mirrored && refusal.contains("--backup S"), "{refusal}");
+            pair.migrate(&["--cut-over", "--backup=S"]).await.unwrap();
+        }
+        assert_eq!(info(&pair.new, "S").await["state"]["first_seq"], 5);
+    }
+}
+
+#[tokio::test]
+async fn superseded_values_are_delivered_only_with_consent() {
+    let pair = Pair::start(true, 1).await;
+    let stream = json!({"name": "S", "subjects": ["s.*"]});
+    api(&pair.old, "STREAM.CREATE.S", stream).await;
+    for subject in ["s.a", "s.b", "s.b"] {
+        pair.old.request(subject, "old".into()).await.unwrap();
+    }
+    let config = json!({"durable_name": "c", "ack_policy": "explicit", "deliver_policy": "last_per_subject", "filter_subject": "s.*"});
+    let consumer = json!({"stream_name": "S", "config": config});
+    api(&pair.old, "CONSUMER.CREATE.S.c", consumer).await;
+    pair.old.request("s.a", "new".into()).await.unwrap();
+    let accepting = ["--plan", "--rewrite-consumers", "--accept-repeats"];
+    until("the link is up", async || pair.migrate(&accepting).await).await;
+    let live = ["--cut-over", "--rewrite-consumers"];
+    for _ in 0..2 {
+        for flags in [&live[..], &["--cut-over"][..]] {
+            let refusal = pair.migrate(flags).await.unwrap_err();
+            assert!(refusal.contains("older values"), "{refusal}");
+        }
+        let reply = next_message(&pair.old, "S").await.reply.unwrap();
+        pair.old.request(reply, "+ACK".into()).await.unwrap();
+    }
+    pair.migrate(&live).await.unwrap();
+    assert_eq!(next_message(&pair.new, "S").await.payload, "new");
+}
+
+#[tokio::test]
 async fn finished_work_is_repeated_only_with_consent() {
     for (flags, method, pending) in [
         (&["--cut-over"][..], "backup", 0),

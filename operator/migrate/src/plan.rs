@@ -261,6 +261,17 @@ fn method(stream: &StreamInfo, survey: &Survey, choices: &Choices, earlier: &[St
     let is_emptied = stream.state.messages == 0 && stream.state.last_seq > 0;
     let reason = why_not_live(stream, survey, choices, is_mirrored)
         .or_else(|| (is_emptied && can_back_up && !is_mirrored).then(|| "it is empty".to_owned()));
+    // Only Weir's backups record which values a consumer skips, and a client cannot tell Weir from nats-server.
+    if let Some(consumer) = survey.source.reading_last_values.get(name)
+        && !choices.accept_repeats
+    {
+        return blocked(
+            format!(
+                "consumer {consumer} has yet to read the last value of each subject, and could get older values too"
+            ),
+            "let it catch up, delete it, or pass --accept-repeats",
+        );
+    }
     match reason {
         None if survey.link == Link::Missing => Method::NeedsLink,
         None => Method::Live,
@@ -412,9 +423,10 @@ fn why_consumer_not_live(
     // One slow job must not discard a mirror. The cut-over waits for it, or stops.
     let is_stuck =
         !is_mirrored && (survey.source.stuck).contains(&(stream.name().to_owned(), name.clone()));
-    // Messages that reached a former `max_deliver` still count as redelivered, but not as pending.
-    let may_have_exhausted =
-        consumer.config.max_deliver > 0 || consumer.num_redelivered > consumer.num_ack_pending;
+    // The same holds for a job that is being retried.
+    let is_retrying = is_mirrored && consumer.num_redelivered <= consumer.num_ack_pending;
+    let is_limited =
+        stream.config.retention == Retention::Interest && consumer.config.max_deliver > 0;
     if !consumer.can_be_reset() && !choices.rewrite_consumers {
         let policy = consumer.deliver_policy();
         Some(format!(
@@ -424,10 +436,8 @@ fn why_consumer_not_live(
         Some(format!(
             "consumer {name} has a position for each key or tenant, which only a backup keeps (see --rewrite-consumers)"
         ))
-    } else if stream.config.retention == Retention::Interest && may_have_exhausted {
-        Some(format!(
-            "consumer {name} has or had max_deliver, and only a backup keeps the messages that reach it"
-        ))
+    } else if is_limited || may_have_exhausted(stream, consumer) && !is_retrying {
+        Some(describe_exhausted(consumer))
     } else if consumer.config.opt_start_time > Some(stream.state.last_ts)
         && consumer.num_pending + consumer.num_ack_pending > 0
     {
@@ -542,4 +552,19 @@ impl Choices {
 pub(crate) fn describe_repeats(consumer: &ConsumerInfo) -> String {
     let (name, count) = (&consumer.name, consumer.finished_after_resume_seq());
     format!("consumer {name} would repeat up to {count} finished messages in a live move")
+}
+
+/// Whether an interest stream may hold messages that reached a `max_deliver`, even one that was lifted since. They lie
+/// below the ack floor, where a live move drops them, and the API counts them together with pending redeliveries.
+pub(crate) fn may_have_exhausted(stream: &StreamInfo, consumer: &ConsumerInfo) -> bool {
+    stream.config.retention == Retention::Interest
+        && consumer.num_redelivered > 0
+        && stream.state.first_seq < consumer.resume_seq()
+}
+
+pub(crate) fn describe_exhausted(consumer: &ConsumerInfo) -> String {
+    let name = &consumer.name;
+    format!(
+        "consumer {name} may have messages that reached a max_deliver, which only a backup keeps"
+    )
 }

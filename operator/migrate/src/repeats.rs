@@ -1,4 +1,4 @@
-//! Stops a cut-over that would repeat finished work.
+//! Stops a cut-over that would repeat finished work, or drop messages that reached `max_deliver`.
 //!
 //! A consumer that moves live starts again at its oldest unacknowledged message. A backup keeps its exact state.
 
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use client::ConsumerInfo;
 
-use crate::plan::describe_repeats;
+use crate::plan::{describe_exhausted, describe_repeats, may_have_exhausted};
 use crate::{Migration, consumers};
 
 /// How long a cut-over waits for workers to finish what they have. Publishes continue meanwhile.
@@ -19,11 +19,17 @@ pub async fn check(migration: &Migration, stream: &str) -> Result<()> {
     let began = Instant::now();
     loop {
         let mut consumers = consumers::moving(&migration.source, stream).await?;
+        let info = migration.source.stream(stream).await?;
+        let exhausted = consumers.iter().find(|it| may_have_exhausted(&info, it));
+        let loss = exhausted.map(describe_exhausted);
         consumers.retain(|consumer| !migration.choices.accepts_repeats_of(consumer));
         // A single unacknowledged message cannot be overtaken by another.
         let is_settled =
             |it: &ConsumerInfo| it.num_ack_pending <= 1 && it.finished_after_resume_seq() == 0;
-        if consumers.iter().all(is_settled) || began.elapsed() >= SETTLING_MAX {
+        if loss.is_none() && consumers.iter().all(is_settled) || began.elapsed() >= SETTLING_MAX {
+            if let Some(loss) = loss {
+                bail!("{loss}; pass --backup {stream}");
+            }
             let Some(consumer) = consumers
                 .iter()
                 .find(|it| it.finished_after_resume_seq() > 0)

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use client::{ConsumerInfo, Endpoint, StreamInfo, api_prefix};
 use jetstream_api::account::AccountInfo;
+use jetstream_api::timestamp::Timestamp;
 use serde_json::Value;
 
 use crate::{MAPPED_DOMAIN, Migration, consumers};
@@ -39,6 +40,8 @@ pub struct System {
     pub consumers: BTreeMap<String, Vec<ConsumerInfo>>,
     /// Only of the source; see [`stuck_consumers`].
     pub stuck: BTreeSet<(String, String)>,
+    /// Only of the source; see [`reading_last_values`].
+    pub reading_last_values: BTreeMap<String, String>,
 }
 
 impl System {
@@ -66,7 +69,7 @@ impl System {
             is_clustered: server.cluster.is_some_and(|it| it != server.server_name),
             streams,
             consumers,
-            stuck: BTreeSet::new(),
+            ..System::default()
         })
     }
 }
@@ -78,6 +81,7 @@ impl Survey {
             System::read(&migration.target)
         )?;
         source.stuck = stuck_consumers(&migration.source, &source).await?;
+        source.reading_last_values = reading_last_values(migration, &source).await?;
         Ok(Survey {
             link: find_link(migration, &source).await,
             source,
@@ -129,4 +133,29 @@ async fn stuck_consumers(
         }
     }
     Ok(stuck)
+}
+
+/// By stream, a `last_per_subject` consumer that may still have to skip values which were superseded before its creation.
+async fn reading_last_values(
+    migration: &Migration,
+    system: &System,
+) -> Result<BTreeMap<String, String>> {
+    let mut found = BTreeMap::new();
+    let has_history = |it: &&StreamInfo| it.state.messages > it.state.num_subjects;
+    for stream in system.streams.iter().filter(has_history) {
+        let consumers = system.consumers_of(stream).iter();
+        for consumer in consumers.filter(|it| it.deliver_policy() == "last_per_subject") {
+            let next_seq = match migration.choices.rewrite_consumers && consumer.num_ack_pending > 0
+            {
+                true => consumer.resume_seq(),
+                false if consumer.num_pending == 0 => continue,
+                false => consumer.delivered.stream_seq + 1,
+            };
+            let next = migration.source.first_from(stream.name(), next_seq).await?;
+            if next.is_some_and(|it| Timestamp::parse(&it.time) < Some(consumer.created)) {
+                found.insert(stream.name().to_owned(), consumer.name.clone());
+            }
+        }
+    }
+    Ok(found)
 }
