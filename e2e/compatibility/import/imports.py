@@ -338,6 +338,37 @@ def replaced_origins(directory: Path, program: str, end: str) -> None:
         publish_and_check(b"3", b"4", b"5")
 
 
+def recreated_origins(directory: Path, program: str) -> None:
+    """Before 2.15, a position does not name its origin's identity. The new origin may end before or after it."""
+    with Site(directory, program) as site:
+        site.start(program)
+        client, counts = site.client(), {"EMPTY": 0, "SHORTER": 2, "LONGER": 7}
+
+        def copies(name: str) -> list[bytes]:
+            return [message[3] for message in workload.messages(client, f"{name}_COPY").values()]
+
+        def publish_and_wait(name: str, payload: bytes) -> None:
+            client.call(name, payload)
+            until(f"{name} is copied", lambda: payload in copies(name))
+
+        for name in counts:
+            client.call(f"$JS.API.STREAM.CREATE.{name}", {"name": name})
+            client.call(f"$JS.API.STREAM.CREATE.{name}_COPY", {"name": f"{name}_COPY", "sources": [{"name": name}]})
+            for payload in (b"1", b"2", b"3"):
+                publish_and_wait(name, payload)
+        for name, count in counts.items():
+            client.call(f"$JS.API.STREAM.DELETE.{name}")
+            client.call(f"$JS.API.STREAM.CREATE.{name}", {"name": name})
+            for _ in range(count):
+                client.call(name, b"new")
+        site.stop()
+        site.start(WEIR_SERVER, "--import")
+        client = site.client()
+        for name, count in counts.items():
+            publish_and_wait(name, b"last")
+            assert copies(name) == [b"1", b"2", b"3", *[b"new"] * count, b"last"], f"{name}: {copies(name)}"
+
+
 def expiry(directory: Path, program: str) -> None:
     """Messages expire between the stop and the import. The comparison must account for each."""
     with Site(directory, program, 3) as site:
@@ -547,6 +578,7 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
             yield name, functools.partial(random_workload, program=program, servers=servers, end=end, cipher=cipher, seed=seed)
         for end in ("stopped", "killed"):
             yield f"{version} without positions {end}", functools.partial(without_positions, program=program, end=end)
+        yield f"{version} recreated origins", functools.partial(recreated_origins, program=program)
         yield f"{version} unfinished job", functools.partial(unfinished_job, program=program)
         yield f"{version} killed under load", functools.partial(killed_under_load, program=program)
         yield f"{version} stale server", functools.partial(stale_server, program=program)

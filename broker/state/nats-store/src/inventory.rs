@@ -40,6 +40,8 @@ pub(crate) struct StreamReplica {
     /// Empty until the store is verified.
     pub(crate) content: Content,
     pub(crate) sources: BTreeMap<String, SourcePosition>,
+    /// The time of the first message that it holds.
+    pub(crate) first_time_ns: Option<i64>,
     /// The time of the last message, even if it was removed.
     pub(crate) last_time_ns: i64,
     pub(crate) position: Position,
@@ -89,6 +91,9 @@ pub(crate) struct SourcePosition {
     #[serde(default)]
     pub(crate) identity: String,
     pub(crate) is_exact: bool,
+    /// When the source reached `seq`; 0 if that is unknown.
+    #[serde(default)]
+    pub(crate) time_ns: i64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -11,11 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jetstream::StreamConfig;
-use jetstream::config::Storage;
 use jetstream::config::source::short_hash;
+use jetstream::config::{Storage, StreamSource};
 use jetstream::consumer::CreateLimits;
 use jetstream::stream::Position;
 use jetstream::stream::lineages::start_time_key;
+use jetstream::timestamp::Timestamp;
 use serde::Serialize;
 
 use crate::catalog::{AssignedStream, Catalog, several_system_accounts};
@@ -82,8 +83,8 @@ struct Found<'a> {
     /// `None` on a standalone server.
     assigned: Option<&'a AssignedStream>,
     replicas: Vec<Candidate<'a>>,
-    /// How many replicas the user has excluded.
-    skipped: usize,
+    /// The replicas that the user has excluded.
+    skipped: Vec<Note>,
     unreadable: Vec<&'a str>,
 }
 
@@ -187,6 +188,7 @@ impl<'a> Planner<'a> {
 
     fn add_stream(&mut self, account: &str, name: &str) {
         let found = self.find(account, name);
+        self.plan.left_out.extend_from_slice(&found.skipped);
         if let Some(reason) = self.reason_to_leave_out(name, &found) {
             return self.plan.left_out.push(Note::new(&found.label, reason));
         }
@@ -230,6 +232,23 @@ impl<'a> Planner<'a> {
             self.report(found, &chosen);
             (Some(chosen.store), chosen.replica, reason)
         };
+        // A mirror with messages compares them with its origin's when it starts, and stops if they differ.
+        if let Some(origin) = config
+            .mirror
+            .as_ref()
+            .filter(|_| replica.state.messages == 0)
+            && self.has_gone_back(
+                account,
+                origin,
+                replica.state.last_seq,
+                replica.last_time_ns,
+            )
+        {
+            return Err(format!(
+                "this empty mirror would miss messages, because {} was recreated or restored; skip it, and create it again",
+                origin.name
+            ));
+        }
         // After a kill, a consumer can have delivered messages that its stream has lost. Their sequences will be used again.
         for delivered in consumers
             .iter_mut()
@@ -258,12 +277,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Passes over the folders of an earlier stream of this name, which a server that was down still has.
-    fn find(&mut self, account: &str, name: &str) -> Found<'a> {
+    fn find(&self, account: &str, name: &str) -> Found<'a> {
         let mut found = Found {
             label: format!("{account}/{name}"),
             assigned: self.catalog.and_then(|it| it.stream(account, name)),
             replicas: Vec::new(),
-            skipped: 0,
+            skipped: Vec::new(),
             unreadable: Vec::new(),
         };
         let assigned = found.assigned.map(|it| &it.assignment);
@@ -289,8 +308,7 @@ impl<'a> Planner<'a> {
             match replica {
                 _ if !is_same => {}
                 _ if self.skipped.contains(&label) => {
-                    found.skipped += 1;
-                    self.plan.left_out.push(Note::new(&label, "skipped"));
+                    found.skipped.push(Note::new(&label, "skipped"));
                 }
                 Ok(replica) => {
                     let position = if has_log { replica.position } else { (0, 0) };
@@ -368,24 +386,26 @@ impl<'a> Planner<'a> {
             self.inventories.len(),
             self.plan.cluster_size,
         );
-        Err(if present + found.skipped < expected && given < size {
-            format!(
-                "{present} of its {expected} replicas were found, in the stores of {given} of {size} servers; \
+        Err(
+            if present + found.skipped.len() < expected && given < size {
+                format!(
+                    "{present} of its {expected} replicas were found, in the stores of {given} of {size} servers; \
                  for a server that is lost, add an empty store"
-            )
-        } else if found.assigned.is_none() && self.catalog.is_some() {
-            "it has messages, but the cluster neither lists it nor has a record of deleting it; it may be from a \
+                )
+            } else if found.assigned.is_none() && self.catalog.is_some() {
+                "it has messages, but the cluster neither lists it nor has a record of deleting it; it may be from a \
              standalone server or another system account".to_owned()
-        } else if found.assigned.is_none() && present > 1 {
-            "several standalone servers have a stream of this name; import them one by one"
-                .to_owned()
-        } else if present == 0 {
-            "none of the stores has a replica of it".to_owned()
-        } else if found.replicas.is_empty() {
-            found.unreadable.join("; ")
-        } else {
-            return Ok(());
-        })
+            } else if found.assigned.is_none() && present > 1 {
+                "several standalone servers have a stream of this name; import them one by one"
+                    .to_owned()
+            } else if present == 0 {
+                "none of the stores has a replica of it".to_owned()
+            } else if found.replicas.is_empty() {
+                found.unreadable.join("; ")
+            } else {
+                return Ok(());
+            },
+        )
     }
 
     /// Keeps the stream on its servers, where the volumes were sized for it. The emptiest replace those that are gone.
@@ -443,6 +463,22 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Whether a local origin was recreated or restored after a copy had reached `seq` at `time_ns`, and reuses sequences.
+    fn has_gone_back(&self, account: &str, origin: &StreamSource, seq: u64, time_ns: i64) -> bool {
+        let found = self.find(account, &origin.name);
+        let replicas = found.replicas.iter().map(|it| it.replica);
+        let Some(replica) = replicas.max_by_key(|it| it.state.last_seq) else {
+            return false;
+        };
+        // The creation time alone proves nothing, because restoring or moving a stream changes it too.
+        let created_ns = Timestamp::parse(&replica.created).map(|it| it.0);
+        let is_newer = time_ns > 0 && created_ns.min(replica.first_time_ns) > Some(time_ns);
+        origin.external.is_none()
+            && !replica.config["mirror"].is_object()
+            && seq >= origin.opt_start_seq
+            && (replica.state.last_seq < seq || is_newer && replica.state.first_seq <= seq)
+    }
+
     /// The entries of Weir's position table.
     fn source_positions(
         &mut self,
@@ -465,6 +501,16 @@ impl<'a> Planner<'a> {
                 entry = Position::default();
                 let text = format!(
                     "the source {origin} starts again, because that stream was in memory or does not exist"
+                );
+                self.plan.warnings.push(Note::new(&found.label, text));
+            } else if position.identity.is_empty()
+                && source.is_some_and(|it| self.has_gone_back(account, it, seq, position.time_ns))
+            {
+                entries.entry(start_time_key(key)).or_default().seq =
+                    position.time_ns.unsigned_abs();
+                entry = Position::default();
+                let text = format!(
+                    "the source {origin} continues at the time of its last copy, because that stream was recreated or restored"
                 );
                 self.plan.warnings.push(Note::new(&found.label, text));
             } else if !position.is_exact && self.is_skipped(&backlog) && replica.last_time_ns > 0 {

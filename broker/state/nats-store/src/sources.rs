@@ -8,7 +8,7 @@ use jetstream::stream::Position;
 use stream_snapshot::Entry;
 use stream_snapshot::legacy::{number, take};
 
-use crate::inventory::{SourcePosition, StreamState};
+use crate::inventory::{SourcePosition, StreamReplica};
 use crate::raft::little_endian;
 
 const VERSION: u8 = 1;
@@ -21,8 +21,8 @@ pub struct Positions {
     next_seq: u64,
     /// The last sequence before `next_seq` that has left no record, and may have been a copy from any source.
     unrecorded_seq: u64,
-    /// The sequence of each source's last recorded copy.
-    copied_at: BTreeMap<String, u64>,
+    /// The sequence and time of each source's last recorded copy.
+    copied_at: BTreeMap<String, (u64, i64)>,
 }
 
 impl Positions {
@@ -63,7 +63,8 @@ impl Positions {
             && let Ok(seq) = seq.parse()
         {
             let key = format!("{origin} {filters} {destinations}");
-            self.copied_at.insert(key.clone(), message.seq);
+            self.copied_at
+                .insert(key.clone(), (message.seq, message.time_ns));
             // Since 2.15, the origin's identity follows the original subject.
             let identity = rest.get(1).copied().unwrap_or_default().to_owned();
             self.by_source.insert(key, Position { seq, identity });
@@ -75,11 +76,12 @@ impl Positions {
     pub(crate) fn finish(
         &self,
         config: &StreamConfig,
-        state: &StreamState,
+        replica: &StreamReplica,
         is_unchanged: bool,
     ) -> BTreeMap<String, SourcePosition> {
         let before_first = config.first_seq.saturating_sub(1);
-        let unrecorded = state
+        let unrecorded = replica
+            .state
             .last_seq
             .saturating_sub(self.next_seq.saturating_sub(1).max(before_first));
         let has_one_input = is_unchanged
@@ -90,18 +92,21 @@ impl Positions {
             let key = source.key();
             let Position { mut seq, identity } =
                 self.by_source.get(&key).cloned().unwrap_or_default();
+            let copied = self.copied_at.get(&key).copied();
+            let (copied_at, mut time_ns) = copied.unwrap_or((before_first, 0));
             // With one input, each message that has left no record has advanced the source by at least one.
             if has_one_input && unrecorded > 0 && (seq > 0 || source.opt_start_time.is_none()) {
                 seq = seq
                     .max(source.opt_start_seq.saturating_sub(1))
                     .saturating_add(unrecorded);
+                time_ns = replica.last_time_ns;
             }
-            let copied_at = self.copied_at.get(&key).copied().unwrap_or(before_first);
             let is_exact = unrecorded == 0 && self.unrecorded_seq <= copied_at;
             let position = SourcePosition {
                 seq,
                 identity,
                 is_exact,
+                time_ns,
             };
             (key, position)
         };

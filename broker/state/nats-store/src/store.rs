@@ -244,6 +244,12 @@ impl Survey<'_> {
         let log = self.log(assigned.map(|it| &it.assignment))?;
         let (mut replica, messages) = stream::read(&folder, log.as_ref())?;
         replica.live = Sequences(messages.live().clone());
+        replica.first_time_ns = (0..messages.batch_count()).find_map(|batch| {
+            let mut first = None;
+            // A corrupt block is reported when the stream is verified or copied.
+            _ = messages.read(batch, |it| first = first.or(Some(it.time_ns)));
+            first
+        });
         for name in list(&folder.path.join("obs"))? {
             let own = folder.consumer(&name)?;
             if name.starts_with('.') || list(&own.path)?.is_empty() {

@@ -52,6 +52,7 @@ pub(crate) fn read(folder: &Folder, log: Option<&Log>) -> Result<(StreamReplica,
         let blocks = stored.indexed_blocks.into_iter();
         let messages = Messages::new(folder.clone(), stored.live, blocks, None, Vec::new())?;
         replica.state = StreamState::of(&messages, stored.bytes, stored.last_seq);
+        replica.last_time_ns = stored.last_time_ns;
         return Ok((replica, messages));
     }
     let mut history = History::new(folder, &config, &outline)?;
@@ -393,9 +394,7 @@ impl<'a> History<'a> {
                 .saturating_add(CREATION_NS)
                 .min(replica.last_time_ns);
         let is_unchanged = is_first || self.configured_ns < self.newest.time_ns;
-        replica.sources = self
-            .positions
-            .finish(self.config, &replica.state, is_unchanged);
+        replica.sources = self.positions.finish(self.config, replica, is_unchanged);
         Ok(messages)
     }
 }

@@ -265,6 +265,7 @@ fn a_source_skips_its_backlog_only_on_request() {
             seq: 3,
             identity: "old".to_owned(),
             is_exact: false,
+            time_ns: 0,
         },
     )]
     .into();
@@ -309,6 +310,7 @@ fn a_source_starts_again_if_its_origin_will_reuse_sequences() {
                 seq: 3,
                 identity: String::new(),
                 is_exact: true,
+                time_ns: 0,
             },
         );
         let mut inventories = [server(copy), Inventory::default(), Inventory::default()];
@@ -374,4 +376,57 @@ fn streams_of_unrelated_servers_are_not_taken_for_replicas() {
     };
     let plan = Plan::new(&[alone.clone(), alone], &[]);
     assert!(plan.blockers[0].text.contains("several standalone servers"));
+}
+
+#[test]
+fn copies_without_identities_notice_an_origin_that_has_gone_back() {
+    // The copies have reached sequence 5 at time 100.
+    for (case, held, created_ns, first_ns, has_gone_back) in [
+        ("unchanged", 1..=5, 1, 2, false),
+        ("on a server whose clock is ahead", 5..=5, 1, 101, false),
+        ("moved", 1..=9, 200, 2, false),
+        ("moved and trimmed", 6..=9, 200, 150, false),
+        ("restored from an old backup", 1..=3, 1, 2, true),
+        ("recreated", 1..=3, 200, 201, true),
+        ("recreated and longer", 1..=9, 200, 201, true),
+    ] {
+        let mut origin = holding([held]);
+        origin.created = Timestamp(created_ns).to_string();
+        origin.first_time_ns = Some(first_ns);
+        let (key, mut source, mut mirror) = ("S > >", replica(5, 5), StreamReplica::default());
+        source.config = json!({"name": "COPY", "sources": [{"name": "S"}]});
+        let position = SourcePosition {
+            seq: 5,
+            identity: String::new(),
+            is_exact: true,
+            time_ns: 100,
+        };
+        source.sources.insert(key.to_owned(), position);
+        mirror.config = json!({"name": "MIRROR", "mirror": {"name": "S"}});
+        (
+            mirror.state.first_seq,
+            mirror.state.last_seq,
+            mirror.last_time_ns,
+        ) = (6, 5, 100);
+        let mut inventory = Inventory {
+            catalog: None,
+            ..server(origin)
+        };
+        let streams = inventory.streams.get_mut("A").unwrap();
+        streams.insert("COPY".to_owned(), Ok(source));
+        streams.insert("MIRROR".to_owned(), Ok(mirror));
+        let plan = Plan::new(&[inventory], &[]);
+        let positions = &plan.streams[0].source_positions;
+        let start_ns = positions.get(&start_time_key(key)).map(|it| it.seq);
+        let expected = if has_gone_back {
+            (0, Some(100), 1)
+        } else {
+            (5, None, 0)
+        };
+        assert_eq!(
+            (positions[key].seq, start_ns, plan.blockers.len()),
+            expected,
+            "{case}"
+        );
+    }
 }
