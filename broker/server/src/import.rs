@@ -272,11 +272,16 @@ impl Import {
         catch_up(members).await;
         copies.clear(&earlier.unwrap_or_default(), &report).await?;
         self.location.write(PLAN_FILE, &report)?;
+        let known = engine.other_servers();
         members.complete(Step::Cleared).await?;
 
         catch_up(members).await;
         members.report("copying streams");
-        members.own.copies = copies.copy_all().await?;
+        members.own.copies = tokio::select! {
+            copied = copies.copy_all() => copied?,
+            // A restore cannot finish if its quorum needs a server that was replaced.
+            () = new_server(engine, &known) => return Err(Interruption::Changed),
+        };
         self.ensure_unchanged()?;
         let others = members.complete(Step::Copied).await?;
 
@@ -389,5 +394,12 @@ impl Import {
 async fn catch_up(members: &mut Members<'_>) {
     while !members.engine.catch_up().await {
         members.wait_for("a meta leader").await;
+    }
+}
+
+/// Waits until a server joins, or returns with a new store.
+async fn new_server(engine: &Engine, known: &BTreeSet<consensus::NodeId>) {
+    while engine.other_servers().is_subset(known) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -507,6 +507,27 @@ def interrupted(directory: Path, program: str, servers: int) -> None:
         assert_equal(dump(site.client()), before, "a start without the option")
 
 
+def replaced_member(directory: Path, program: str) -> None:
+    """A server loses Weir's store while streams with two replicas, which need it for their quorum, are copied."""
+    with Site(directory, program, 3) as site:
+        site.start(program)
+        client, counts = site.client(), {f"S{number}": 2 * number + 1 for number in range(9)}
+        for name, count in counts.items():
+            config = {"name": name, "num_replicas": 2}
+            until("the stream is created", functools.partial(client.call, f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
+            until("its subject reaches the client's server", functools.partial(client.call, name, b"first"), (AssertionError,))
+            for _ in range(count):
+                client.call(name, bytes(700_000))
+        before = dump(client)
+        site.stop()
+        site.launch(WEIR_SERVER, "--import")
+        until("one stream is imported", lambda: " is complete" in site.logs(), pause=0.002)
+        site.servers[1].kill()
+        shutil.rmtree(site.store(site.servers[1]) / "weir")
+        site.start(WEIR_SERVER, "--import")
+        assert_equal(dump(site.client()), before, "the import")
+
+
 @contextlib.contextmanager
 def changed(file: Path, change: Callable[[bytes], bytes | None]) -> Iterator[None]:
     original = file.read_bytes()
@@ -586,7 +607,7 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
         yield f"replaced origins {end}", functools.partial(replaced_origins, program=programs[0], end=end)
     for servers in (1, 3):
         yield f"interrupted R{servers}", functools.partial(interrupted, program=programs[0], servers=servers)
-    for case in (lagging_source, expiry, altered_copies, one_server_with_streams, linked_volume):
+    for case in (lagging_source, expiry, altered_copies, one_server_with_streams, linked_volume, replaced_member):
         yield case.__name__.replace("_", " "), functools.partial(case, program=programs[0])
     yield "quota", functools.partial(quota, program=programs[0])
     yield "slow stream", functools.partial(slow_stream, program=programs[0])
