@@ -57,12 +57,17 @@ impl Positions {
             self.unrecorded_seq = message.seq - 1;
         }
         self.next_seq = self.next_seq.max(message.seq + 1);
-        if let Some(header) = header.filter(|_| is_new)
+        if let Some(header) = header
             && let [origin, seq, filters, destinations, ref rest @ ..] =
                 header.split(' ').collect::<Vec<_>>()[..]
             && let Ok(seq) = seq.parse()
         {
             let key = format!("{origin} {filters} {destinations}");
+            // `sources.db` lacks the keys that were cut inside a function; see `finish`.
+            let is_cut = destinations.rfind("{{") > destinations.rfind("}}");
+            if !is_new && !is_cut {
+                return;
+            }
             self.copied_at
                 .insert(key.clone(), (message.seq, message.time_ns));
             // Since 2.15, the origin's identity follows the original subject.
@@ -89,7 +94,14 @@ impl Positions {
             && config.subjects.is_empty()
             && config.subject_delete_marker_ttl_ns == 0;
         let position = |source: &StreamSource| {
-            let key = source.key();
+            let mut key = source.key();
+            // nats-server cuts a destination such as `{{ wildcard(1) }}` at its first space when it records a position.
+            if let Some((end, _)) = key.match_indices(' ').nth(2) {
+                let is_alike = |it: &&StreamSource| it.key().starts_with(&key[..=end]);
+                if config.sources.iter().filter(is_alike).count() == 1 {
+                    key.truncate(end);
+                }
+            }
             let Position { mut seq, identity } =
                 self.by_source.get(&key).cloned().unwrap_or_default();
             let copied = self.copied_at.get(&key).copied();
@@ -108,8 +120,40 @@ impl Positions {
                 is_exact,
                 time_ns,
             };
-            (key, position)
+            (source.key(), position)
         };
         config.sources.iter().map(position).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_destination_with_spaces_keeps_its_position() {
+        for destination in ["p.$1", "p.{{ wildcard(1) }}", "p.{{partition(3, 1)}}.$1"] {
+            let source =
+                json!({"name": "O", "subject_transforms": [{"src": "o.*", "dest": destination}]});
+            let config: StreamConfig =
+                serde_json::from_value(json!({"name": "S", "sources": [source]})).unwrap();
+            let cut = destination.split(' ').next().unwrap();
+            let headers = format!("NATS/1.0\r\nNats-Stream-Source: O 7 o.* {cut} o.a\r\n\r\n");
+            // A cut key counts even if `sources.db` is newer than its message.
+            let next_seq = if cut == destination { 0 } else { 2 };
+            let mut positions = Positions {
+                next_seq,
+                ..Positions::default()
+            };
+            positions.observe(&Entry {
+                seq: 1,
+                headers: headers.into(),
+                ..Entry::default()
+            });
+            let found = positions.finish(&config, &StreamReplica::default(), true);
+            assert_eq!(found[&config.sources[0].key()].seq, 7, "{destination}");
+        }
     }
 }
