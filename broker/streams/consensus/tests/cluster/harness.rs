@@ -173,6 +173,11 @@ impl Server {
         self.up.as_mut().expect("is up").group = Some(group.expect("the group opens"));
     }
 
+    /// The WAL takes entries, but writes no more of them.
+    pub fn hang_disk(&self) {
+        self.up().writer.abort();
+    }
+
     /// The power fails: what was not synced is partly lost.
     pub async fn crash(&mut self) {
         let up = self.up.take().expect("is up");

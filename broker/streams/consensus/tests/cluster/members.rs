@@ -213,3 +213,21 @@ async fn impossible_changes_are_refused() {
     assert!(matches!(stranger, Err(ChangeError::NoTarget)));
     cluster.commit(leader, 1).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_does_not_shrink_onto_a_leader_whose_disk_hangs() {
+    for (before, after) in [(3, 1), (3, 2), (5, 1), (5, 2), (5, 3)] {
+        let mut cluster = Cluster::start(before, 29).await;
+        let leader = cluster.leader().await;
+        cluster.commit(leader, 3).await;
+        cluster.agree().await;
+        cluster.server(leader).hang_disk();
+        let ids = Vec::from_iter((0..before).map(|step| (leader - 1 + step) % before + 1));
+        let group = cluster.server(leader).group().clone();
+        let outcome = group.change_members(nodes(&ids[..after])).await;
+        assert!(outcome.is_err(), "from {before} to {after}");
+        cluster.crash(leader).await;
+        let next = cluster.leader_among(&ids[1..]).await;
+        cluster.commit(next, 3).await;
+    }
+}

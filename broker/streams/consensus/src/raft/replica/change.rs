@@ -196,7 +196,10 @@ impl Replica {
             let heard = self.heard_lately().into_iter();
             let matching = heard.filter(|replica| replica.matched >= index);
             let nodes = matching.map(|replica| replica.node);
-            nodes.chain([self.options.node]).collect()
+            let has_stored = self.own_match_index().unwrap_or(0) >= index;
+            nodes
+                .chain(has_stored.then_some(self.options.node))
+                .collect()
         };
         let current = matching(index);
         match keeps_fault_tolerance((present, &matching(0)), (voters, &current)) {
@@ -205,6 +208,14 @@ impl Replica {
                 voters.difference(&current).copied().collect(),
             )),
         }
+    }
+
+    /// The last entry that this leader has stored. Its followers can commit later ones while its disk hangs.
+    fn own_match_index(&self) -> Option<u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = metrics.replication.as_ref()?.get(&self.options.node)?;
+        matched.map(|log_id| log_id.index)
     }
 
     /// Whether empty replicas may become voters at once. No current voter may be removed, and the group must tolerate
