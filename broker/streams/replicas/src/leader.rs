@@ -299,14 +299,13 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
 }
 
 /// Deletes the consumers with memory storage that date from before this server started. Their clients create new ones,
-/// and would otherwise receive deliveries from both. A durable consumer of an interest stream stays, because its
-/// backlog would be deleted with it.
+/// and would otherwise receive deliveries from both. The consumers of an interest stream stay, because their backlog
+/// would be deleted with them.
 pub fn forget_memory_consumers(replica: &Replica) {
     let names: Vec<String> = replica.read(|machine| {
         let consumers = machine.consumers().iter();
-        let in_memory = consumers.filter(|(_, consumer)| consumer.config.mem_storage);
         let is_interest = machine.config().retention == Retention::Interest;
-        let forgotten = in_memory.filter(|(_, it)| !(is_interest && it.config.is_durable()));
+        let forgotten = consumers.filter(|(_, it)| it.config.mem_storage && !is_interest);
         forgotten.map(|(name, _)| name.clone()).collect()
     });
     for name in names {

@@ -261,13 +261,16 @@ async fn a_consumer_in_memory_is_proved_and_restored() {
 }
 
 #[tokio::test]
-async fn a_restart_keeps_the_backlog_of_a_durable_consumer_in_memory() {
+async fn a_restart_keeps_the_backlog_of_a_consumer_in_memory() {
     let mut site = Site::start().await;
     let retentions = ["limits", "interest", "workqueue"];
-    for name in retentions {
-        let stream = json!({"name": name, "retention": name});
+    let cases = ["durable_name", "name"].map(|key| retentions.map(|retention| (retention, key)));
+    for &(retention, key) in cases.as_flattened() {
+        let name = format!("{retention}_{key}");
+        let stream = json!({"name": name, "retention": retention});
         site.call(&format!("STREAM.CREATE.{name}"), stream).await;
-        let config = json!({"durable_name": "c", "ack_policy": "explicit", "mem_storage": true});
+        let config = json!({key: "c", "ack_policy": "explicit", "mem_storage": true,
+            "inactive_threshold": 3_600_000_000_000_u64});
         let request = json!({"stream_name": name, "config": config});
         site.call(&format!("CONSUMER.CREATE.{name}.c"), request)
             .await;
@@ -275,13 +278,14 @@ async fn a_restart_keeps_the_backlog_of_a_durable_consumer_in_memory() {
     }
     site.broker = e2e::Broker::start(site.broker.kill().await).await;
     site.client = site.broker.client().await;
-    for name in retentions {
-        site.client.request(name, "".into()).await.unwrap();
+    for &(retention, key) in cases.as_flattened() {
+        let name = format!("{retention}_{key}");
+        site.client.request(name.clone(), "".into()).await.unwrap();
         let info = site.call(&format!("STREAM.INFO.{name}"), Value::Null).await;
         assert_eq!(info["state"]["messages"], 2, "{name}");
         assert_eq!(
             info["state"]["consumer_count"],
-            u64::from(name == "interest"),
+            u64::from(retention == "interest"),
             "{name}"
         );
     }
