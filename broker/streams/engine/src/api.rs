@@ -269,7 +269,7 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
         if let Some(reason) = admission::limit_behind(error, env.disk.is_wal_full()) {
             env.memory.pool.share(&job.account).refuse(reason, 1);
         }
-        (Vec::new(), api::refuse(verb.response_name(), error))
+        (Vec::new(), offline::encode_refusal(verb, error))
     };
     let (headers, response) = match outcome {
         Outcome::Silent | Outcome::Relayed => return,

@@ -28,6 +28,23 @@ pub(crate) fn refusal(verb: Verb, reason: &str) -> ApiError {
     }
 }
 
+/// Encodes a refusal. Creating a consumer of an offline stream gets nats-server's code for that, `insufficient resources`.
+/// nats.go retries after it, but closes a watcher for good after `stream is offline`.
+pub(super) fn encode_refusal(verb: Verb, error: &ApiError) -> Vec<u8> {
+    let offline = [
+        ApiError::STREAM_OFFLINE,
+        ApiError::stream_offline_reason(""),
+    ];
+    if matches!(verb, Verb::ConsumerCreate | Verb::ConsumerDurableCreate)
+        && offline.iter().any(|it| it.err_code == error.err_code)
+    {
+        let mut temporary = ApiError::INSUFFICIENT_RESOURCES;
+        temporary.description = format!("{}: {}", temporary.description, error.description).into();
+        return api::refuse(verb.response_name(), &temporary);
+    }
+    api::refuse(verb.response_name(), error)
+}
+
 /// Why a stream is offline, if this server is the one to report that. This server reports it if it has the only
 /// replica, or the first replica of a stream that a newer release wrote.
 pub(crate) fn reason(cluster: &Cluster, job: &Job, stream: &str) -> Option<String> {
@@ -82,7 +99,7 @@ pub(crate) fn refuse_absent(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>)
             return;
         }
         own.accounts.count_request(&account, true);
-        let response = api::refuse(verb.response_name(), &error);
+        let response = encode_refusal(verb, &error);
         answer(&own.cluster.env, Some(reply), response);
     });
     Outcome::Silent
@@ -154,6 +171,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn only_a_new_consumer_of_an_offline_stream_is_refused_with_another_code() {
+        let moving = ApiError::stream_offline_reason("moving");
+        for (verb, error, code) in [
+            (Verb::ConsumerCreate, &moving, "10023"),
+            (Verb::ConsumerDelete, &moving, "10194"),
+            (Verb::ConsumerCreate, &ApiError::STREAM_NOT_FOUND, "10059"),
+        ] {
+            let response = encode_refusal(verb, error);
+            let text = String::from_utf8_lossy(&response);
+            assert!(text.contains(code), "{text}");
+            assert!(text.contains(&*error.description), "{text}");
+        }
+    }
+
     #[tokio::test]
     async fn who_asks_for_a_stream_whose_servers_are_away_is_told() {
         let (sender, mut told) = mpsc::unbounded_channel();
@@ -175,6 +207,9 @@ mod tests {
         for (call, expected) in [
             ("CONSUMER.NAMES.S", r#""err_code":10118"#),
             ("CONSUMER.INFO.S.C", r#""err_code":10119"#),
+            ("CONSUMER.CREATE.S", r#""err_code":10023"#),
+            ("CONSUMER.CREATE.S.C.filter", r#""err_code":10023"#),
+            ("CONSUMER.DURABLE.CREATE.S.C", r#""err_code":10023"#),
         ] {
             let job = testing::job(call);
             let request = ApiRequest::parse(&job.subject).expect("it is a call");
