@@ -218,3 +218,23 @@ async fn a_leader_without_a_quorum_reports_that_jetstream_is_unavailable() {
         .await;
     }
 }
+
+#[tokio::test]
+async fn only_a_resuming_watcher_is_told_to_retry_at_the_consumer_limit() {
+    let (client, _broker, _dir) = start("").await;
+    client
+        .create_stream(json!({"name": "ONE", "max_consumers": 1}))
+        .await;
+    client.create_consumer("ONE", "former").await;
+    let watch = |policy: &str, seq: u64| {
+        json!({"stream_name": "ONE", "config": {"deliver_subject": "inbox", "mem_storage": true,
+            "flow_control": true, "idle_heartbeat": 5_000_000_000_u64, "deliver_policy": policy, "opt_start_seq": seq}})
+    };
+    let create = "CONSUMER.CREATE.ONE";
+    for (policy, seq, code) in [("all", 0, 10026), ("by_start_sequence", 1, 10023)] {
+        let response = client.try_api(create, watch(policy, seq)).await;
+        assert_eq!(response["error"]["err_code"], code, "{response}");
+    }
+    client.api("CONSUMER.DELETE.ONE.former", Value::Null).await;
+    client.api(create, watch("by_start_sequence", 1)).await;
+}

@@ -23,7 +23,7 @@ use replicas::replica::{Replica, advisory};
 
 use super::account::config_fits;
 use super::consumer_info::describe;
-use super::{Handled, Infos, Job, Outcome, account, dead_letters, readers};
+use super::{Handled, Infos, Job, Outcome, account, dead_letters, offline, readers};
 
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -267,7 +267,18 @@ fn prepare(
             if body.action == CreateAction::Update {
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
-            let config = rules::validate_create(config, &facts, &limits)?;
+            let resumes_watcher =
+                config.mem_storage && config.flow_control && config.opt_start_seq > 0;
+            let config = match rules::validate_create(config, &facts, &limits) {
+                // After an outage, the watchers' former consumers count towards the limit until they expire.
+                Err(error) if resumes_watcher && error == ApiError::MAXIMUM_CONSUMERS_LIMIT => {
+                    replica
+                        .memory_share()
+                        .refuse(budget::Reason::MaxConsumers, 1);
+                    return Err(offline::temporary(&error));
+                }
+                validated => validated?,
+            };
             let admitted = match config_fits(replica.memory_share(), &config, None) {
                 true => replica.admit_consumer(&name),
                 false => Err(replica.memory_share().state_limit()),

@@ -28,8 +28,14 @@ pub(crate) fn refusal(verb: Verb, reason: &str) -> ApiError {
     }
 }
 
-/// Encodes a refusal. Creating a consumer of an offline stream gets nats-server's code for that, `insufficient resources`.
-/// nats.go retries after it, but closes a watcher for good after `stream is offline`.
+/// Gives an error the code after which nats.go tries again to create a watcher's consumer. Most codes close the watcher.
+pub(super) fn temporary(cause: &ApiError) -> ApiError {
+    let mut error = ApiError::INSUFFICIENT_RESOURCES;
+    error.description = format!("{}: {}", error.description, cause.description).into();
+    error
+}
+
+/// Encodes a refusal. As in nats-server, creating a consumer of an offline stream gets a [`temporary`] error.
 pub(super) fn encode_refusal(verb: Verb, error: &ApiError) -> Vec<u8> {
     let offline = [
         ApiError::STREAM_OFFLINE,
@@ -38,9 +44,7 @@ pub(super) fn encode_refusal(verb: Verb, error: &ApiError) -> Vec<u8> {
     if matches!(verb, Verb::ConsumerCreate | Verb::ConsumerDurableCreate)
         && offline.iter().any(|it| it.err_code == error.err_code)
     {
-        let mut temporary = ApiError::INSUFFICIENT_RESOURCES;
-        temporary.description = format!("{}: {}", temporary.description, error.description).into();
-        return api::refuse(verb.response_name(), &temporary);
+        return api::refuse(verb.response_name(), &temporary(error));
     }
     api::refuse(verb.response_name(), error)
 }
