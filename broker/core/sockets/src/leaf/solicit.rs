@@ -110,7 +110,7 @@ pub(super) async fn solicit(
     let mut line = Vec::new();
     encode::connect(
         &mut line,
-        &connect(leaves, remote, url, credentials, &compression),
+        &connect(leaves, remote, url, credentials, &compression, &info),
     );
     handshake.write(&line).await?;
     Ok((handshake, info, compression))
@@ -122,6 +122,7 @@ fn connect(
     url: &LeafUrl,
     credentials: SignedCredentials,
     compression: &Negotiated,
+    hub: &ServerInfo,
 ) -> ConnectOptions {
     let (settings, configured) = (&remote.settings, &remote.settings.configured);
     let (server, jetstream) = (&leaves.shared.options().server, leaves.shared.jetstream());
@@ -131,6 +132,12 @@ fn connect(
         .as_ref()
         .or_else(|| settings.urls.iter().find_map(|url| url.user.as_ref()));
     let (user, password) = user.cloned().unwrap_or_default();
+    let mut cluster = leaves.cluster_name();
+    if cluster.is_empty() && !configured.is_hub && hub.weir_link == 0 {
+        // nats-server recognises the origin of a message only by its cluster name. Without one, it can choose a queue
+        // member behind the link that the message came from, and then drops the message.
+        cluster = format!("{}/{}", server.server_name, configured.account).replace(' ', "_");
+    }
     ConnectOptions {
         verbose: false,
         pedantic: false,
@@ -150,7 +157,7 @@ fn connect(
         protocol: i64::from(PROTOCOL),
         headers: !leaves.shared.limits().no_header_support,
         server_id: server.server_id.clone(),
-        cluster: leaves.cluster_name(),
+        cluster,
         remote_account: configured.account.clone(),
         domain: jetstream.domain.clone(),
         is_hub: configured.is_hub,

@@ -31,6 +31,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("leaf traffic", traffic),
         Scenario::new("leaf queue preference and failover", queues),
         Scenario::new("leaf queue weights", weights),
+        Scenario::new("leaf queue above and below", queue_above_and_below),
         Scenario::new("leaf imports on the hub", async |lab| {
             imports(lab, SHARING, "").await
         }),
@@ -112,6 +113,20 @@ async fn queues(lab: &Lab) {
         let wants = [Never(&local), Each(&remote), Each(&plain), Each(&second)];
         lab.delivers(near, subject, wants).await;
     }
+}
+
+/// The hub must not choose the member behind the link on which a message arrived.
+async fn queue_above_and_below(lab: &Lab) {
+    let middle = hub("middle", &format!("\nremotes: [{}]", both("hub.leaf")));
+    pair(lab).await;
+    lab.start(lab.b, "middle", &middle).await;
+    lab.start(lab.b, "edge", &leaf(&both("middle.leaf"))).await;
+    let members = [
+        lab.subscribe("a@leaf", "work q").await,
+        lab.subscribe("a@edge", "work q").await,
+    ];
+    lab.delivers("a@middle", "work", [OneOf(members.iter().collect())])
+        .await;
 }
 
 /// A leaf with nine members gets more than a leaf with one.
