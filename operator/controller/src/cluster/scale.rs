@@ -12,6 +12,7 @@ use jetstream::spread::Location;
 use kube::ResourceExt;
 
 use super::build::{self, Sizes};
+use super::claim_settings::is_bound;
 use super::dereference::Found;
 use super::observe::Observed;
 use super::validate::{ValidCluster, ValidPool};
@@ -199,17 +200,29 @@ fn stopping(
 }
 
 /// The number of servers in a pool, running or not. If the StatefulSet was deleted, all previous members return with it,
-/// including those that are being scaled away, so that they are removed properly.
+/// including those that are being scaled away, so that they are removed properly. A Cluster that was created again has no
+/// record of its members, so every server with a volume may be one.
 fn servers_of(pool: &ValidPool, found: &Found) -> Option<u16> {
     let Some(set) = found.stateful_sets.get(&pool.stateful_set) else {
         let ordinals = found.members.iter();
         let ordinals = ordinals.filter_map(|server| names::ordinal(&pool.stateful_set, server));
-        return ordinals.max().map(|last| last.saturating_add(1));
+        let last = ordinals.max().or_else(|| last_volume(pool, found));
+        return last.map(|last| last.saturating_add(1));
     };
     let noted = set.annotations().get(SERVERS_ANNOTATION);
     let noted = noted.and_then(|noted| noted.parse().ok());
     let running = set.spec.as_ref().and_then(|spec| spec.replicas);
     noted.or_else(|| running.and_then(|running| running.try_into().ok()))
+}
+
+/// The highest ordinal in a pool that has a volume.
+fn last_volume(pool: &ValidPool, found: &Found) -> Option<u16> {
+    let prefix = names::claim(&pool.stateful_set);
+    let claims = found.claims.iter();
+    claims
+        .filter(|(_, claim)| is_bound(claim) && claim.metadata.deletion_timestamp.is_none())
+        .filter_map(|(name, _)| names::ordinal(&prefix, name))
+        .max()
 }
 
 /// The servers to add whose PVCs still exist from before their removal.

@@ -206,6 +206,23 @@ fn servers_of_a_deleted_stateful_set_leave_properly_too() {
 }
 
 #[test]
+fn a_recreated_cluster_starts_every_server_that_has_a_volume() {
+    let claim = serde_json::json!({"metadata": {}, "spec": {"volumeName": "bound"}});
+    let (mut found, mut observed) = (found(), without("other-0"));
+    for volumes in 1..=5_u16 {
+        let server = format!("shop-{}", volumes - 1);
+        let claim = serde_json::from_value(claim.clone()).expect("a PVC");
+        found.claims.insert(format!("data-{server}"), claim);
+        observed.offline.push(server);
+        for replicas in 1..=6 {
+            let planned = plan(&cluster(replicas), &found, &observed);
+            assert_eq!(size(&planned), volumes.max(replicas));
+            assert!(planned.forget.is_empty() && planned.clear.is_empty());
+        }
+    }
+}
+
+#[test]
 fn a_server_with_nothing_on_it_gets_nothing_before_it_leaves() {
     let planned = plan(&cluster(4), &has(5, 5), &holding(0, false));
     let server = "shop-4".to_owned();
