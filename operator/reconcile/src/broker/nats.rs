@@ -179,6 +179,10 @@ impl Broker for Servers {
     ) -> BoxFuture<'a, Result<Vec<u8>, RequestError>> {
         async move {
             let client = self.client(caller).await?;
+            // A connection keeps the limit that it started with, so a retry needs a new one in case the limit was raised.
+            if payload.len() > client.max_payload() {
+                self.pool.remove(&caller.id());
+            }
             let request = async_nats::Request::new()
                 .payload(payload.into())
                 .timeout(Some(self.login.timeout.unwrap_or(timeout)));
@@ -337,7 +341,37 @@ impl Signer {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_that_is_too_large_makes_the_next_one_learn_the_current_limit() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("nats://{}", listener.local_addr().expect("an address"));
+        let server = tokio::spawn(async move {
+            let mut open = Vec::new();
+            for limit in [100, 200] {
+                let (mut socket, _) = listener.accept().await?;
+                let info = format!("INFO {{\"max_payload\":{limit}}}\r\n");
+                socket.write_all(info.as_bytes()).await?;
+                let mut lines = BufReader::new(&mut socket).lines();
+                while lines.next_line().await?.is_some_and(|line| line != "PING") {}
+                socket.write_all(b"PONG\r\n").await?;
+                open.push(socket);
+            }
+            std::io::Result::Ok(open)
+        });
+        let servers = Servers::new(vec![url], Environment::system());
+        let caller = Caller::Anonymous;
+        for limit in ["limit of 100", "limit of 200"] {
+            let request = servers.request(&caller, "a", vec![0; 300], CONNECT_TIMEOUT);
+            let error = request.await.expect_err("it is too large");
+            assert!(error.to_string().contains(limit), "{error}");
+        }
+        server.await.expect("it ends").expect("it served both");
+    }
 
     #[test]
     fn only_slow_network_errors_count_as_timeouts() {
