@@ -224,7 +224,7 @@ reasons! {
         RollStalled: "A rolling update has exceeded `update.progressDeadline`."
             => "Repair the pod in the message. After a crash, read `kubectl logs --previous`.";
         ScaleDownRefused: "The remaining brokers could not hold the streams."
-            => "To stop the last broker, use `hibernated`." in "operate/operations.md#scaling";
+            => "Keep more brokers, or lower stream replicas." in "operate/operations.md#scaling";
         SecretTooLarge: "The Secrets of all remotes exceed 512 KiB."
             => "Remove unneeded CAs.";
         ServersNotReady: "A broker is not ready."
