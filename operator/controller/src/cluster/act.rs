@@ -18,7 +18,7 @@ use kube::{Api, Resource, ResourceExt};
 use reconcile::{RequestError, Roots, Servers};
 use serde_json::{Value, json};
 
-use super::certificates::Listener;
+use super::certificates::TlsSecret;
 use super::claim_settings::Obsolete;
 use super::fleet::Server;
 use super::rebalance::Move;
@@ -428,11 +428,9 @@ async fn evict(pods: &Api<Pod>, server: &Server) -> kube::Result<Eviction> {
 
 /// The brokers behind the client Service.
 fn brokers(context: &Context, valid: &ValidCluster) -> Result<Servers, RequestError> {
-    let servers = Servers::new(vec![valid.client_url()], context.environment.clone());
-    let verifies = valid.spec.listeners.client.tls.as_ref();
-    let verifies = verifies.is_some_and(|tls| tls.verify);
-    let presented = valid.certificates.of(Listener::Client);
-    match presented.and_then(|presented| presented.to_connect(verifies)) {
+    let servers = Servers::new(vec![valid.served_client_url()], context.environment.clone());
+    let presented = valid.certificates.for_operator();
+    match presented.and_then(TlsSecret::to_connect) {
         Some(tls) => servers.with_tls(&tls).map_err(RequestError::NotReachable),
         None => Ok(servers),
     }

@@ -61,6 +61,8 @@ pub struct TlsSecret {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificates {
     used: BTreeMap<Listener, TlsSecret>,
+    /// The client listener's certificate while brokers still present it, although the spec has turned TLS off.
+    outgoing: Option<TlsSecret>,
     /// Why a listener keeps its current certificate instead of the desired one.
     pub problem: Option<Invalid>,
     /// Why cert-manager has not issued a listener's first certificate. Servers cannot start until it has.
@@ -312,6 +314,18 @@ impl Certificates {
         self.used.get(&listener)
     }
 
+    /// The certificate by which the operator recognizes the brokers when it connects as a client.
+    pub fn for_operator(&self) -> Option<&TlsSecret> {
+        self.of(Listener::Client).or(self.outgoing.as_ref())
+    }
+
+    /// Keeps the client listener's mounted certificate if the spec has turned its TLS off.
+    pub fn keep_outgoing(&mut self, spec: &ClusterSpec, kept: &BTreeMap<Listener, TlsSecret>) {
+        if !Listener::Client.has_tls(spec) {
+            self.outgoing = kept.get(&Listener::Client).cloned();
+        }
+    }
+
     /// Sets a listener's certificate. `kept` is the one that servers currently mount.
     pub fn set(&mut self, listener: Listener, secret: TlsSecret, kept: Option<&TlsSecret>) {
         let former = former(kept, &secret);
@@ -320,7 +334,8 @@ impl Certificates {
 
     /// The entries of the Secret that servers mount; none if nothing is encrypted.
     pub fn data(&self) -> BTreeMap<String, ByteString> {
-        let entries = self.used.iter().flat_map(|(listener, secret)| {
+        let outgoing = self.outgoing.iter().map(|it| (&Listener::Client, it));
+        let entries = outgoing.chain(&self.used).flat_map(|(listener, secret)| {
             let texts = [
                 secret.certificate.as_str(),
                 secret.key.expose(),
@@ -366,14 +381,16 @@ impl TlsSecret {
         }
     }
 
-    /// The TLS settings with which the operator connects to servers that present this certificate. If they verify clients, the
-    /// operator presents the same certificate. `None` if there is no `ca.crt`, so that the system's CAs apply.
-    pub fn to_connect(&self, verifies: bool) -> Option<Tls> {
+    /// The TLS settings with which the operator connects to servers that present this certificate. If they ask for a client
+    /// certificate, which they may still do after the spec has changed, the operator presents the same one.
+    /// `None` if there is no `ca.crt`, so that the system's CAs apply.
+    pub fn to_connect(&self) -> Option<Tls> {
+        let is_for_clients = self.check(true).is_ok();
         (!self.authority.is_empty()).then(|| Tls {
             server_name: None,
             authorities: self.authority.clone(),
             presented: format!("{}\n{}", self.certificate, self.former),
-            identity: verifies.then(|| (self.certificate.clone(), self.key.clone())),
+            identity: is_for_clients.then(|| (self.certificate.clone(), self.key.clone())),
         })
     }
 

@@ -357,9 +357,6 @@ async fn certificates(
     let get = async |name: &str| secret(client, namespace, name).await;
     let named = certificates::named(&cluster.name_any(), &cluster.spec);
     let named: BTreeSet<String> = named.into_iter().collect();
-    if !Listener::ALL.iter().any(|it| it.has_tls(&cluster.spec)) {
-        return Ok(Default::default());
-    }
     let mut tls = BTreeMap::new();
     for name in named {
         if let Some(secret) = get(&name).await? {

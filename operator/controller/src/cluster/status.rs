@@ -131,7 +131,11 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         stream_recovery,
         zone_dependent_streams: zones::dependent_streams(reports),
         members: members::members(&before.members, situation),
-        endpoints: Some(endpoints::endpoints(valid, situation.applied)),
+        endpoints: Some(endpoints::endpoints(
+            valid,
+            situation.applied,
+            situation.observed,
+        )),
         links: links.iter().map(state::Link::status).collect(),
         certificates: certificates(situation),
         config_hash: situation.config_hash.clone(),

@@ -204,7 +204,7 @@ pub fn validate(
     };
     let status = cluster.status.as_ref();
     let template = spec.pod_template.clone().unwrap_or_default();
-    let valid = ValidCluster {
+    let mut valid = ValidCluster {
         pod_defaults: pod_defaults(spec, found, default_image),
         extensions: Extensions::parse(&template.extensions).map_err(Invalid::Field)?,
         namespace: cluster.namespace().unwrap_or_default(),
@@ -235,6 +235,9 @@ pub fn validate(
         node_labels: found.labels_by_server(),
         name,
     };
+    if valid.endpoints.client.starts_with("tls:") {
+        valid.certificates.keep_outgoing(spec, &found.kept_tls);
+    }
     build::check_extensions(&valid).map_err(Invalid::Field)?;
     claim_settings::check(&valid.pools, found).map_err(Invalid::Field)?;
     Ok(valid)
@@ -493,6 +496,15 @@ impl ValidCluster {
     pub fn client_url(&self) -> String {
         let (name, namespace) = (&self.name, &self.namespace);
         self.client_url_at(&format!("{name}.{namespace}.svc"))
+    }
+
+    /// The client URL that brokers serve according to the previous status. Its scheme lags behind a change of the spec.
+    pub fn served_client_url(&self) -> String {
+        let Some((scheme, _)) = self.endpoints.client.split_once(':') else {
+            return self.client_url();
+        };
+        let host = self.service_host(&self.name);
+        format!("{scheme}://{host}:{}", names::CLIENT_PORT)
     }
 
     /// The client URL for a given host.

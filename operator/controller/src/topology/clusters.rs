@@ -22,7 +22,7 @@ const CLIENT_PORT: u16 = 4222;
 pub struct ClusterView {
     pub namespace: String,
     pub name: String,
-    /// Whether client connections use TLS.
+    /// Whether client connections use TLS now, which can differ from the spec until brokers restart.
     pub encrypts: bool,
     /// Whether clients must present certificates.
     pub verifies: bool,
@@ -73,7 +73,7 @@ impl ClusterView {
         ClusterView {
             namespace: object.metadata.namespace.clone().unwrap_or_default(),
             name: object.metadata.name.clone().unwrap_or_default(),
-            encrypts: tls.is_object(),
+            encrypts: served_url(object).map_or(tls.is_object(), |url| url.starts_with("tls:")),
             verifies: tls["verify"] == true,
             certificate_revisions: certificate_revisions(object),
             mqtt_replicas: mqtt
@@ -158,6 +158,10 @@ impl ClusterView {
     }
 }
 
+fn served_url(object: &ClusterObject) -> Option<&str> {
+    object.data["status"]["endpoints"]["client"].as_str()
+}
+
 fn approvals(object: &ClusterObject) -> String {
     let given = kube::ResourceExt::annotations(object).get(api::APPROVE_ANNOTATION);
     given.cloned().unwrap_or_default()
@@ -187,6 +191,7 @@ pub fn interest(object: &ClusterObject) -> Value {
         "generation": object.metadata.generation,
         "deleted": object.metadata.deletion_timestamp.is_some(),
         "ready": status,
+        "url": served_url(object),
         "approvals": approvals(object),
         "restore": awaited_restore(object),
         "certificates": certificate_revisions(object),

@@ -186,9 +186,7 @@ impl Sites {
         let tls = match cluster.encrypts {
             true => {
                 let client = presented.remove(&Listener::Client);
-                client
-                    .ok_or_else(|| no_certificates(cluster))?
-                    .to_connect(cluster.verifies)
+                client.ok_or_else(|| no_certificates(cluster))?.to_connect()
             }
             false => None,
         };

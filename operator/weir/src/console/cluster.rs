@@ -54,7 +54,10 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
         }
     }
 
-    let is_encrypted = cluster.spec.listeners.client.tls.is_some();
+    let is_encrypted = match cluster.status.as_ref().and_then(|it| it.endpoints.as_ref()) {
+        Some(endpoints) => endpoints.client.starts_with("tls:"),
+        None => cluster.spec.listeners.client.tls.is_some(),
+    };
     let tls = is_encrypted.then(|| Tls {
         authorities: authorities.unwrap_or_default(),
         server_name: Some(format!("{name}.{namespace}.svc")),

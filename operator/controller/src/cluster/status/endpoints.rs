@@ -6,10 +6,11 @@ use kube::ResourceExt;
 
 use super::super::apply::Applied;
 use super::super::certificates::Listener;
+use super::super::observe::Observed;
 use super::super::validate::ValidCluster;
 use crate::names;
 
-pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
+pub fn endpoints(valid: &ValidCluster, applied: &Applied, observed: &Observed) -> Endpoints {
     let websocket = valid.websocket_url();
     let of_websocket = match valid.has_websocket_service() {
         true => applied.websocket_service.as_ref(),
@@ -39,7 +40,7 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
         .and(websocket.as_ref())
         .map(|url| format!("{url}/mqtt"));
     Endpoints {
-        client: valid.client_url(),
+        client: client_url(valid, observed),
         client_external: external(Some(clients), |host| valid.client_url_at(host)),
         client_node_port: node_port(Some(clients), names::CLIENT_PORT),
         websocket,
@@ -55,6 +56,17 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
         gateway,
         gateway_external,
         gateway_node_port,
+    }
+}
+
+/// The URL for the operator and for Users' Secrets. When the spec turns TLS on or off, the URL changes only once a broker has
+/// followed, because its restart may wait days for a maintenance window.
+fn client_url(valid: &ValidCluster, observed: &Observed) -> String {
+    let is_desired = Listener::Client.has_tls(&valid.spec);
+    let mut reports = observed.servers.values();
+    match reports.any(|it| it.certificate_ends.contains_key(&Listener::Client) == is_desired) {
+        true => valid.client_url(),
+        false => valid.served_client_url(),
     }
 }
 
@@ -89,9 +101,51 @@ fn node_port(service: Option<&Service>, port: i32) -> Option<i32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::build::tests::{built, valid};
+    use crate::cluster::build::tests::{built, certificate, fixture, found, valid};
+    use crate::cluster::observe::ServerReport;
+    use crate::cluster::validate::validate;
+    use crate::topology::clusters::ClusterView;
 
     use serde_json::json;
+
+    fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
+        super::endpoints(valid, applied, &Observed::default())
+    }
+
+    #[test]
+    fn the_client_url_changes_only_when_a_broker_has_turned_tls_on_or_off() {
+        let url = |tls| format!("{}://shop.sales.svc:4222", if tls { "tls" } else { "nats" });
+        let mut found = found();
+        found.kept_tls.insert(Listener::Client, certificate(""));
+        for (before, desired) in [(false, false), (false, true), (true, false), (true, true)] {
+            let mut cluster = fixture("everything");
+            cluster.spec.listeners.client.tls.take_if(|_| !desired);
+            let status = cluster.status.get_or_insert_default();
+            status.endpoints.get_or_insert_default().client = url(before);
+            let object = serde_json::from_value(json!(cluster)).expect("an object");
+            assert_eq!(ClusterView::of(&object).url(), url(before));
+
+            let valid = validate(&cluster, &found, "weir:test").expect("it is valid");
+            assert_eq!(valid.served_client_url(), url(before));
+            let is_mounted = valid.certificates.data().contains_key("client.crt");
+            assert_eq!(is_mounted, before || desired);
+            let presented = valid.certificates.for_operator();
+            let identity = presented.and_then(|it| it.to_connect()?.identity);
+            assert_eq!(identity.is_some(), is_mounted);
+
+            let mut observed = Observed::default();
+            assert_eq!(client_url(&valid, &observed), url(before));
+            for (server, tls) in [("shop-0", before), ("shop-1", desired)] {
+                let end = tls.then_some((Listener::Client, Default::default()));
+                let report = ServerReport {
+                    certificate_ends: end.into_iter().collect(),
+                    ..ServerReport::default()
+                };
+                observed.servers.insert(server.to_owned(), report);
+                assert_eq!(client_url(&valid, &observed), url(tls));
+            }
+        }
+    }
 
     fn with_status(mut service: Service, ingress: serde_json::Value) -> Service {
         let status = json!({ "loadBalancer": { "ingress": ingress } });

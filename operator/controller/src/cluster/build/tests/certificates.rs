@@ -80,10 +80,7 @@ fn the_previous_certificate_is_remembered_after_a_change() {
             .certificates
             .of(Listener::Client)
             .expect("it is there");
-        let presented = client
-            .to_connect(false)
-            .expect("it has an authority")
-            .presented;
+        let presented = client.to_connect().expect("it has an authority").presented;
         let mounted = build(&valid, &Sizes::new()).objects.certificates;
         (presented, mounted.expect("there are some"))
     };
