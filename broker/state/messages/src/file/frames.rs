@@ -13,7 +13,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use storage::encryption::Keys;
+use storage::encryption::{Keys, OVERHEAD_BYTES};
 
 use crate::Compression;
 use crate::index::Block;
@@ -91,7 +91,9 @@ pub(super) fn pack(
         Compression::None => None,
         Compression::S2 => Some(minlz::s2::Encoder::default()),
     };
-    let mut out = Vec::new();
+    // A buffer that grows would briefly hold a segment twice.
+    let overhead_bytes = cuts.len() * (2 * HEAD_SIZE_BYTES + OVERHEAD_BYTES);
+    let mut out = Vec::with_capacity(records.len() + overhead_bytes);
     let mut from = start;
     for to in cuts {
         let content = &records[(from - start) as usize..(to - start) as usize];

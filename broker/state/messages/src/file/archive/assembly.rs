@@ -1,8 +1,5 @@
 //! Rebuilds the file of a segment from the shared objects that have its messages.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-
 use bytes::Bytes;
 use storage::encryption::Keys;
 
@@ -16,19 +13,13 @@ use super::{Download, Downloaded, SegmentCopy};
 pub struct Assembly {
     download: Download,
     records: Vec<u8>,
-    /// The byte ranges of the live messages that no object has supplied yet.
-    missing: BTreeMap<u64, Range<u32>>,
     lost: Vec<StoredMessage>,
 }
 
 impl Download {
     pub fn assemble(self) -> Assembly {
-        let live = self.records.iter();
         Assembly {
             records: vec![0; self.size_bytes as usize],
-            missing: live
-                .filter_map(|(range, seq)| Some(((*seq)?, range.clone())))
-                .collect(),
             lost: Vec::new(),
             download: self,
         }
@@ -38,15 +29,21 @@ impl Download {
 impl Assembly {
     /// The first message from `from_seq` on that it still lacks.
     pub fn next_missing(&self, from_seq: u64) -> Option<u64> {
-        self.missing.range(from_seq..).next().map(|(seq, _)| *seq)
+        let missing = &self.download.missing;
+        let at = missing.partition_point(|(seq, _)| *seq < from_seq);
+        missing.get(at).map(|(seq, _)| *seq)
     }
 
     /// Copies the missing messages from a shared object. Returns false if the object is corrupt.
     pub fn add(&mut self, content: &[u8], keys: Option<&Keys>) -> bool {
-        let take = |seq, found: &[u8]| {
-            let Some(range) = self.missing.remove(&seq) else {
+        let missing = &mut self.download.missing;
+        let mut is_missing = vec![true; missing.len()];
+        let take = |seq: u64, found: &[u8]| {
+            let at = missing.binary_search_by_key(&seq, |it| it.0).ok();
+            let Some(at) = at.filter(|at| std::mem::take(&mut is_missing[*at])) else {
                 return;
             };
+            let range = &missing[at].1;
             // The index may have lost the size of a corrupt message.
             if range.len() == found.len() {
                 self.records[range.start as usize..range.end as usize].copy_from_slice(found);
@@ -56,7 +53,11 @@ impl Assembly {
                     .extend(record::decode(Bytes::copy_from_slice(found), seq));
             }
         };
-        for_each_record(content, keys, take).is_some()
+        let is_intact = for_each_record(content, keys, take).is_some();
+        let mut is_missing = is_missing.into_iter();
+        missing.retain(|_| is_missing.next() == Some(true));
+        missing.shrink_to_fit();
+        is_intact
     }
 
     /// As [`Download::copy`].
@@ -75,9 +76,9 @@ impl Assembly {
     fn encrypt(&mut self) {
         let download = &mut self.download;
         download.frames = download.fs.keys().map(|keys| {
-            let cuts = frames::cuts_at(0, download.records.iter().map(|(range, _)| range.end));
+            let cuts = &download.cuts;
             let (packed, frames) =
-                frames::pack(&self.records, 0, &cuts, 0, Compression::None, Some(keys));
+                frames::pack(&self.records, 0, cuts, 0, Compression::None, Some(keys));
             self.records = packed;
             frames
         });

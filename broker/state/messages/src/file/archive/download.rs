@@ -12,7 +12,7 @@ use crate::file::NewFile;
 use crate::index::{Block, Index};
 use crate::{Error, Place, StoredMessage};
 
-use super::super::frames::Frames;
+use super::super::frames::{Frames, cuts_at};
 use super::super::scan::scan;
 use super::super::segment::{IndexPlace, Segment, SegmentName};
 use super::super::{FileRecords, record};
@@ -30,8 +30,11 @@ pub struct Download {
     pub(super) frames: Option<Frames>,
     /// Its corrupt messages, ascending.
     pub(super) damaged: Vec<u64>,
-    /// For a segment in shared objects, the place of each record, with its sequence if it is live.
-    pub(super) records: Vec<(Range<u32>, Option<u64>)>,
+    /// For a segment in shared objects, the sequence and byte range of each message that no object has supplied yet,
+    /// ascending.
+    pub(super) missing: Vec<(u64, Range<u32>)>,
+    /// For such a segment, the end offsets of its frames if it is encrypted.
+    pub(super) cuts: Vec<u32>,
 }
 
 /// The state of a segment when its download began. It must be unchanged when the download ends.
@@ -195,9 +198,12 @@ impl FileRecords {
         } else {
             Vec::new()
         };
-        let mut seqs = index.live_within(block.seqs());
-        let with_seq =
-            |(range, is_live): (Range<u32>, bool)| (range, is_live.then(|| seqs.next()).flatten());
+        let cuts = cuts_at(0, records.iter().map(|(range, _)| range.end));
+        let mut missing = Vec::with_capacity(records.len());
+        let live = records
+            .into_iter()
+            .filter_map(|(range, is_live)| is_live.then_some(range));
+        missing.extend(index.live_within(block.seqs()).zip(live));
         Some(Download {
             fs: self.fs.clone(),
             dir: self.dir.clone(),
@@ -209,7 +215,8 @@ impl FileRecords {
             size_bytes: block.data.written,
             frames: self.frames_of(index, block).ok()?,
             damaged: self.damaged.lock().range(block.seqs()).copied().collect(),
-            records: records.into_iter().map(with_seq).collect(),
+            missing,
+            cuts,
         })
     }
 

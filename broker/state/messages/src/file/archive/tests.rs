@@ -346,3 +346,33 @@ fn a_shared_object_with_any_flipped_bit_is_refused() {
         assert_eq!(object_seqs(&broken, None), None);
     }
 }
+
+#[test]
+fn a_segment_with_a_gap_is_assembled_from_overlapping_objects() {
+    let mut source = open(&SimFs::new(2));
+    (1..=COUNT).for_each(|seq| put(&mut source, seq, ["a", "b"][seq as usize % 2]));
+    let object = |seqs: std::ops::RangeInclusive<u64>| {
+        let mut writer = ObjectWriter::new(Compression::None, None);
+        seqs.for_each(|seq| writer.add(source.get(seq).expect("readable").as_slice()));
+        writer.finish()
+    };
+    for removed in 2..=6 {
+        let (mut store, _) = shared(&SimFs::new(1));
+        store.remove(removed, Erase::No).expect("removed");
+        let seqs = store.next_segment(0..=u64::MAX, Place::SharedObjects);
+        let live = Vec::from_iter(seqs.expect("archived").filter(|seq| *seq != removed));
+        for (at, split) in live.iter().enumerate() {
+            let mut assembly = store.download(1).expect("it is archived").assemble();
+            assert_eq!(assembly.next_missing(*split), Some(*split));
+            assert!(assembly.add(&object(1..=*split), None));
+            assert_eq!(assembly.next_missing(0), live.get(at + 1).copied());
+            assert!(assembly.add(&object(*split..=COUNT), None));
+            assert_eq!(assembly.next_missing(0), None);
+            let copy = assembly.copy().expect("written");
+            store.keep_copy(copy).expect("kept");
+            for seq in &live {
+                assert_eq!(payload(&store, *seq), format!("payload {seq}"));
+            }
+        }
+    }
+}
