@@ -19,16 +19,19 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-fn spawn_in(dir: &Path, command: &str) -> Child {
-    Command::new(e2e::weir())
-        .args(command.split_whitespace())
+fn command_in(dir: &Path, command: &str) -> Command {
+    let mut weir = Command::new(e2e::weir());
+    weir.args(command.split_whitespace())
         .current_dir(dir)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap()
+        .kill_on_drop(true);
+    weir
+}
+
+fn spawn_in(dir: &Path, command: &str) -> Child {
+    command_in(dir, command).spawn().unwrap()
 }
 
 fn signal(weir: &Child, signal: Signal) {

@@ -64,6 +64,8 @@ async fn prove_stream(repository: &Repository, account: &Account, stream: &Strea
     let mut config = config.context("it has no configuration")?.clone();
     config.insert("num_replicas".to_owned(), 1.into());
     config.remove("placement");
+    // A memory stream reserves its `max_bytes`, and this process may have far less memory than the brokers.
+    config.insert("storage".to_owned(), "file".into());
     index.config = Value::from(config.clone()).into();
     let restore = async |index: &Index, last_seq| {
         replay(

@@ -8,7 +8,7 @@ use e2e::upgrade::try_api;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 
-use super::{Site, assert_says};
+use super::{Site, assert_says, command_in, output_of};
 
 pub(super) const JOBS: u32 = 300;
 
@@ -131,6 +131,21 @@ async fn no_job_is_lost_between_a_queue_and_its_dead_letters() {
         .unwrap();
         assert_eq!(site.jobs().await.len(), JOBS as usize);
     }
+}
+
+#[tokio::test]
+async fn a_proof_needs_less_memory_than_a_stream_reserves() {
+    let site = Site::start().await;
+    for name in ["file", "memory"] {
+        let config = json!({"name": name, "storage": name, "max_bytes": 128 << 20});
+        site.call(&format!("STREAM.CREATE.{name}"), config).await;
+        site.client.request(name, "".into()).await.unwrap();
+    }
+    site.back_up("").await;
+    let prove = "backup verify repo --restore --scratch-dir .";
+    let mut weir = command_in(site.dir.path(), prove);
+    let proof = output_of(weir.env("GOMEMLIMIT", "128MiB").spawn().unwrap()).await;
+    assert_says(&proof.unwrap(), "2 streams and 2 messages came back equal");
 }
 
 #[tokio::test]
