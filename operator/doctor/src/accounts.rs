@@ -141,7 +141,8 @@ fn event(sample: &Sample, event: &Event) -> Option<Finding> {
         about(&event.account, check, &title, evidence)
             .keyed(&event.reason)
             .with_remedy(event.remedy.as_deref())
-            .note_if(is_over),
+            // Without that index, lookups are slower, but none fails.
+            .note_if(is_over || event.reason == "wildcard_index"),
     )
 }
 

@@ -151,6 +151,13 @@ fn a_disk_is_slow_by_its_recent_syncs() {
 }
 
 #[test]
+fn a_token_index_that_does_not_fit_is_no_problem() {
+    let report = |reason: &str| json!({"events": [{"kind": "refusal", "account": "A", "reason": reason, "count": 7}]});
+    assert_eq!(lasting(&report("memory")), [Check::WorkRefused]);
+    assert_eq!(lasting(&report("wildcard_index")), []);
+}
+
+#[test]
 fn a_full_quota_is_named_once_with_its_account_s_name() {
     let report = json!({
         "quotas": [{"account": "AKEY", "resource": "file_bytes", "used": 90, "limit": 100}],
