@@ -514,7 +514,7 @@ fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
     });
     if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
         let size = SHORT_BYTES + reply.len() + sid.len();
-        if is_go_object_chunk(connection, &message.subject) {
+        if is_go_object_write(connection, &message.subject) {
             return connection.send(size + UNAVAILABLE.len(), |out| {
                 encode::msg(out, reply, sid, None, UNAVAILABLE);
             });
@@ -528,10 +528,10 @@ fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
 /// A publish ack with JetStream's error 10008.
 const UNAVAILABLE: &[u8] = br#"{"error":{"code":503,"err_code":10008,"description":"JetStream system temporarily unavailable"}}"#;
 
-/// After a no-responders status, nats.go resends a chunk out of order and from a buffer that it has reused. The upload
-/// would succeed with a corrupt object, so that client gets an error instead, which it does not retry.
-fn is_go_object_chunk(connection: &Connection, subject: &[u8]) -> bool {
+/// After a no-responders status, nats.go resends a chunk out of order and from a reused buffer, and resends the metadata
+/// even if a chunk has failed. Both corrupt the object, so that client gets an error instead, which it does not retry.
+fn is_go_object_write(connection: &Connection, subject: &[u8]) -> bool {
     subject.starts_with(b"$O.")
-        && subject.split(|byte| *byte == b'.').nth(2) == Some(b"C")
+        && matches!(subject.split(|it| *it == b'.').nth(2), Some([b'C' | b'M']))
         && &*connection.facts.lock().lang == "go"
 }

@@ -254,10 +254,10 @@ async fn a_request_nobody_can_answer_is_answered_at_once() {
 }
 
 #[tokio::test]
-async fn only_an_object_chunk_from_go_gets_an_error_in_place_of_no_responders() {
+async fn only_an_object_write_from_go_gets_an_error_in_place_of_no_responders() {
     let server = Server::start().await;
     for lang in ["go", "rust"] {
-        for subject in ["$O.b.C.id", "$O.b.M.C", "$O.C", "O.b.C.id"] {
+        for subject in ["$O.b.C.id", "$O.b.M.id", "$O.b.X.C", "$O.C", "O.b.C.id"] {
             let mut client = server.connect().await;
             let options = format!(
                 r#"{{"verbose":false,"headers":true,"no_responders":true,"lang":"{lang}"}}"#
@@ -265,7 +265,9 @@ async fn only_an_object_chunk_from_go_gets_an_error_in_place_of_no_responders() 
             let lines = format!("CONNECT {options}\r\nSUB r 1\r\nPUB {subject} r 0\r\n\r\n");
             client.send(&lines).await;
             let expected = match (lang, subject) {
-                ("go", "$O.b.C.id") => "MSG r 1 96\r\n{\"error\":{\"code\":503,\"err_code\":10008,",
+                ("go", "$O.b.C.id" | "$O.b.M.id") => {
+                    "MSG r 1 96\r\n{\"error\":{\"code\":503,\"err_code\":10008,"
+                }
                 _ => "HMSG r 1 ",
             };
             client.expect(expected).await;
