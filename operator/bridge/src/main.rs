@@ -77,7 +77,7 @@ struct Arguments {
     #[arg(long, value_name = "PATTERN")]
     allow_destination: Vec<String>,
     /// The payload limit of the NATS account or user, if it is below the server's
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", env = "WEIR_BRIDGE_MAX_PAYLOAD")]
     max_payload: Option<usize>,
     /// Validate the manifest and exit
     #[arg(long)]

@@ -69,11 +69,11 @@ pub fn restrict(bridge: &Bridge, policy: &BridgePolicy) -> Result<Vec<String>, H
         .collect())
 }
 
-/// The argument that gives `weir-bridge` its Account's payload limit. Another image may be too old to accept it.
+/// The environment variable that gives `weir-bridge` its Account's payload limit. An older program would refuse an argument.
 #[must_use]
-pub fn payload_limit(bridge: &Bridge, account: &Account) -> Option<String> {
+pub fn payload_limit(account: &Account) -> Option<(&'static str, String)> {
     let bytes = account.spec.limits.as_ref()?.max_payload?.bytes();
-    (bytes > 0 && bridge.spec.image.is_none()).then(|| format!("--max-payload={bytes}"))
+    (bytes > 0).then(|| ("WEIR_BRIDGE_MAX_PAYLOAD", bytes.to_string()))
 }
 
 #[cfg(test)]

@@ -207,7 +207,6 @@ fn launch(
     }
     let account = admit(&manifests.set, bridge)?;
     let mut arguments = restrict(bridge, &manifests.bridge_policy)?;
-    arguments.extend(payload_limit(bridge, &account));
     let user = Resource::User(Box::new(bridge.user())).id();
     let creds = keys.path(&Entry::UserCreds {
         namespace: user.namespace.clone(),
@@ -239,6 +238,7 @@ fn launch(
         file: bridge.program_file(),
         creds,
         arguments,
+        payload_limit: payload_limit(&account),
         secrets,
         endpoint: http.map(|http| http.url("127.0.0.1")),
     })

@@ -34,10 +34,11 @@ def test_messages_above_a_lowered_max_payload(rig: Rig, program: str) -> None:
 
 
 @pytest.mark.parametrize("kind", ["stream", "nats"])
-def test_payload_limit_of_the_account(rig: Rig, program: str, kind: str) -> None:
+def test_payload_limit_of_the_account(rig: Rig, program: str, kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
     account = "jetstream: enabled, limits: {max_payload: 8192}, users: [{user: u, password: p}]"
     rig.start_broker(program, 1, f"accounts {{ A {{ {account} }} }}\nno_auth_user: u")
-    rig.connection = ["--no-context", "--server", rig.broker.address, "--max-payload=8192"]
+    rig.connection = ["--no-context", "--server", rig.broker.address]
+    monkeypatch.setenv("WEIR_BRIDGE_MAX_PAYLOAD", "8192")
     source, stream, dead = rig.place("redis"), rig.stream(), rig.stream()
     records = [numbered(number, size) for number, size in enumerate([100, 20_000, 7_700])]
     source.write(records)

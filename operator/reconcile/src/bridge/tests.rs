@@ -57,18 +57,19 @@ fn every_destination_must_be_allowed_and_the_image_must_enforce_that() {
 }
 
 #[test]
-fn the_default_image_is_given_the_payload_limit() {
+fn every_image_is_given_the_payload_limit() {
     let limited = "{limits: {maxPayload: 8Ki}}";
     for (spec, more, expected) in [
         ("{}", "", None),
-        (limited, "", Some("--max-payload=8192")),
-        (limited, "image: mine", None),
+        (limited, "", Some("8192")),
+        (limited, "image: mine", Some("8192")),
     ] {
         let accounts = api::parse_documents(&ACCOUNT.replace("{}", spec)).expect("it is valid");
         let set: ResourceSet = accounts.into_iter().map(|it| it.value).collect();
         let bridge = bridge("default", more);
         let account = account_of(&set, &bridge).expect("it exists");
-        assert_eq!(payload_limit(&bridge, &account).as_deref(), expected);
+        let expected = expected.map(|bytes| ("WEIR_BRIDGE_MAX_PAYLOAD", bytes.to_owned()));
+        assert_eq!(payload_limit(&account), expected);
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Launch {
     pub file: String,
     pub creds: PathBuf,
     pub arguments: Vec<String>,
+    /// The name and value of an environment variable.
+    pub payload_limit: Option<(&'static str, String)>,
     pub secrets: BTreeMap<String, Entries>,
     /// The endpoint of an HTTP source.
     pub endpoint: Option<String>,
@@ -148,6 +150,7 @@ impl Launch {
         let child = command
             // Hides the selected context of the nats CLI. The bridge of release 0.1.0 would refuse `--no-context`.
             .env("XDG_CONFIG_HOME", &self.directory)
+            .envs(self.payload_limit.clone())
             .arg(file)
             .args(&self.arguments)
             .arg("--creds")

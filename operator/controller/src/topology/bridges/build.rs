@@ -9,7 +9,7 @@ use k8s_openapi::api::apps::v1::{
     Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment,
 };
 use k8s_openapi::api::core::v1::{
-    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, Lifecycle, LifecycleHandler,
+    Container, DownwardAPIVolumeFile, DownwardAPIVolumeSource, EnvVar, Lifecycle, LifecycleHandler,
     LocalObjectReference, ObjectFieldSelector, PodSpec, PodTemplateSpec, ResourceRequirements,
     SecretVolumeSource, Service, ServicePort, ServiceSpec, SleepAction, Volume, VolumeMount,
 };
@@ -49,8 +49,10 @@ pub struct Inputs<'a> {
     pub url: String,
     /// Whether the User's Secret has the brokers' CA.
     pub has_authority: bool,
-    /// Arguments that restrict destinations and message sizes.
+    /// Arguments that restrict destinations.
     pub restrictions: Vec<String>,
+    /// The name and value of an environment variable.
+    pub payload_limit: Option<(&'static str, String)>,
 }
 
 pub fn selector(bridge: &Bridge) -> BTreeMap<String, String> {
@@ -193,6 +195,13 @@ fn container(bridge: &Bridge, inputs: &Inputs<'_>, mounts: Vec<VolumeMount>) -> 
         image: Some(spec.image.as_deref().unwrap_or(inputs.image).to_owned()),
         image_pull_policy: spec.image_pull_policy.map(|policy| format!("{policy:?}")),
         args: Some(args),
+        env: inputs.payload_limit.clone().map(|(name, value)| {
+            vec![EnvVar {
+                name: name.to_owned(),
+                value: Some(value),
+                value_from: None,
+            }]
+        }),
         ports: Some(ports),
         resources: Some(resources(bridge)),
         readiness_probe: Some(probe(readiness, 2, 2)),

@@ -20,8 +20,7 @@ impl Reconciliation<'_> {
         }
         let account = admit(&self.topology.world, bridge)?;
         let cluster = self.cluster(&account)?;
-        let mut restrictions = restrict(bridge, &cluster.bridge_policy())?;
-        restrictions.extend(payload_limit(bridge, &account));
+        let restrictions = restrict(bridge, &cluster.bridge_policy())?;
         let user = self.owned.ensure(build::user(bridge)).await?;
         if let Some(service) = build::service(bridge) {
             self.owned.ensure(service).await?;
@@ -34,6 +33,7 @@ impl Reconciliation<'_> {
             url: cluster.url(),
             has_authority: (credentials.data.iter()).any(|data| data.contains_key(build::CA_KEY)),
             restrictions,
+            payload_limit: payload_limit(&account),
         };
         let desired = build::deployment(bridge, &inputs);
         let deployment = self.owned.ensure(desired).await?;

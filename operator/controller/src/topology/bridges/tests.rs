@@ -29,8 +29,20 @@ fn deployment(bridge: &Bridge) -> Deployment {
         url: "tls://main.shop.svc:4222".to_owned(),
         has_authority: true,
         restrictions: Vec::new(),
+        payload_limit: Some(("LIMIT", "8192".to_owned())),
     };
     build::deployment(bridge, &inputs)
+}
+
+#[test]
+fn the_payload_limit_is_a_variable_because_older_images_refuse_the_argument() {
+    let pod = json!(deployment(&bridge()))["spec"]["template"]["spec"].clone();
+    let container = &pod["containers"][0];
+    assert_eq!(
+        container["env"],
+        json!([{"name": "LIMIT", "value": "8192"}])
+    );
+    assert!(!container["args"].to_string().contains("8192"));
 }
 
 #[test]
