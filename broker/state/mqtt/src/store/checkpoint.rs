@@ -15,7 +15,9 @@ const MIN_SLACK_BYTES: usize = 64 << 10;
 /// What a session or subscription takes in a checkpoint, besides its text.
 const JOURNALED_ENTITY_BYTES: usize = 64;
 /// What a checkpoint adds to one record, give or take an entity.
-const STEP_BYTES: usize = 256 << 10;
+const STEP_BYTES: usize = 512 << 10;
+/// During a checkpoint, a round takes no more input once its record has this size. That bounds the journal's growth.
+pub(super) const INPUT_BYTES: usize = STEP_BYTES / 2;
 
 pub(super) struct Checkpoint {
     /// The length of the journal before it.

@@ -307,3 +307,28 @@ fn a_new_subscription_is_refused_or_gets_all_retained_messages() {
         }
     }
 }
+
+#[test]
+fn a_checkpoint_keeps_ahead_of_the_input() {
+    let (topics, payload) = (100, "x".repeat(100_000));
+    let state_bytes = topics * payload.len();
+    for per_round in [1, 4, 10] {
+        let mut world = World::new(Limits::default());
+        world.storage_quota = Some(3 * state_bytes);
+        let writer = world.device("writer");
+        for number in 0..8 * topics {
+            // All but one topic stay unchanged, so each checkpoint has to copy them.
+            let topic = number.min(topics - 1).to_string();
+            let (message, packet_id) = (retained(&topic, &payload), 1);
+            world.send(writer, Request::Publish { message, packet_id });
+            if number % per_round == 0 {
+                world.flush_links();
+                world.run_store();
+                world.flush_store();
+                assert!(world.stored_bytes() < 4 * state_bytes, "{per_round}");
+            }
+        }
+        world.settle();
+        world.check_replay();
+    }
+}
