@@ -301,12 +301,12 @@ impl Share {
     /// remains free.
     fn pool_headroom(&self) -> u64 {
         let free = self.pool.limit().saturating_sub(self.pool.used_for_state());
+        let (reserve, overdraft) = (self.pool.reserve(), self.state_overdraft());
         // A restart forgets the overdraft, but state beyond the capacity can only have come from the reserve.
         let excess = self
             .used(Purpose::State)
             .saturating_sub(self.pool.state_capacity());
-        let (reserve, overdraft) = (self.pool.reserve(), self.state_overdraft().max(excess));
-        let of_reserve = free.min(reserve).saturating_sub(4 * overdraft) / 5;
+        let of_reserve = free.min(reserve).saturating_sub(4 * overdraft.max(excess)) / 5;
         let of_floor = self.pool.floor().saturating_sub(overdraft);
         free.saturating_sub(reserve) + of_reserve.max(of_floor)
     }

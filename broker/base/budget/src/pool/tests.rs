@@ -318,16 +318,16 @@ fn the_sessions_of_an_account_do_not_stop_its_publishes() {
 }
 
 #[test]
-fn a_restart_gives_the_account_that_fills_the_pool_nothing_more() {
-    for limit in [32 * MIB, 192 * MIB, 752 * MIB] {
-        let stored = filled(&Pool::new(limit), "A", Purpose::State).amount();
-        let pool = Pool::new(limit);
+fn a_restart_gives_the_account_that_fills_the_pool_only_its_floor() {
+    let mut stored = filled(&pool(), "A", Purpose::State).amount();
+    for _ in 0..8 {
+        let pool = pool();
         let state = pool.share("A").holding(Purpose::State);
         state.restore(stored);
-        assert_eq!(state.share().pressure(), Pressure::Exhausted);
-        assert!(pool.share("B").headroom() > limit / 38);
-        state.release(MIB);
-        assert!(state.try_add(STEP));
+        while state.try_add(STEP) {}
+        assert_eq!(state.amount() - stored, pool.floor());
+        assert!(pool.share("B").headroom() > 5 * MIB);
+        stored = state.amount();
     }
 }
 
