@@ -91,6 +91,9 @@ pub struct Pool {
     has_overdrafts: AtomicBool,
     /// The sum of the accounts' emergency memory.
     emergency: AtomicU64,
+    /// The state that is no account's overdraft, or zero while the reserve is unused. Only a restart takes it beyond the
+    /// [capacity](Pool::state_capacity).
+    settled: AtomicU64,
     /// The sum of the intervals passed to [`Pool::tick`].
     clock_ms: AtomicU64,
     evictable: backlogs::Registry,
@@ -179,6 +182,24 @@ impl Pool {
         self.retained.0.load(Relaxed) > self.limit()
     }
 
+    fn count_settled(&self) {
+        let shares = (self.shortfall() > 0).then(|| self.shares());
+        let settled = (shares.iter().flatten()).map(|it| {
+            it.used(Purpose::State)
+                .saturating_sub(it.state_overdraft.load(Relaxed))
+        });
+        self.settled
+            .store(settled.fold(0, u64::saturating_add), Relaxed);
+    }
+
+    /// The most state that one account may hold. A restart forgets which accounts have drawn on the reserve, so this stops
+    /// them, the largest first, before repeated restarts use it up. Without a restart it exceeds the pool.
+    fn account_state_max(&self) -> u64 {
+        let settled = self.settled.load(Relaxed).min(self.retained_and_cached());
+        let left = self.limit().saturating_sub(settled);
+        left.saturating_mul(8).max(self.limit() / 16)
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         self.clock_ms.load(Relaxed)
     }
@@ -187,6 +208,7 @@ impl Pool {
     pub fn tick(&self, interval: Duration) {
         (self.clock_ms).fetch_add(interval.as_millis() as u64, Relaxed);
         self.reclaim();
+        self.count_settled();
         // An idle account must not bring its overdraft into the next shortage.
         if self.shortfall() == 0 && self.has_overdrafts.swap(false, Relaxed) {
             for share in self.shares() {
@@ -301,14 +323,14 @@ impl Share {
     /// remains free.
     fn pool_headroom(&self) -> u64 {
         let free = self.pool.limit().saturating_sub(self.pool.used_for_state());
-        let (reserve, overdraft) = (self.pool.reserve(), self.state_overdraft());
+        let state = self.used(Purpose::State);
         // A restart forgets the overdraft, but state beyond the capacity can only have come from the reserve.
-        let excess = self
-            .used(Purpose::State)
-            .saturating_sub(self.pool.state_capacity());
-        let of_reserve = free.min(reserve).saturating_sub(4 * overdraft.max(excess)) / 5;
+        let excess = state.saturating_sub(self.pool.state_capacity());
+        let (reserve, overdraft) = (self.pool.reserve(), self.state_overdraft().max(excess));
+        let of_reserve = free.min(reserve).saturating_sub(4 * overdraft) / 5;
         let of_floor = self.pool.floor().saturating_sub(overdraft);
-        free.saturating_sub(reserve) + of_reserve.max(of_floor)
+        let headroom = free.saturating_sub(reserve) + of_reserve.max(of_floor);
+        headroom.min(self.pool.account_state_max().saturating_sub(state))
     }
 
     fn quota_headroom(&self) -> u64 {
@@ -557,6 +579,7 @@ impl Holding {
         self.set(amount);
         self.share.overdraft.fetch_min(overdraft, Relaxed);
         self.share.state_overdraft.fetch_min(of_state, Relaxed);
+        self.share.pool.count_settled();
     }
 }
 

@@ -318,16 +318,55 @@ fn the_sessions_of_an_account_do_not_stop_its_publishes() {
 }
 
 #[test]
-fn a_restart_gives_the_account_that_fills_the_pool_only_its_floor() {
-    let mut stored = filled(&pool(), "A", Purpose::State).amount();
-    for _ in 0..8 {
-        let pool = pool();
+fn a_restart_gives_the_account_that_fills_the_pool_nothing_more() {
+    for limit in [32 * MIB, 192 * MIB, 752 * MIB] {
+        let stored = filled(&Pool::new(limit), "A", Purpose::State).amount();
+        let pool = Pool::new(limit);
         let state = pool.share("A").holding(Purpose::State);
         state.restore(stored);
-        while state.try_add(STEP) {}
-        assert_eq!(state.amount() - stored, pool.floor());
-        assert!(pool.share("B").headroom() > 5 * MIB);
-        stored = state.amount();
+        assert_eq!(state.share().pressure(), Pressure::Exhausted);
+        assert!(pool.share("B").headroom() > limit / 38);
+        state.release(MIB);
+        assert!(state.try_add(STEP));
+    }
+}
+
+/// A pool after a restart, and the state of the accounts `A` and `B`.
+fn restarted(limit: u64, stored: [u64; 2]) -> (Arc<Pool>, [Holding; 2]) {
+    let pool = Pool::new(limit);
+    let states = ["A", "B"].map(|it| pool.share(it).holding(Purpose::State));
+    states[0].restore(stored[0]);
+    states[1].restore(stored[1]);
+    (pool, states)
+}
+
+#[test]
+fn repeated_restarts_do_not_use_up_the_reserve() {
+    for limit in [32 * MIB, 176 * MIB, 752 * MIB] {
+        for (neighbour_percent, free_percent) in [(0, 14), (5, 9), (20, 7), (40, 5), (75, 2)] {
+            let mut stored = [0, limit / 100 * neighbour_percent];
+            for restart in 0..40 {
+                let (pool, [growing, neighbour]) = restarted(limit, stored);
+                while growing.try_add(STEP) {}
+                pool.tick(Duration::ZERO);
+                stored[0] = growing.amount();
+                assert_eq!(growing.share().pressure(), Pressure::Exhausted);
+                assert!(pool.free() > limit / 100 * free_percent, "{stored:?}");
+                if restart <= 3 || stored[1] < stored[0] {
+                    assert_eq!(neighbour.share().pressure(), Pressure::None);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_large_account_can_grow_however_far_another_overshoots() {
+    for (large_mib, grown_mib) in [(20, 200), (100, 85), (150, 30), (150, 100)] {
+        let (pool, [large, growing]) = restarted(192 * MIB, [large_mib * MIB, 0]);
+        growing.add(grown_mib * MIB);
+        pool.tick(Duration::ZERO);
+        assert!(large.share().headroom() >= pool.floor());
     }
 }
 

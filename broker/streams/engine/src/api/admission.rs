@@ -76,6 +76,7 @@ impl changes::StreamChanges {
         let share = env.memory.pool.share(account);
         let has_memory = match old {
             _ if !config_fits(&share, config, old) => Err(share.state_limit()),
+            None if config.name == mqtt::limits::STREAM && admits_devices(env, &share) => Ok(()),
             None => self.check_memory_for_stream(plan, &share),
             Some(_) => Ok(()),
         };
@@ -110,6 +111,12 @@ impl changes::StreamChanges {
             _ => Ok(()),
         }
     }
+}
+
+/// MQTT devices need their stream to connect, so the pool admits it for as long as it admits their sessions.
+fn admits_devices(env: &Env, share: &Share) -> bool {
+    let (pressure, limit) = env.memory.pressure(share, |_| true);
+    pressure < Pressure::Overdrawn && limit != Reason::StateQuota
 }
 
 /// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are
