@@ -94,6 +94,8 @@ pub struct Pool {
     /// The state that is no account's overdraft, or zero while the reserve is unused. Only a restart takes it beyond the
     /// [capacity](Pool::state_capacity).
     settled: AtomicU64,
+    /// The sum of the accounts' overflow.
+    overflow: AtomicU64,
     /// The sum of the intervals passed to [`Pool::tick`].
     clock_ms: AtomicU64,
     evictable: backlogs::Registry,
@@ -200,6 +202,13 @@ impl Pool {
         left.saturating_mul(8).max(self.limit() / 16)
     }
 
+    /// Whether an overdrawn account's sessions may use memory outside the pool, because state may have taken theirs while
+    /// the clients were away. If the process cannot spare that memory, the server charges it as a cache, which ends this.
+    fn admits_overflow(&self) -> bool {
+        self.overflow.load(Relaxed) < self.settled.load(Relaxed) / 8
+            && self.retained_and_cached() < self.limit()
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         self.clock_ms.load(Relaxed)
     }
@@ -233,6 +242,7 @@ impl Pool {
             overdraft: AtomicU64::new(0),
             state_overdraft: AtomicU64::new(0),
             emergency: AtomicU64::new(0),
+            overflow: AtomicU64::new(0),
             congested_at: AtomicU64::new(u64::MAX),
             state_quota: AtomicU64::new(u64::MAX),
             paused_us: AtomicU64::new(0),
@@ -264,6 +274,8 @@ pub struct Share {
     state_overdraft: AtomicU64,
     /// The sessions that it has added while it was overdrawn.
     emergency: AtomicU64,
+    /// The part of its sessions that is [outside the pool](Pool::admits_overflow).
+    overflow: AtomicU64,
     /// The lowest usage of the account's queues since they became congested, or `u64::MAX` if they are not congested.
     congested_at: AtomicU64,
     state_quota: AtomicU64,
@@ -384,11 +396,12 @@ impl Share {
         }
     }
 
-    /// Whether the account may add a session. Once it is overdrawn, that comes from a sixteenth of the pool that is set
-    /// aside for emergencies, of which each account leaves at least half to the next.
+    /// Whether the account may add a session. Once it is overdrawn, that comes from the overflow, and then from a
+    /// sixteenth of the pool that is set aside for emergencies, of which each account leaves at least half to the next.
     pub fn admits_session(&self, priority: Priority) -> bool {
         let left = (self.pool.limit() / 16).saturating_sub(self.pool.emergency.load(Relaxed));
         !self.is_overdrawn(self.overdraft())
+            || self.pool.admits_overflow()
             || self.emergency.load(Relaxed) * (priority as u64) < left
     }
 
@@ -458,7 +471,15 @@ impl Share {
         }
     }
 
-    fn count_retained(&self, purpose: Purpose, change: i64) {
+    fn count_retained(&self, purpose: Purpose, mut change: i64) {
+        let overflows = || self.pool.admits_overflow() && self.is_overdrawn(self.overdraft());
+        if purpose == Purpose::Sessions && (change < 0 || overflows()) {
+            let added = add_clamped(&self.overflow, change, u64::MAX);
+            if added != 0 {
+                self.pool.overflow.fetch_add(added, Relaxed);
+                change -= added as i64;
+            }
+        }
         self.pool.retained.0.fetch_add(change as u64, Relaxed);
         let shortfall = self.pool.shortfall();
         let of_state = if purpose == Purpose::State { change } else { 0 };

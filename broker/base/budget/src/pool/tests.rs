@@ -371,6 +371,41 @@ fn a_large_account_can_grow_however_far_another_overshoots() {
 }
 
 #[test]
+fn clients_get_a_fifth_of_the_pool_after_state_has_filled_it() {
+    for limit in [32 * MIB, 80 * MIB, 176 * MIB, 752 * MIB] {
+        let full = filled(&Pool::new(limit), "A", Purpose::State).amount();
+        for (stored, account) in [(0, "B"), (full / 2, "B"), (full, "B"), (full, "A")] {
+            let (pool, [state, neighbour]) = restarted(limit, [stored, 0]);
+            while state.try_add(STEP) {}
+            pool.tick(Duration::ZERO);
+            let clients = connected(&pool, account, Priority::Connection);
+            assert!((limit / 5..limit / 9 * 2).contains(&clients.amount()));
+            assert_eq!(state.share().pressure(), Pressure::Exhausted);
+            assert!(neighbour.share().headroom() > limit / 128 && pool.free() > limit / 25);
+            assert!(connected(&pool, "SYS", Priority::Connection).amount() > limit / 50);
+            clients.release(2 * STEP);
+            assert!(clients.share().admits_session(Priority::Connection));
+            drop((clients, state));
+            assert_eq!((pool.used(), pool.overflow.load(Relaxed)), (0, 0));
+        }
+    }
+}
+
+#[test]
+fn sessions_overflow_only_beside_state_and_while_the_process_has_memory() {
+    for (state_mib, excess_mib) in [(0, 0), (163, 20), (200, 0)] {
+        let (pool, _states) = restarted(192 * MIB, [state_mib * MIB, 0]);
+        let _excess = pool
+            .share("process")
+            .hold(Purpose::Caches, excess_mib * MIB);
+        let _subscriptions = filled(&pool, "B", Purpose::Sessions);
+        pool.tick(Duration::ZERO);
+        let _clients = connected(&pool, "B", Priority::Connection);
+        assert_eq!(pool.overflow.load(Relaxed), 0);
+    }
+}
+
+#[test]
 fn spare_memory_ends_well_before_state_is_refused() {
     for (quota, neighbour_mib, spare_mib) in [
         (None, 0, 117),
