@@ -368,8 +368,11 @@ async fn without_a_link_streams_move_by_backup_on_request() {
         let plan = pair.migrate(&["--cut-over"]).await.unwrap_err();
         assert!(plan.contains("leafnodes { remotes:"), "{plan}");
         assert_eq!(api(&pair.new, "INFO", Value::Null).await["streams"], 0);
-        pair.migrate(&["--cut-over", "--offline"]).await.unwrap();
+        assert_eq!(plan.matches("note: the Nats-Msg-Id").count(), 1, "{plan}");
+        let said = pair.migrate(&["--cut-over", "--offline"]).await.unwrap();
         for (name, messages) in [("PLAIN", 10), ("QUEUE", 6)] {
+            let warning = format!("{name}: warning: the target may lack the Nats-Msg-Id");
+            assert_eq!(said.contains(&warning), messages < 10, "{said}");
             for client in [&pair.old, &pair.new] {
                 assert_eq!(info(client, name).await["state"]["messages"], messages);
             }

@@ -6,7 +6,7 @@ use jetstream_api::cluster::ClusterInfo;
 use jetstream_api::config::{External, StreamConfig, StreamSource};
 use jetstream_api::consumer::{config::ConsumerConfig, info};
 use jetstream_api::keys;
-use jetstream_api::{source::SourceInfo, stream::StreamState};
+use jetstream_api::{source::SourceInfo, stream::StreamState, timestamp::Timestamp};
 use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::Value;
 
@@ -27,6 +27,9 @@ pub struct StreamInfo {
     /// Without a name on a standalone server.
     #[serde(default, deserialize_with = "known_fields")]
     pub cluster: ClusterInfo,
+    /// The server's time when it responded.
+    #[serde(default)]
+    pub ts: Timestamp,
 }
 
 /// Without its counts, a stream would look empty and safe to delete.

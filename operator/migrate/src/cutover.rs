@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::config::{self, Phase};
 use crate::outcome::{OutcomeUnknown, outcome_unknown, unknown_unless_refused};
 use crate::plan::{Method, Step, is_cut_over};
-use crate::{Migration, backup, consumers, derived, live, repeats, verify};
+use crate::{Migration, backup, consumers, derived, duplicates, live, repeats, verify};
 
 /// How long a fenced stream's last sequence must stand still: publishes that it had accepted may still be stored.
 const QUIET: Duration = Duration::from_millis(100);
@@ -172,6 +172,9 @@ async fn promote(migration: &Migration, original: &StreamInfo) -> Result<()> {
 /// Gives the promoted stream its consumers, and verifies that it follows its origins.
 async fn attach(migration: &Migration, name: &str) -> Result<()> {
     let attached = async {
+        if let Some(warning) = duplicates::warning(&migration.source.stream(name).await?) {
+            say(name, warning);
+        }
         let count = consumers::carry_over(migration, name).await?;
         derived::await_on_target(migration, name).await?;
         say(name, format_args!("done; consumers moved: {count}"));

@@ -12,6 +12,7 @@ mod config;
 mod consumers;
 mod cutover;
 mod derived;
+mod duplicates;
 mod live;
 mod outcome;
 mod payload;

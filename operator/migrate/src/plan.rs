@@ -9,7 +9,7 @@ use jetstream_api::keys;
 
 use crate::config::{self, Phase};
 use crate::consumers::PAUSE_VERSION;
-
+use crate::duplicates;
 use crate::survey::{Link, Survey};
 
 /// The first version with stream metadata, where the state of a migration is kept.
@@ -505,6 +505,7 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
         !stream.config.sources.is_empty() && stream.local_origins().next().is_some(),
         "its sources get an opt_start_seq until they have a position on the target",
     );
+    notes.extend(duplicates::note(stream).map(str::to_owned));
     if *method == Method::Live {
         let consumers = survey.source.consumers_of(stream).iter();
         notes.extend(

@@ -203,7 +203,9 @@ async fn idle_streams_have_their_original_configuration() {
         let application = Application::with_every_combination();
         let mut pair = application.on_source(size).await;
         let said = pair.migrate(&["--cut-over"]).await.unwrap();
-        assert!(!said.contains("warning"), "{said}");
+        // The copies have just consumed messages of their origins.
+        let mut warnings = said.lines().filter(|line| line.contains("warning"));
+        assert!(warnings.all(|line| line.contains("Nats-Msg-Id")), "{said}");
         application.start(&pair.new, pair.replicas()).await;
         for number in 0..size {
             let log = pair.target.broker(number).log();
