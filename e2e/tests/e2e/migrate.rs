@@ -314,6 +314,46 @@ async fn superseded_values_are_delivered_only_with_consent() {
 }
 
 #[tokio::test]
+async fn messages_outside_a_filter_do_not_stop_a_live_move() {
+    let pair = Pair::start(true, 1).await;
+    let create = async |stream: &str, name: &str, policy: &str, filters: &[&str]| {
+        let filters = Vec::from_iter(filters.iter().map(|it| format!("{stream}.{it}")));
+        let config = json!({"durable_name": name, "ack_policy": "explicit", "deliver_policy": policy, "filter_subjects": filters});
+        let body = json!({"stream_name": stream, "config": config});
+        api(&pair.old, &format!("CONSUMER.CREATE.{stream}.{name}"), body).await;
+    };
+    for (name, retention) in [("VALUES", "limits"), ("EVENTS", "interest")] {
+        let config =
+            json!({"name": name, "subjects": [format!("{name}.*")], "retention": retention});
+        api(&pair.old, &format!("STREAM.CREATE.{name}"), config).await;
+        create(name, "other", "all", &["x"]).await;
+        create(name, "c", "all", &["a", "b"]).await;
+        for key in ["x", "a", "b", "x", "x"] {
+            pair.old
+                .request(format!("{name}.{key}"), key.into())
+                .await
+                .unwrap();
+        }
+    }
+    for verb in ["+ACK", "-NAK", "+WPI"] {
+        let reply = next_message(&pair.old, "EVENTS").await.reply.unwrap();
+        pair.old.request(reply, verb.into()).await.unwrap();
+    }
+    pair.await_link().await;
+    let flags = ["--cut-over", "--rewrite-consumers"];
+    create("VALUES", "last", "last_per_subject", &["a", "b"]).await;
+    create("VALUES", "wide", "last_per_subject", &["a", "x"]).await;
+    let refusal = pair.migrate(&flags).await.unwrap_err();
+    assert!(refusal.contains("consumer wide has yet"), "{refusal}");
+    api(&pair.old, "CONSUMER.DELETE.VALUES.wide", Value::Null).await;
+    let said = pair.migrate(&flags).await.unwrap();
+    assert_eq!(said.matches("S  live").count(), 2, "{said}");
+    assert_eq!(next_message(&pair.new, "EVENTS").await.payload, "b");
+    let last = api(&pair.new, "CONSUMER.INFO.VALUES.last", Value::Null).await;
+    assert_eq!(last["num_pending"], 2);
+}
+
+#[tokio::test]
 async fn finished_work_is_repeated_only_with_consent() {
     for (flags, method, pending) in [
         (&["--cut-over"][..], "backup", 0),

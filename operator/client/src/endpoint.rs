@@ -103,11 +103,21 @@ impl Endpoint {
 
     /// The first message at or after `seq`.
     pub async fn first_from(&self, stream: &str, seq: u64) -> Result<Option<StoredMessage>> {
+        self.first_matching(stream, ">", seq).await
+    }
+
+    /// The first message at or after `seq` whose subject matches `filter`.
+    pub async fn first_matching(
+        &self,
+        stream: &str,
+        filter: &str,
+        seq: u64,
+    ) -> Result<Option<StoredMessage>> {
         #[derive(Deserialize)]
         struct Found {
             message: StoredMessage,
         }
-        let body = json!({"seq": seq.max(1), "next_by_subj": ">"});
+        let body = json!({"seq": seq.max(1), "next_by_subj": filter});
         let found = self
             .call::<Found>(&format!("STREAM.MSG.GET.{stream}"), &body)
             .await;

@@ -420,9 +420,9 @@ fn why_consumer_not_live(
     is_mirrored: bool,
 ) -> Option<String> {
     let name = &consumer.name;
+    let key = (stream.name().to_owned(), name.clone());
     // One slow job must not discard a mirror. The cut-over waits for it, or stops.
-    let is_stuck =
-        !is_mirrored && (survey.source.stuck).contains(&(stream.name().to_owned(), name.clone()));
+    let is_stuck = !is_mirrored && survey.source.stuck.contains(&key);
     // The same holds for a job that is being retried.
     let is_retrying = is_mirrored && consumer.num_redelivered <= consumer.num_ack_pending;
     let is_limited =
@@ -436,7 +436,7 @@ fn why_consumer_not_live(
         Some(format!(
             "consumer {name} has a position for each key or tenant, which only a backup keeps (see --rewrite-consumers)"
         ))
-    } else if is_limited || may_have_exhausted(stream, consumer) && !is_retrying {
+    } else if is_limited || survey.source.exhausted.contains(&key) && !is_retrying {
         Some(describe_exhausted(consumer))
     } else if consumer.config.opt_start_time > Some(stream.state.last_ts)
         && consumer.num_pending + consumer.num_ack_pending > 0
@@ -553,14 +553,6 @@ impl Choices {
 pub(crate) fn describe_repeats(consumer: &ConsumerInfo) -> String {
     let (name, count) = (&consumer.name, consumer.finished_after_resume_seq());
     format!("consumer {name} would repeat up to {count} finished messages in a live move")
-}
-
-/// Whether an interest stream may hold messages that reached a `max_deliver`, even one that was lifted since. They lie
-/// below the ack floor, where a live move drops them, and the API counts them together with pending redeliveries.
-pub(crate) fn may_have_exhausted(stream: &StreamInfo, consumer: &ConsumerInfo) -> bool {
-    stream.config.retention == Retention::Interest
-        && consumer.num_redelivered > 0
-        && stream.state.first_seq < consumer.resume_seq()
 }
 
 pub(crate) fn describe_exhausted(consumer: &ConsumerInfo) -> String {

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use client::ConsumerInfo;
 
-use crate::plan::{describe_exhausted, describe_repeats, may_have_exhausted};
+use crate::plan::{describe_exhausted, describe_repeats};
+use crate::survey::may_have_exhausted;
 use crate::{Migration, consumers};
 
 /// How long a cut-over waits for workers to finish what they have. Publishes continue meanwhile.
@@ -20,8 +21,13 @@ pub async fn check(migration: &Migration, stream: &str) -> Result<()> {
     loop {
         let mut consumers = consumers::moving(&migration.source, stream).await?;
         let info = migration.source.stream(stream).await?;
-        let exhausted = consumers.iter().find(|it| may_have_exhausted(&info, it));
-        let loss = exhausted.map(describe_exhausted);
+        let mut loss = None;
+        for consumer in &consumers {
+            if may_have_exhausted(&migration.source, &info, consumer).await? {
+                loss = Some(describe_exhausted(consumer));
+                break;
+            }
+        }
         consumers.retain(|consumer| !migration.choices.accepts_repeats_of(consumer));
         // A single unacknowledged message cannot be overtaken by another.
         let is_settled =

@@ -6,12 +6,15 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use client::{ConsumerInfo, Endpoint, StreamInfo, api_prefix};
 use jetstream_api::account::AccountInfo;
+use jetstream_api::config::Retention;
 use jetstream_api::timestamp::Timestamp;
 use serde_json::Value;
 
 use crate::{MAPPED_DOMAIN, Migration, consumers};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most messages of one filter that are searched for a superseded value. A longer backlog is assumed to have one.
+const SEARCHED_MAX: usize = 1000;
 
 pub struct Survey {
     pub source: System,
@@ -40,6 +43,8 @@ pub struct System {
     pub consumers: BTreeMap<String, Vec<ConsumerInfo>>,
     /// Only of the source; see [`stuck_consumers`].
     pub stuck: BTreeSet<(String, String)>,
+    /// Only of the source: the streams and names of the consumers for which [`may_have_exhausted`] holds.
+    pub exhausted: BTreeSet<(String, String)>,
     /// Only of the source; see [`reading_last_values`].
     pub reading_last_values: BTreeMap<String, String>,
 }
@@ -80,6 +85,7 @@ impl Survey {
             System::read(&migration.source),
             System::read(&migration.target)
         )?;
+        source.exhausted = exhausted_consumers(&migration.source, &source).await?;
         source.stuck = stuck_consumers(&migration.source, &source).await?;
         source.reading_last_values = reading_last_values(migration, &source).await?;
         Ok(Survey {
@@ -151,11 +157,74 @@ async fn reading_last_values(
                 false if consumer.num_pending == 0 => continue,
                 false => consumer.delivered.stream_seq + 1,
             };
-            let next = migration.source.first_from(stream.name(), next_seq).await?;
-            if next.is_some_and(|it| Timestamp::parse(&it.time) < Some(consumer.created)) {
+            if may_skip_values(&migration.source, stream.name(), consumer, next_seq).await? {
                 found.insert(stream.name().to_owned(), consumer.name.clone());
             }
         }
     }
     Ok(found)
+}
+
+/// Whether a subject of the consumer may have several messages from `next_seq` on that are older than the consumer.
+async fn may_skip_values(
+    endpoint: &Endpoint,
+    stream: &str,
+    consumer: &ConsumerInfo,
+    next_seq: u64,
+) -> Result<bool> {
+    for filter in filters(consumer) {
+        let (mut seq, mut subjects) = (next_seq, BTreeSet::new());
+        while let Some(message) = endpoint.first_matching(stream, filter, seq).await?
+            && Timestamp::parse(&message.time) < Some(consumer.created)
+        {
+            seq = message.seq + 1;
+            if !subjects.insert(message.subject) || subjects.len() > SEARCHED_MAX {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+async fn exhausted_consumers(
+    endpoint: &Endpoint,
+    system: &System,
+) -> Result<BTreeSet<(String, String)>> {
+    let mut found = BTreeSet::new();
+    for stream in &system.streams {
+        for consumer in system.consumers_of(stream) {
+            if may_have_exhausted(endpoint, stream, consumer).await? {
+                found.insert((stream.name().to_owned(), consumer.name.clone()));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Whether an interest stream may hold messages that reached a `max_deliver`, even one that was lifted since. They lie
+/// below the ack floor, where a live move drops them, and the API counts them together with pending redeliveries.
+pub async fn may_have_exhausted(
+    endpoint: &Endpoint,
+    stream: &StreamInfo,
+    consumer: &ConsumerInfo,
+) -> Result<bool> {
+    if stream.config.retention != Retention::Interest || consumer.num_redelivered == 0 {
+        return Ok(false);
+    }
+    for filter in filters(consumer) {
+        let first = endpoint.first_matching(stream.name(), filter, 1).await?;
+        if first.is_some_and(|it| it.seq < consumer.resume_seq()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn filters(consumer: &ConsumerInfo) -> Vec<&str> {
+    let filters = Vec::from_iter(consumer.config.filters());
+    if filters.is_empty() {
+        vec![">"]
+    } else {
+        filters
+    }
 }
