@@ -118,7 +118,8 @@ struct Planner<'a> {
 
 impl Plan {
     /// `skipped` has entries of the forms `ACCOUNT`, `ACCOUNT/STREAM`, `ACCOUNT/STREAM/CONSUMER`, `ACCOUNT/STREAM@SERVER`
-    /// for one replica, and `ACCOUNT/STREAM/>` for the backlog of sources without a known position.
+    /// for one replica, `ACCOUNT/STREAM/>` for the backlog of sources without a known position, and
+    /// `ACCOUNT/STREAM/>ORIGIN` for the position in one origin.
     pub fn new(inventories: &[Inventory], skipped: &[String]) -> Plan {
         let catalogs = inventories.iter().filter_map(|it| it.catalog.as_ref());
         let catalog = catalogs
@@ -174,6 +175,10 @@ pub(crate) fn covers(entry: &str, label: &str) -> bool {
     label
         .strip_prefix(entry)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn is_local(origin: &StreamSource) -> bool {
+    origin.external.as_ref().is_none_or(|it| it.api.is_empty())
 }
 
 fn keys<T>(streams: &BTreeMap<String, BTreeMap<String, T>>) -> impl Iterator<Item = (&str, &str)> {
@@ -232,23 +237,7 @@ impl<'a> Planner<'a> {
             self.report(found, &chosen);
             (Some(chosen.store), chosen.replica, reason)
         };
-        // A mirror with messages compares them with its origin's when it starts, and stops if they differ.
-        if let Some(origin) = config
-            .mirror
-            .as_ref()
-            .filter(|_| replica.state.messages == 0)
-            && self.has_gone_back(
-                account,
-                origin,
-                replica.state.last_seq,
-                replica.last_time_ns,
-            )
-        {
-            return Err(format!(
-                "this empty mirror would miss messages, because {} was recreated or restored; skip it, and create it again",
-                origin.name
-            ));
-        }
+        self.check_mirror(found, account, &config, replica)?;
         // After a kill, a consumer can have delivered messages that its stream has lost. Their sequences will be used again.
         for delivered in consumers
             .iter_mut()
@@ -463,7 +452,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Whether a local origin was recreated or restored after a copy had reached `seq` at `time_ns`, and reuses sequences.
+    /// Whether the origin in `account` was recreated or restored after a copy had reached `seq` at `time_ns`, and reuses sequences.
     fn has_gone_back(&self, account: &str, origin: &StreamSource, seq: u64, time_ns: i64) -> bool {
         let found = self.find(account, &origin.name);
         let replicas = found.replicas.iter().map(|it| it.replica);
@@ -473,10 +462,68 @@ impl<'a> Planner<'a> {
         // The creation time alone proves nothing, because restoring or moving a stream changes it too.
         let created_ns = Timestamp::parse(&replica.created).map(|it| it.0);
         let is_newer = time_ns > 0 && created_ns.min(replica.first_time_ns) > Some(time_ns);
-        origin.external.is_none()
-            && !replica.config["mirror"].is_object()
+        !replica.config["mirror"].is_object()
             && seq >= origin.opt_start_seq
             && (replica.state.last_seq < seq || is_newer && replica.state.first_seq <= seq)
+    }
+
+    /// For an origin that the plan cannot check, describes when a copy at `seq` and `time_ns` would miss messages.
+    fn risk(&self, account: &str, origin: &StreamSource, seq: u64, time_ns: i64) -> Option<String> {
+        let (name, own) = (&origin.name, self.find(account, &origin.name));
+        if is_local(origin) && !own.replicas.is_empty() && !self.is_skipped(&own.label) {
+            return None;
+        }
+        let since = match time_ns > 0 {
+            true => Timestamp(time_ns).to_string(),
+            false => "the last copy".to_owned(),
+        };
+        // The stores do not record where an API prefix leads, so a stream of that name is only a hint.
+        let mut accounts = self.inventories.iter().flat_map(|it| it.streams.keys());
+        let hint =
+            accounts.find(|it| *it != account && self.has_gone_back(it, origin, seq, time_ns));
+        let hint = hint.map_or(String::new(), |it| format!(", as {it}/{name} suggests"));
+        Some(format!(
+            "continues after sequence {seq} of an origin that cannot be checked. It misses messages if {name} was \
+             recreated, or restarted in memory, after {since}{hint}"
+        ))
+    }
+
+    /// A mirror compares its messages with its origin's when it starts. Without any, it would skip reused sequences.
+    fn check_mirror(
+        &mut self,
+        found: &Found<'_>,
+        account: &str,
+        config: &StreamConfig,
+        replica: &StreamReplica,
+    ) -> Result<(), String> {
+        let (seq, time_ns) = (replica.state.last_seq, replica.last_time_ns);
+        let Some(origin) = config
+            .mirror
+            .as_ref()
+            .filter(|it| seq >= it.opt_start_seq.max(1))
+        else {
+            return Ok(());
+        };
+        let (name, is_empty) = (&origin.name, replica.state.messages == 0);
+        let is_lost = !self.keeps_sequences(account, name)
+            || self.has_gone_back(account, origin, seq, time_ns);
+        if is_local(origin) && is_lost {
+            let text = format!(
+                "this mirror cannot follow {name}, which was in memory, deleted, recreated or restored"
+            );
+            if is_empty {
+                return Err(format!(
+                    "{text}; skip the empty mirror, and create it again"
+                ));
+            }
+            self.plan.warnings.push(Note::new(&found.label, text));
+        } else if (is_empty || config.max_age_ns > 0 || config.allow_msg_ttl)
+            && let Some(risk) = self.risk(account, origin, seq, time_ns)
+        {
+            let text = format!("this mirror {risk}. If so, create the mirror again");
+            self.plan.warnings.push(Note::new(&found.label, text));
+        }
+        Ok(())
     }
 
     /// The entries of Weir's position table.
@@ -494,17 +541,18 @@ impl<'a> Planner<'a> {
             let (seq, identity) = (position.seq, position.identity.clone());
             let mut entry = Position { seq, identity };
             let source = config.sources.iter().find(|it| it.key() == *key);
-            let is_external = source.is_some_and(|it| it.external.is_some());
-            let is_lost =
-                !is_external && source.is_some_and(|it| !self.keeps_sequences(account, &it.name));
-            if is_lost && seq > 0 {
+            let local = source.filter(|it| is_local(it));
+            let label = format!("{backlog}{origin}");
+            if seq > 0 && local.is_some_and(|it| !self.keeps_sequences(account, &it.name)) {
                 entry = Position::default();
                 let text = format!(
                     "the source {origin} starts again, because that stream was in memory or does not exist"
                 );
                 self.plan.warnings.push(Note::new(&found.label, text));
-            } else if position.identity.is_empty()
-                && source.is_some_and(|it| self.has_gone_back(account, it, seq, position.time_ns))
+            } else if self.is_skipped(&label)
+                || position.identity.is_empty()
+                    && local
+                        .is_some_and(|it| self.has_gone_back(account, it, seq, position.time_ns))
             {
                 entries.entry(start_time_key(key)).or_default().seq =
                     position.time_ns.unsigned_abs();
@@ -512,7 +560,10 @@ impl<'a> Planner<'a> {
                 let text = format!(
                     "the source {origin} continues at the time of its last copy, because that stream was recreated or restored"
                 );
-                self.plan.warnings.push(Note::new(&found.label, text));
+                match self.is_skipped(&label) {
+                    true => self.plan.left_out.push(Note::new(&label, text)),
+                    false => self.plan.warnings.push(Note::new(&found.label, text)),
+                }
             } else if !position.is_exact && self.is_skipped(&backlog) && replica.last_time_ns > 0 {
                 entries.entry(start_time_key(key)).or_default().seq =
                     replica.last_time_ns.unsigned_abs();
@@ -529,11 +580,10 @@ impl<'a> Planner<'a> {
                 );
                 self.plan.warnings.push(Note::new(&found.label, text));
             }
-            if is_external && entry.seq > 0 && entry.identity.is_empty() {
-                let text = format!(
-                    "the source {origin} continues after sequence {seq}, and skips messages if that stream was in memory or \
-                     is recreated during the switch"
-                );
+            if let Some(source) = source.filter(|_| entry.seq > 0 && entry.identity.is_empty())
+                && let Some(risk) = self.risk(account, source, seq, position.time_ns)
+            {
+                let text = format!("the source {origin} {risk}. If so, skip {label}");
                 self.plan.warnings.push(Note::new(&found.label, text));
             }
             entries.insert(key.clone(), entry);

@@ -430,3 +430,66 @@ fn copies_without_identities_notice_an_origin_that_has_gone_back() {
         );
     }
 }
+
+/// A standalone server whose `A/S` has this configuration, and has copied up to sequence 5 at time 100.
+fn copying(config: Value, messages: u64) -> Inventory {
+    let mut copy = replica(5, 1);
+    let parsed: StreamConfig = serde_json::from_value(config.clone()).unwrap();
+    for source in &parsed.sources {
+        let position = SourcePosition {
+            seq: 5,
+            identity: String::new(),
+            is_exact: true,
+            time_ns: 100,
+        };
+        copy.sources.insert(source.key(), position);
+    }
+    (copy.state.messages, copy.state.first_seq) = (messages, 6 - messages);
+    (copy.config, copy.last_time_ns) = (config, 100);
+    Inventory {
+        catalog: None,
+        ..server(copy)
+    }
+}
+
+#[test]
+fn a_mirror_that_could_skip_messages_is_reported() {
+    let external = json!({"name": "O", "external": {"api": "FAR"}});
+    // The numbers of blockers and warnings for a mirror without messages, with expiring ones, and with lasting ones.
+    for (origin, expected) in [
+        (json!({"name": "O"}), [(0, 0); 3]),
+        (json!({"name": "MEMORY"}), [(1, 0), (0, 1), (0, 1)]),
+        (json!({"name": "MEMORY", "opt_start_seq": 6}), [(0, 0); 3]),
+        (external, [(0, 1), (0, 1), (0, 0)]),
+    ] {
+        let found = [(0, 0), (1, 1_000_000_000), (1, 0)].map(|(messages, max_age)| {
+            let config = json!({"name": "S", "mirror": origin, "max_age": max_age});
+            let mut inventory = copying(config, messages);
+            let streams = inventory.streams.get_mut("A").unwrap();
+            streams.insert("O".to_owned(), Ok(replica(5, 5)));
+            let plan = Plan::new(&[inventory], &[]);
+            (plan.blockers.len(), plan.warnings.len())
+        });
+        assert_eq!(found, expected, "{origin}");
+    }
+}
+
+#[test]
+fn the_warning_about_an_external_origin_names_the_entry_that_drops_its_position() {
+    let sources = ["EAST", "WEST"].map(|api| json!({"name": "O", "external": {"api": api}}));
+    for last_seq in [3, 5] {
+        let mut inventories = [copying(json!({"name": "S", "sources": sources}), 1)];
+        let namesake = [("O".to_owned(), Ok(replica(last_seq, 1)))];
+        inventories[0]
+            .streams
+            .insert("B".to_owned(), namesake.into());
+        let warning = Plan::new(&inventories, &[]).warnings.remove(0).text;
+        assert_eq!(warning.contains("B/O"), last_seq < 5, "{warning}");
+        let (_, entry) = warning.rsplit_once("skip ").unwrap();
+        let plan = Plan::new(&inventories, &[entry.to_owned()]);
+        // One source starts at a time, and the other keeps its position and its warning.
+        let positions = plan.streams[0].source_positions.values();
+        assert_eq!(Vec::from_iter(positions.map(|it| it.seq)), [100, 0, 5]);
+        assert_eq!(plan.warnings.len(), 1);
+    }
+}
