@@ -378,7 +378,7 @@ impl Store {
     /// Whether this round takes no more input.
     pub fn is_round_full(&self) -> bool {
         self.record.0.len() + self.output_bytes >= ROUND_BYTES
-            || self.checkpoint.is_some() && self.record.0.len() >= checkpoint::INPUT_BYTES
+            || matches!(&self.checkpoint, Some(it) if self.record.0.len() as isize >= it.input_bytes)
             || self.search_steps >= ROUND_SEARCH_STEPS
             || self.has_repeats
     }

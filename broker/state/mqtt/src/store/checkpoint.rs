@@ -16,12 +16,14 @@ const MIN_SLACK_BYTES: usize = 64 << 10;
 const JOURNALED_ENTITY_BYTES: usize = 64;
 /// What a checkpoint adds to one record, give or take an entity.
 const STEP_BYTES: usize = 512 << 10;
-/// During a checkpoint, a round takes no more input once its record has this size. That bounds the journal's growth.
-pub(super) const INPUT_BYTES: usize = STEP_BYTES / 2;
+/// The input that a round takes during a checkpoint, on average. That bounds the journal's growth.
+const INPUT_BYTES: isize = STEP_BYTES as isize / 2;
 
 pub(super) struct Checkpoint {
     /// The length of the journal before it.
     obsolete_bytes: usize,
+    /// The input that the next round may take. It is negative until the copy has caught up with a large message.
+    pub input_bytes: isize,
     /// Later messages and sessions are journaled after its beginning anyway.
     last_message: MessageId,
     last_session: SessionKey,
@@ -64,6 +66,7 @@ impl Store {
         self.round.begins_checkpoint = true;
         self.checkpoint = Some(Checkpoint {
             obsolete_bytes: self.state.journal_bytes,
+            input_bytes: INPUT_BYTES,
             last_message: self.last_message,
             last_session: self.last_session,
             next: Cursor::Session(0),
@@ -74,6 +77,8 @@ impl Store {
         let Some(mut checkpoint) = self.checkpoint.take() else {
             return;
         };
+        let unused = checkpoint.input_bytes - self.record.0.len() as isize;
+        checkpoint.input_bytes = INPUT_BYTES + unused.min(0);
         let end = self.record.begin().len() + STEP_BYTES;
         while self.record.0.len() < end {
             match self.journal_next(&checkpoint) {

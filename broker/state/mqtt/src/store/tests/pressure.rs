@@ -332,3 +332,29 @@ fn a_checkpoint_keeps_ahead_of_the_input() {
         world.check_replay();
     }
 }
+
+#[test]
+fn a_checkpoint_keeps_ahead_of_large_messages() {
+    for size in [300_000, 1_000_000, 2_000_000] {
+        let mut world = World::new(Limits::default());
+        let (writer, ballast) = (world.device("writer"), "x".repeat(100_000));
+        for topic in 0..100 {
+            world.publish(writer, retained(&topic.to_string(), &ballast));
+        }
+        let (before, payload) = (world.stored_bytes(), "x".repeat(size));
+        world.store.force_checkpoint();
+        while world.store.checkpoint.is_some() {
+            assert!(world.stored_bytes() < before * 5 / 2 + 2 * size, "{size}");
+            if world.inputs.is_empty() {
+                let (message, packet_id) = (retained("large", &payload), 1);
+                world.send(writer, Request::Publish { message, packet_id });
+            }
+            world.flush_links();
+            world.run_store();
+            world.flush_store();
+        }
+        world.settle();
+        assert_eq!(value(&world, "large").map(str::len), Some(size));
+        world.check_replay();
+    }
+}
