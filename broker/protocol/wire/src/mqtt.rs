@@ -26,6 +26,8 @@ pub const CAPTURED: &str = "Nmqtt-Captured";
 const LINK: &str = "Nmqtt-Link";
 /// Says which part of a frame a message carries.
 pub const PIECE: &str = "Nmqtt-Piece";
+/// On a journal record: the size of the store's state, which is what counts towards storage quotas.
+pub const LIVE_BYTES: &str = "Nmqtt-Live";
 /// What all these names begin with.
 pub const HEADER_PREFIX: &str = "Nmqtt-";
 

@@ -115,6 +115,8 @@ impl Input {
 pub struct Round {
     /// Empty if nothing has changed.
     pub record: Vec<u8>,
+    /// About the size that the journal would have without its superseded records.
+    pub live_bytes: u64,
     /// This record begins a checkpoint.
     pub begins_checkpoint: bool,
     /// With this record, those before the last one that began a checkpoint are obsolete.
@@ -370,6 +372,7 @@ impl Store {
         self.state.journal_bytes += state::stored_size(&self.record.0);
         Round {
             record: self.record.take(self.state.has_tickets),
+            live_bytes: self.checkpoint_bytes() as u64,
             interest: self.subscriptions.take_interest(),
             ..std::mem::take(&mut self.round)
         }

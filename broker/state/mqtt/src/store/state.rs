@@ -17,8 +17,8 @@ pub(super) const FORMAT: u16 = 1;
 /// Replaces it once a store has issued [tickets](super::tickets).
 const FORMAT_WITH_TICKETS: u16 = 2;
 
-/// About what the stream adds to each record: a subject, a header and metadata.
-const RECORD_OVERHEAD_BYTES: usize = 96;
+/// About what the stream adds to each record: a subject, headers and metadata.
+const RECORD_OVERHEAD_BYTES: usize = 116;
 
 /// Deliveries of a session take the packet identifiers in rotation.
 const PACKET_IDS: u64 = u16::MAX as u64;

@@ -120,9 +120,9 @@ impl World {
         }
     }
 
-    /// The size of the journal's stream, with the subject, header and metadata of each message.
+    /// The size of the journal's stream, with the subject, headers and metadata of each message.
     fn stored_bytes(&self) -> usize {
-        self.journal.iter().map(|record| record.len() + 90).sum()
+        self.journal.iter().map(|record| record.len() + 110).sum()
     }
 
     fn run_store(&mut self) {

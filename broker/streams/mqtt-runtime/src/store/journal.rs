@@ -78,6 +78,7 @@ impl<'a> Journal<'a> {
             return Ok(());
         }
         let headers = Builder::new().add_number("Nats-Expected-Last-Sequence", self.last_seq);
+        let headers = headers.add_number(wire::mqtt::LIVE_BYTES, round.live_bytes);
         let record = Publish {
             subject: Bytes::from_static(wire::mqtt::STATE.as_bytes()),
             headers: headers.build().into(),
