@@ -130,6 +130,7 @@ impl Replica {
             .memory
             .restore(replica.read(StreamMachine::memory_bytes));
         replica.update_memory();
+        replica.read(|it| replica.load_live_bytes(it));
         Ok(replica)
     }
 
@@ -344,7 +345,7 @@ impl Replica {
         let replicas = self.assignment.read().replicas.len().max(1) as u64;
         let credit_bytes = self.assignment.read().credit_bytes();
         self.read(|machine| {
-            let bytes = machine.store().bytes().saturating_sub(credit_bytes) * replicas;
+            let bytes = self.charged_bytes(machine).saturating_sub(credit_bytes) * replicas;
             let (file_bytes, memory_bytes) = match machine.config().storage {
                 Storage::File => (bytes, 0),
                 Storage::Memory => (0, bytes),

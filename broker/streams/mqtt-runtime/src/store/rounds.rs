@@ -154,11 +154,12 @@ impl Rounds {
         };
         let (storage_bytes, journal_bytes) = match left() {
             _ if self.replica.is_full() => (i64::MIN, 0),
-            // Read both under the stream's lock, because a purge changes both.
-            ..=0 => self
-                .replica
-                .read(|it| (left(), it.store().bytes() as usize)),
-            bytes => (bytes, 0),
+            i64::MAX => (i64::MAX, 0),
+            // The store counts its superseded records, so that it removes them sooner when storage is short.
+            _ => self.replica.read(|it| {
+                let (bytes, charged) = (it.store().bytes(), self.replica.charged_bytes(it));
+                (left() - (bytes - charged) as i64, bytes as usize)
+            }),
         };
         Resources {
             memory_bytes: match pressure {

@@ -99,7 +99,7 @@ impl Replica {
     /// Stops and deletes this replica. `stream_remains` if the stream continues elsewhere in the cluster.
     pub async fn remove(&self, stream_remains: bool) {
         self.release_files().await;
-        let bytes = self.read(|machine| machine.store().bytes());
+        let bytes = self.read(|machine| self.charged_bytes(machine));
         self.admission.count_stored(bytes, 0, self.is_leader());
         if let Some(group) = self.group() {
             group.halt().await;

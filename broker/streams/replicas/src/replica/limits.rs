@@ -6,6 +6,7 @@ use budget::{Holding, Lease, Pressure, Priority, Purpose, Reason};
 use jetstream::stream::Growth;
 use jetstream::{ApiError, Publish, StreamMachine};
 use parking_lot::{Mutex, RwLock};
+use wire::mqtt::{LIVE_BYTES, STATE};
 
 use super::Replica;
 use super::directory::is_volatile;
@@ -23,6 +24,14 @@ const FLOOR_BYTES_PER_CONSUMER: u64 = 4 << 10;
 const SMALL_WRITE_BYTES: usize = 8 << 10;
 /// A write buffer is charged in whole steps of this size. The fixed charge of a stream covers the remainder.
 const BUFFER_STEP_BYTES: usize = 32 << 10;
+/// A quarter of an MQTT journal beyond this size is charged whatever its records claim. That bounds its disk usage.
+const JOURNAL_SLACK_BYTES: u64 = 16 << 20;
+
+/// Whether only an MQTT session store writes to the stream.
+fn is_journal(machine: &StreamMachine) -> bool {
+    let config = machine.config();
+    config.name == mqtt::limits::STREAM && config.subjects == [STATE] && config.sources.is_empty()
+}
 
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
@@ -35,6 +44,8 @@ pub struct Admission {
     /// The consumers that were added while the account was overdrawn, by name.
     emergency_consumers: Mutex<Vec<(String, Holding, Lease)>>,
     storage: RwLock<Share>,
+    /// The size of the state in an MQTT journal, according to its last record.
+    live_bytes: Mutex<Option<u64>>,
     /// The stream's open fast batches.
     pub(crate) batches: OpenBatches,
 }
@@ -58,6 +69,7 @@ impl Admission {
             buffer: env.memory.server_share().holding(Purpose::Queues),
             emergency_consumers: Mutex::default(),
             storage: RwLock::default(),
+            live_bytes: Mutex::default(),
             batches: env.batches.fast(account),
         }
     }
@@ -87,6 +99,30 @@ impl Admission {
 }
 
 impl Replica {
+    /// The bytes that count towards storage quotas. The superseded records of an MQTT journal do not.
+    pub fn charged_bytes(&self, machine: &StreamMachine) -> u64 {
+        let bytes = machine.store().bytes();
+        match is_journal(machine).then(|| *self.admission.live_bytes.lock()) {
+            Some(Some(live)) => live.clamp(bytes.saturating_sub(JOURNAL_SLACK_BYTES) / 4, bytes),
+            _ => bytes,
+        }
+    }
+
+    /// Takes the size of an MQTT journal's state from the headers of its last record.
+    pub(super) fn set_live_bytes(&self, machine: &StreamMachine, headers: &[u8]) {
+        if is_journal(machine) {
+            *self.admission.live_bytes.lock() = wire::headers::get_number(headers, LIVE_BYTES);
+        }
+    }
+
+    /// Reads that record from the disk. If it is unreadable, the whole journal is charged until the next one.
+    pub(super) fn load_live_bytes(&self, machine: &StreamMachine) {
+        let store = machine.store();
+        let last = is_journal(machine).then(|| store.get(store.last_seq()).ok()?);
+        let headers = last.flatten().map(|it| it.headers);
+        self.set_live_bytes(machine, &headers.unwrap_or_default());
+    }
+
     /// The storage quotas that the stream counts towards.
     pub fn quotas(&self) -> Share {
         self.admission.storage.read().clone()

@@ -24,15 +24,17 @@ const MEMORY_REPORT_BYTES: u64 = 1 << 20;
 #[derive(Clone, Copy, Default)]
 struct Sizes {
     bytes: u64,
+    charged: u64,
     /// Coarse measures of the state. A change in any of them triggers a memory report.
     steps: [u64; 4],
 }
 
 impl Sizes {
-    fn of(machine: &StreamMachine) -> Sizes {
+    fn of(replica: &Replica, machine: &StreamMachine) -> Sizes {
         let (store, consumers) = (machine.store(), machine.consumers());
         Sizes {
             bytes: store.bytes(),
+            charged: replica.charged_bytes(machine),
             steps: [
                 store.last_seq() / MEMORY_REPORT_MESSAGES,
                 machine.assignment_version(),
@@ -68,7 +70,7 @@ impl Observer for Outcome<'_> {
     }
 
     fn begin(&mut self, machine: &StreamMachine) {
-        self.before = Sizes::of(machine);
+        self.before = Sizes::of(self.replica, machine);
     }
 
     fn applied(
@@ -82,6 +84,11 @@ impl Observer for Outcome<'_> {
             && !no_erase
         {
             super::archive::note_erasure(self.replica, seq..=seq);
+        }
+        if let Action::PublishBatch(batch) = &command.action
+            && let Some(last) = batch.last()
+        {
+            self.replica.set_live_bytes(machine, &last.headers);
         }
         let log = &self.replica.log;
         if let Some(id) = command.proposal
@@ -138,7 +145,8 @@ impl Observer for Outcome<'_> {
 
     /// Updates the values that must change under the same lock as the state.
     fn end(&mut self, machine: &StreamMachine) {
-        let (replica, before, after) = (self.replica, self.before, Sizes::of(machine));
+        let (replica, before) = (self.replica, self.before);
+        let after = Sizes::of(replica, machine);
         super::archive::note_growth(&replica.storage, before.bytes, after.bytes);
         self.has_backlog = machine.store().backlog().is_some();
         let now = replica.env.clock.read();
@@ -158,8 +166,8 @@ impl Observer for Outcome<'_> {
         let admission = &replica.admission;
         admission.charge_buffer(machine);
         admission.batches.set(machine.open_batch_count());
-        if after.bytes != before.bytes {
-            admission.count_stored(before.bytes, after.bytes, self.is_leader);
+        if after.charged != before.charged {
+            admission.count_stored(before.charged, after.charged, self.is_leader);
         }
     }
 }

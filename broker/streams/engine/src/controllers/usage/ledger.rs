@@ -16,7 +16,7 @@ pub(super) struct StreamUsage {
 
 impl StreamUsage {
     pub(super) fn of(replica: &Replica) -> Self {
-        let (storage, bytes) = replica.read(|it| (it.config().storage, it.store().bytes()));
+        let (storage, bytes) = replica.read(|it| (it.config().storage, replica.charged_bytes(it)));
         StreamUsage {
             account: replica.account(),
             led: match replica.is_leader() {

@@ -253,3 +253,52 @@ async fn a_catch_up_that_outgrows_the_replica_becomes_a_full_one_early() {
     transfer(&ahead, &behind).expect("all is sent");
     assert_eq!(behind.read(|it| it.store().state().messages), 12_001);
 }
+
+#[tokio::test]
+async fn every_replica_of_an_mqtt_journal_is_charged_for_its_live_state() {
+    use wire::mqtt::{LIVE_BYTES, STATE};
+    type Charge = fn(u64) -> u64;
+    // The stream's subject, its records of 1 MiB, the size that the last one claims, and the charge by the stream's size.
+    let cases: [(&str, u64, &str, Charge); 6] = [
+        (STATE, 2, "1000", |_| 1000),
+        (STATE, 19, "1000000", |_| 1_000_000),
+        (STATE, 19, "0", |bytes| (bytes - (16 << 20)) / 4),
+        (STATE, 2, "9000000", |bytes| bytes),
+        (STATE, 2, "", |bytes| bytes),
+        ("$MQTT.*", 2, "1000", |bytes| bytes),
+    ];
+    for (subject, records, claim, charge) in cases {
+        let assignment = testing::assignment(StreamConfig {
+            name: mqtt::limits::STREAM.into(),
+            subjects: vec![subject.into()],
+            ..StreamConfig::default()
+        });
+        let envs = [testing::env(), testing::env()];
+        let open = |at: usize| Replica::open(envs[at].clone(), assignment.clone()).unwrap();
+        let (first, second) = (open(0), open(1));
+        first.quotas().server.set(Some(0));
+        for index in 1..=records {
+            let claim = if index == records { claim } else { "5" };
+            let record = Publish {
+                subject: STATE.into(),
+                headers: wire::headers::with(b"", LIVE_BYTES, claim).into(),
+                payload: vec![0; 1 << 20].into(),
+            };
+            let command = Command {
+                time_ns: 1,
+                proposal: None,
+                action: Action::PublishBatch(vec![record]),
+            };
+            first.apply(index, command.encode());
+        }
+        let bytes = first.read(|it| it.store().bytes());
+        assert!(bytes > records << 20);
+        assert_eq!(first.quotas().server.left(), Some(-(charge(bytes) as i64)));
+        Machine::checkpoint(&*first, Bytes::new()).unwrap();
+        transfer(&first, &second).unwrap();
+        drop(first);
+        for replica in [open(0), second] {
+            assert_eq!(replica.read(|it| replica.charged_bytes(it)), charge(bytes));
+        }
+    }
+}

@@ -555,6 +555,7 @@ impl SnapshotWriter for Writer {
         }
         complete.staged.memory.set(0);
         self.replica.update_memory();
+        self.replica.read(|it| self.replica.load_live_bytes(it));
         references::note_installed(&self.replica);
         Ok(())
     }
