@@ -256,7 +256,9 @@ fn write_plain(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<
     let file = fs.open(path, OpenMode::Write)?;
     file.set_len(0)?;
     let parts: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
-    file.write_all_vectored_at(&parts, 0)?;
+    // A partial file would keep the last space of a full volume.
+    file.write_all_vectored_at(&parts, 0)
+        .inspect_err(|_| drop(fs.remove_file(path)))?;
     Ok(file)
 }
 

@@ -190,9 +190,13 @@ impl NewPart {
         self.content.len() as u64
     }
 
+    pub(super) fn file(&self) -> String {
+        part_file(self.id)
+    }
+
     /// Writes the part. Its directory entry is durable only after the directory is synced.
     pub(super) fn write(&self, fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
-        let path = dir.join(part_file(self.id));
+        let path = dir.join(self.file());
         let written = write_file(fs, &path, &self.content);
         let synced = written.and_then(|()| fs.open(&path, OpenMode::Write)?.sync_data());
         // Remove a failed part, to leave its disk space for the manifest.

@@ -124,7 +124,10 @@ impl Tables {
         else {
             return Ok(None);
         };
-        self.write(source.name, id, &pages)?;
+        // A partial table would keep the last space of a full volume.
+        let path = self.dir.join(source.name.table_file());
+        self.write(source.name, id, &pages)
+            .inspect_err(|_| drop(self.fs.remove_file(&path)))?;
         Ok(Some(id))
     }
 

@@ -193,3 +193,18 @@ fn the_second_copy_replaces_an_unreadable_first_one() {
     fs.fail_next(SimOp::Read);
     assert_eq!(read_either_copy(&fs, path, 100).unwrap(), b"content");
 }
+
+#[test]
+fn a_file_that_does_not_fit_leaves_nothing_behind() {
+    let (fs, dir) = (SimFs::new(1), Path::new("/sim"));
+    fs.create_dir_all(dir).unwrap();
+    write_file(&fs, &dir.join("old"), b"kept").unwrap();
+    fs.set_capacity_bytes(Some(50));
+    assert!(write_file(&fs, &dir.join("new"), &[0; 100]).is_err());
+    for name in ["old", "new"] {
+        assert!(write_file_atomic(&fs, &dir.join(name), &[0; 100]).is_err());
+        assert!(write_file_twice(&fs, &dir.join(name), &[0; 100]).is_err());
+    }
+    assert_eq!(fs.read_dir(dir).unwrap().len(), 1);
+    assert_eq!(read_file(&fs, &dir.join("old"), 100).unwrap(), b"kept");
+}

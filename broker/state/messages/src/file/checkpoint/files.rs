@@ -50,8 +50,20 @@ pub(super) struct Cleanup {
 impl Files {
     pub(super) fn run(mut self) -> Result<Cleanup, Error> {
         self.backlog.write()?;
-        let lacks_catalog = !self.write_catalog();
-        self.make_durable()?;
+        let part_file = self.catalog_part.as_ref().map(NewPart::file);
+        let mut lacks_catalog = !self.write_catalog();
+        match (self.make_durable(), part_file) {
+            // The catalog may have taken the manifest's space.
+            (Err(Error::Full), Some(file)) if !lacks_catalog => {
+                tracing::warn!(
+                    "the disk is full; repeating the checkpoint without the subject catalog"
+                );
+                self.remove(&file);
+                (self.manifest.catalog, lacks_catalog) = (None, true);
+                self.make_durable()?;
+            }
+            (outcome, _) => outcome?,
+        }
         self.obsolete.iter().for_each(|file| self.remove(file));
         Ok(Cleanup {
             new_sidecars: self.write_sidecars(),

@@ -597,3 +597,30 @@ fn one_failed_read_of_a_sidecar_does_not_stop_the_store() {
     assert!(store.records.tables.source_of(block.unwrap()).is_ok());
     store.check_index().unwrap();
 }
+
+#[test]
+fn the_catalog_never_takes_the_space_of_the_manifest() {
+    let used = |fs: &SimFs| -> u64 { paths(fs, "").iter().map(|path| size(fs, path)).sum() };
+    let outcomes = Vec::from_iter((0..6000).step_by(200).map(|spare_bytes| {
+        let fs = SimFs::new(1);
+        let mut pair = Pair::filled(&fs, 500);
+        // After a failure, the next checkpoint writes the whole catalog.
+        fs.set_capacity_bytes(Some(0));
+        assert!(pair.store.checkpoint(b"").is_err());
+        let before = used(&fs);
+        fs.set_capacity_bytes(Some(before + spare_bytes));
+        let is_written = pair.store.checkpoint(b"").is_ok();
+        assert!(is_written || used(&fs) == before, "{spare_bytes}");
+        fs.set_capacity_bytes(None);
+        pair.reopen();
+        assert_eq!(
+            pair.store.count_matching(&filters(&["e.7.0"]), 1),
+            pair.model.count_matching(&filters(&["e.7.0"]), 1)
+        );
+        is_written
+    }));
+    assert!(
+        outcomes.is_sorted() && outcomes.contains(&true),
+        "{outcomes:?}"
+    );
+}
