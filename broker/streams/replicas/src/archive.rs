@@ -45,6 +45,8 @@ pub struct Archive {
     copies: Mutex<Copies>,
     /// Held from making space for a copy until it is in the cache, so that concurrent downloads keep to the limit.
     pub(crate) caching: tokio::sync::Mutex<()>,
+    /// On a nearly full volume, held from before a segment's index is written until its file is deleted.
+    pub(crate) last_space: tokio::sync::Mutex<()>,
     counts: Counts,
     /// The archived messages that each group has needed to apply a command since the server started.
     needed: Mutex<BTreeMap<u64, BTreeSet<u64>>>,
@@ -132,6 +134,7 @@ impl Archive {
             rules: RwLock::new(rules),
             copies: Mutex::default(),
             caching: tokio::sync::Mutex::default(),
+            last_space: tokio::sync::Mutex::default(),
             counts: Counts::default(),
             needed: Mutex::default(),
             urgent: Mutex::default(),

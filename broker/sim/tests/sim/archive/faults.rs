@@ -3,7 +3,7 @@
 use sim::archive::{Fault, Operation};
 use tokio::time::sleep;
 
-use super::ownership::{approve, until_owner};
+use super::ownership::{approve, start, until_owner};
 use super::*;
 
 /// EIO, EMFILE, ENOSPC and EROFS come first.
@@ -272,6 +272,61 @@ fn only_an_erasure_of_its_messages_shortens_the_grace_period_of_an_object() {
                 sleep(Duration::from_secs(5)).await;
                 assert_eq!(archive.objects().contains_key(&stray), is_kept, "{body}");
             }
+        });
+    }
+}
+
+/// Each archived index takes almost a quarter of the space that the WAL can release.
+#[test]
+fn a_full_volume_is_emptied_although_few_indexes_fit() {
+    for (brokers, streams, free_bytes) in [(1, 1, 0), (1, 4, 0), (1, 4, 140_000), (3, 1, 20_000)] {
+        println!("{brokers} brokers, {streams} streams, {free_bytes} bytes free");
+        let plan = Plan {
+            brokers,
+            is_founded: brokers > 1,
+            ..plan()
+        };
+        play_plan(&plan, async |cluster| {
+            for broker in cluster.brokers.values_mut() {
+                broker.files.segment_size_bytes = 64 << 10;
+            }
+            start(cluster).await;
+            let names = &["A", "B", "C", "D"][..streams];
+            let mut publisher = client(cluster, "publisher");
+            for name in names {
+                let mut config = config(brokers, "24h");
+                (config["name"], config["subjects"]) = (json!(name), json!([format!("{name}.*")]));
+                request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
+                for seq in 0..260 {
+                    let message =
+                        Outgoing::new(format!("{name}.{:x<500}", seq % 30), "x".repeat(2000));
+                    store(&mut publisher, message).await;
+                }
+            }
+            // The sweeps empty the WAL, so that only the archive can free space.
+            sleep(Duration::from_secs(30)).await;
+            cluster
+                .world
+                .archive
+                .set_latency(Duration::from_millis(300));
+            let used = Vec::from_iter(
+                cluster
+                    .nodes()
+                    .into_iter()
+                    .map(|it| (it, cluster.used_bytes(it))),
+            );
+            for (node, bytes) in &used {
+                cluster.brokers[node]
+                    .fs
+                    .set_capacity_bytes(Some(bytes + free_bytes));
+            }
+            until("the archive has freed space", || {
+                let is_freed = used
+                    .iter()
+                    .all(|(node, bytes)| cluster.used_bytes(*node) + 200_000 < *bytes);
+                (is_freed && cluster.engines_at(0).all(|it| !it.env().wal.is_full())).then_some(())
+            })
+            .await;
         });
     }
 }

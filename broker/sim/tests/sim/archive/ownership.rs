@@ -42,7 +42,7 @@ async fn until_approvable(cluster: &Cluster) -> String {
 }
 
 /// Starts the brokers; a single one runs standalone.
-async fn start(cluster: &mut Cluster) {
+pub(super) async fn start(cluster: &mut Cluster) {
     if let [node] = cluster.nodes()[..] {
         let broker = cluster.broker(node).expect("it exists");
         broker.archive.heal();

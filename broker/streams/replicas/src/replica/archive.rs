@@ -292,16 +292,21 @@ impl Pass<'_> {
 
     /// Frees the files of archived segments with two checkpoints. The first records what is archived, and the second
     /// deletes the files that neither checkpoint needs.
-    async fn free_files(&mut self) -> Result<(), ArchiveError> {
-        let (replica, now) = (self.replica, Instant::now());
-        if self.memory.no_checkpoint_until.is_some_and(|it| now < it) {
-            return Ok(());
-        }
+    async fn checkpoint_twice(&self) {
+        let replica = self.replica;
         for _ in 0..2 {
             if replica.read(|machine| machine.store().awaits_checkpoint()) && !replica.has_ended() {
                 replica.checkpoint().await;
             }
         }
+    }
+
+    async fn free_files(&mut self) -> Result<(), ArchiveError> {
+        let now = Instant::now();
+        if self.memory.no_checkpoint_until.is_some_and(|it| now < it) {
+            return Ok(());
+        }
+        self.checkpoint_twice().await;
         self.memory.no_checkpoint_until = self
             .has_more
             .then(|| Instant::now() + BUSY_CHECKPOINT_INTERVAL);

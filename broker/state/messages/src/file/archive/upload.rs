@@ -173,6 +173,11 @@ impl Uploading {
         self.content.clone()
     }
 
+    /// The free space that [`Uploading::confirm`] needs: two copies of the index, and a margin for whole blocks.
+    pub fn index_space_bytes(&self) -> u64 {
+        2 * (self.index.len() + self.envelope.1.len()) as u64 + (64 << 10)
+    }
+
     /// Writes the segment's index, given what was read back from the durable object. `None` if that differs.
     pub fn confirm(self, stored: &[u8]) -> Result<Option<Uploaded>, Error> {
         (*stored == *self.content)

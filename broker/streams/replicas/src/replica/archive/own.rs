@@ -2,13 +2,11 @@
 
 use messages::Upload;
 
+use super::space::lock_last_space;
 use super::strays::may_hold_erased;
 use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
 use crate::archive::{Archive, ArchiveError};
 use crate::replica::Replica;
-
-/// For a segment of tiny messages, the two copies of its index take about the segment's size divided by this.
-const INDEX_PARTS: u64 = 4;
 
 impl Pass<'_> {
     pub(super) async fn upload_own_segments(&mut self, before_ns: i64) -> Result<(), ArchiveError> {
@@ -23,8 +21,12 @@ impl Pass<'_> {
             let Some(work) = work.filter(|_| !self.keeps_all()) else {
                 return Ok(());
             };
+            let last_space = lock_last_space(replica, self.archive).await?;
             if !self.upload_own(work).await? {
                 return Ok(());
+            }
+            if last_space.is_some() {
+                self.checkpoint_twice().await;
             }
         }
         self.has_more = true;
@@ -43,7 +45,7 @@ impl Pass<'_> {
         let uploaded = async {
             let stored = self.archive.put(folder, &object, work.content()).await?;
             // The segment's index has to be written before its file can be deleted.
-            if replica.storage.free_bytes() < stored.len() as u64 / INDEX_PARTS {
+            if replica.storage.free_bytes() < work.index_space_bytes() {
                 replica.storage.release_log_spare().await;
             }
             let done = with_files(replica, move || work.confirm(&stored)).await?;

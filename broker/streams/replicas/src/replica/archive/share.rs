@@ -230,14 +230,18 @@ impl Pass<'_> {
         if !self.verify(seqs.clone()).await? {
             return Ok(false);
         }
-        let _admitted = replica.env.memory.admit_upload().await;
-        match with_files(replica, move || work.release()).await? {
-            Some(done) => Ok(self.note_archived(done)),
-            None => {
-                self.find_corruption(seqs).await;
-                Ok(false)
-            }
+        let last_space = super::space::lock_last_space(replica, self.archive).await?;
+        let admitted = replica.env.memory.admit_upload().await;
+        let Some(done) = with_files(replica, move || work.release()).await? else {
+            self.find_corruption(seqs).await;
+            return Ok(false);
+        };
+        let is_archived = self.note_archived(done);
+        drop(admitted);
+        if last_space.is_some() {
+            self.checkpoint_twice().await;
         }
+        Ok(is_archived)
     }
 
     /// Makes sure that this server can read every message among `seqs` from a live object. False if the table has none for one.

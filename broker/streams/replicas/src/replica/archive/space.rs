@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use jetstream::StreamMachine;
 use messages::Place;
+use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
 use super::{SEGMENTS_PER_STAGE, recall};
-use crate::archive::may_archive;
+use crate::archive::{Archive, ArchiveError, may_archive};
 use crate::env::StorageEnv;
 use crate::level::Feature;
 use crate::peer::rpc;
@@ -21,6 +22,8 @@ const VOLUME_PER_HEADROOM: u64 = 4;
 const HEADROOM_BYTES_MAX: u64 = 2 << 30;
 /// The segments after which an urgent pass frees their files.
 const SEGMENTS_PER_URGENT_STAGE: usize = 4;
+/// A volume is nearly full if it has space for fewer segments than this.
+const FREE_SEGMENTS_MIN: u64 = 4;
 /// How long a follower's report of a shortage holds.
 const REPORT_LIFETIME: Duration = Duration::from_millis(250);
 /// The longest wait of one batch of a copy. So clients do not time out, and a copy that fits needs no working archive.
@@ -111,6 +114,23 @@ pub(super) fn is_urgent(replica: &Replica) -> bool {
 /// Whether a stage that has moved this many segments must end.
 pub(super) fn ends_stage(replica: &Replica, moved: usize) -> bool {
     moved == SEGMENTS_PER_STAGE || moved >= SEGMENTS_PER_URGENT_STAGE && is_urgent(replica)
+}
+
+/// Returns a guard if the volume is nearly full. Its holder archives one segment and frees that file, because further
+/// indexes would take the space of the checkpoints that delete it.
+pub(super) async fn lock_last_space<'a>(
+    replica: &Replica,
+    archive: &'a Archive,
+) -> Result<Option<MutexGuard<'a, ()>>, ArchiveError> {
+    let segment_bytes = u64::from(replica.env.options.files.segment_size_bytes);
+    if !replica.is_full() && replica.storage.free_bytes() >= FREE_SEGMENTS_MIN * segment_bytes {
+        return Ok(None);
+    }
+    let guard = archive.last_space.lock().await;
+    if replica.read(|machine| machine.store().is_full()) && !replica.checkpoint().await {
+        return Err(messages::Error::Full.into());
+    }
+    Ok(Some(guard))
 }
 
 pub(super) fn end_pass(replica: &Replica, has_failed: bool) {
