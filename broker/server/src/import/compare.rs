@@ -131,7 +131,7 @@ async fn digest(replica: Arc<Replica>, sequences: RangeInclusive<u64>) -> anyhow
             .iter()
             .filter(|it| sequences.contains(&it.seq))
             .for_each(|it| digest.add(it));
-        tokio::task::yield_now().await;
+        task_cpu::yield_now().await;
     }
     Ok(digest)
 }

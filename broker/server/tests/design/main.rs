@@ -16,3 +16,4 @@ mod size;
 mod tokens;
 mod words;
 mod workspace;
+mod yielding;

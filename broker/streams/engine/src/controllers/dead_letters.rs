@@ -127,7 +127,7 @@ impl Copier<'_> {
                 failures += 1;
             } else {
                 failures = 0;
-                tokio::task::yield_now().await;
+                task_cpu::yield_now().await;
             }
         }
     }

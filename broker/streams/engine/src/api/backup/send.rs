@@ -145,7 +145,7 @@ async fn stream_out(
         if is_last {
             break;
         }
-        tokio::task::yield_now().await;
+        task_cpu::yield_now().await;
     }
     Ok(())
 }

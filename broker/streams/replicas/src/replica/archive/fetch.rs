@@ -172,7 +172,7 @@ fn download_from(replica: &Replica, seq: u64, is_missing: bool) {
         let ahead_max = READ_AHEAD_MAX.min((cached_max / CACHE_PER_READ_AHEAD) as usize);
         for seq in replica.read(|machine| machine.store().read_ahead(seq, ahead_max)) {
             // Downloads get their slots in the order in which they ask.
-            tokio::task::yield_now().await;
+            task_cpu::yield_now().await;
             start(&replica, seq, ahead_max + 1);
         }
     });

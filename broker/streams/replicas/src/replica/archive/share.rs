@@ -193,7 +193,7 @@ impl Pass<'_> {
             let Some(last) = batch.last() else { break };
             (from, messages) = (last.seq + 1, messages + batch.len() as u64);
             writer.add(&batch);
-            tokio::task::yield_now().await;
+            task_cpu::yield_now().await;
         }
         if replica.has_ended() {
             return Err(ArchiveError::Closed);
