@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::intake::Intake;
-use crate::endpoint::{Endpoints, RetryAfter, Sink, Source};
+use crate::endpoint::{Endpoints, RetryAfter, Sink, Source, Unreadable};
 use crate::mapping::Mapping;
 use crate::message::{Cause, Message, State, pending};
 use crate::position::Positions;
@@ -86,9 +86,18 @@ impl<'a> Pipeline<'a> {
                 }
                 Err(error) => Err(Fault(Reason::StateUnavailable, error)),
             };
-            if let Err(fault) = result {
-                let delay = self.report(&fault);
-                self.pause(delay).await;
+            match result {
+                Ok(()) => {}
+                Err(Fault(reason, error)) if error.is::<Unreadable>() => {
+                    self.status.record(reason, &error);
+                    self.status.set_lag(None);
+                    self.status.set_phase(Phase::Blocked);
+                    self.pause(Duration::MAX).await;
+                }
+                Err(fault) => {
+                    let delay = self.report(&fault);
+                    self.pause(delay).await;
+                }
             }
         }
     }

@@ -1,5 +1,6 @@
 """What RabbitMQ and Artemis do to messages that a bridge holds, or that a full queue rejects."""
 
+import pika
 import pytest
 from weirkit import until
 
@@ -41,6 +42,29 @@ def test_restarts_of_a_blocked_bridge_spare_the_other_messages(rig: Rig) -> None
         bridge.kill()
         bridge.start()
     flow.finish()
+
+
+@pytest.mark.parametrize("arguments", [{}, {"x-queue-type": "quorum", "x-delivery-limit": 4}], ids=["classic", "quorum"])
+@pytest.mark.parametrize("fields", [{"correlation_id": b"\xff"}, {"headers": {b"\xff": "a"}}], ids=["property", "header"])
+@pytest.mark.parametrize("before", [0, 30])
+def test_an_unreadable_message_stops_the_bridge_and_loses_nothing(rig: Rig, arguments: Spec, fields: Spec, before: int) -> None:
+    source = queue(rig, arguments)
+    flow = Flow(source, rig.stream())
+    flow.send(before)
+    source.server.channel.basic_publish("", source.name, b"unreadable", pika.BasicProperties(**fields))
+    flow.send(30)
+    bridge = rig.bridge(*flow.ends())
+    assert "is not UTF-8" in bridge.fails_with("Blocked", "SourceUnavailable")
+    until("the bridge has disconnected", lambda: not source.consumers())
+
+    with source.server.channel.connection.channel() as channel:
+        deliveries = [channel.basic_get(source.name) for _ in range(source.progress())]
+        [tag] = [method.delivery_tag for method, _, body in deliveries if body == b"unreadable"]
+        channel.basic_ack(tag)
+    assert bridge.status()["phase"] == "Blocked"
+    bridge.kill()
+    bridge.start()
+    flow.finish(exactly_once=False)
 
 
 def test_restarts_do_not_count_against_the_delivery_limit_of_artemis(rig: Rig) -> None:
