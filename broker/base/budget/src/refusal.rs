@@ -55,6 +55,10 @@ reasons! {
         "raise max_file_store or max_memory_store, or delete messages";
     StreamFull "stream_full" "a stream that discards new messages is at one of its limits"
         "consume or purge its messages, or raise its max_msgs or max_bytes";
+    ObjectIncomplete "object_incomplete" "an upload that lacks chunks cannot replace an object"
+        "check that the object store has space and a leader, and upload the object again";
+    ObjectLeaderless "object_leaderless" "a Go client wrote to an object store that has no leader or does not exist"
+        "repeat the operation when the store is available";
     Reservation "reservation" "a new or larger stream does not fit into the storage of its account or broker"
         "raise max_file, max_mem, max_file_store or max_memory_store, or lower max_bytes";
     DiskFull "disk_full" "the broker's disk is full"

@@ -515,6 +515,8 @@ fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
     if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
         let size = SHORT_BYTES + reply.len() + sid.len();
         if is_go_object_write(connection, &message.subject) {
+            let share = message.account.share();
+            share.refuse(budget::Reason::ObjectLeaderless, 1);
             return connection.send(size + UNAVAILABLE.len(), |out| {
                 encode::msg(out, reply, sid, None, UNAVAILABLE);
             });

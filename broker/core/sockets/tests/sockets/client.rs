@@ -273,6 +273,8 @@ async fn only_an_object_write_from_go_gets_an_error_in_place_of_no_responders() 
             client.expect(expected).await;
         }
     }
+    let refusals = server.hub.router.account("$G").share().refusals();
+    assert_eq!(refusals, [(budget::Reason::ObjectLeaderless, 2)]);
 }
 
 #[tokio::test]

@@ -10,6 +10,8 @@ use super::effect::{Changes, Effect};
 use crate::command::Publish;
 use crate::error::ApiError;
 
+const NOT_REPLACED: &str = "object not replaced";
+
 #[derive(Deserialize)]
 struct Metadata {
     /// The last token of the chunks' subject.
@@ -25,6 +27,11 @@ pub fn metadata_bucket(message: &Publish) -> Option<&str> {
     let rest = message.subject.strip_prefix(b"$O.")?;
     let (bucket, rest) = str::from_utf8(rest).ok()?.split_once('.')?;
     rest.starts_with("M.").then_some(bucket)
+}
+
+/// Whether a publish was refused because its object lacks chunks.
+pub fn is_incomplete_error(error: &ApiError) -> bool {
+    error.description.starts_with(NOT_REPLACED)
 }
 
 impl StreamMachine {
@@ -60,7 +67,7 @@ impl StreamMachine {
         let stored = self.store.subject_count(&subject);
         (stored < chunks && !deleted).then(|| {
             ApiError::stream_store_failed(format_args!(
-                "object not replaced: only {stored} of its {chunks} chunks are stored"
+                "{NOT_REPLACED}: only {stored} of its {chunks} chunks are stored"
             ))
         })
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jetstream::command::Action;
-use jetstream::stream::{Answer, ApplyError, BatchReply};
+use jetstream::stream::{Answer, ApplyError, BatchReply, is_full_error, objects};
 use jetstream::{ApiError, Command, Effect, StreamMachine};
 use tokio::sync::oneshot;
 
@@ -61,6 +61,7 @@ pub(super) struct Outcome<'a> {
     /// Fast batches that were refused because too many are open.
     refused_batches: usize,
     refused_as_full: usize,
+    refused_objects: usize,
     answers: Vec<(oneshot::Sender<Decision>, Result<Answer, ApiError>)>,
 }
 
@@ -187,6 +188,7 @@ impl Outcome<'_> {
             purges: Vec::new(),
             refused_batches: 0,
             refused_as_full: 0,
+            refused_objects: 0,
             answers: Vec::new(),
         }
     }
@@ -215,6 +217,9 @@ impl Outcome<'_> {
         }
         if self.refused_as_full > 0 {
             share.refuse(budget::Reason::StreamFull, self.refused_as_full);
+        }
+        if self.refused_objects > 0 {
+            share.refuse(budget::Reason::ObjectIncomplete, self.refused_objects);
         }
         if let Some(mailbox) = self.mailbox {
             mailbox.wake.notify_one();
@@ -259,10 +264,10 @@ impl Outcome<'_> {
                         [only] => Some(only),
                         each => each.get(position),
                     };
-                    let is_full = outcome
-                        .as_ref()
-                        .is_err_and(jetstream::stream::is_full_error);
-                    self.refused_as_full += usize::from(is_full && reply.is_some());
+                    if let (Err(error), Some(_)) = (&outcome, reply) {
+                        self.refused_as_full += usize::from(is_full_error(error));
+                        self.refused_objects += usize::from(objects::is_incomplete_error(error));
+                    }
                     if let Some(Some(reply)) = reply {
                         let ack = buffered_reply(acks, reply.clone(), &outcome, &mut buffer);
                         self.messages.push(ack);

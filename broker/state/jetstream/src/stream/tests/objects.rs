@@ -1,6 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::stream::objects::is_incomplete_error;
 
 const NAME: &str = "$O.files.M.YQ==";
 
@@ -39,12 +40,20 @@ fn only_a_complete_upload_replaces_an_object() {
             // 3,900 bytes hold two more chunks.
             for (max_bytes, lost) in [(-1, 0), (-1, chunks.min(1)), (3900, 0)] {
                 let mut stream = store(max_bytes);
+                let mut effects = Vec::new();
                 for batch in upload("new", chunks)[lost..].chunks(batch_size) {
-                    stream.apply(Action::ObjectBatch(batch.to_vec()));
+                    effects.extend(stream.apply(Action::ObjectBatch(batch.to_vec())));
                 }
                 let is_complete = lost == 0 && (max_bytes < 0 || chunks <= 2);
                 let case = (chunks, batch_size, max_bytes, lost);
                 assert_eq!(is_replaced(&stream), is_complete, "{case:?}");
+                effects.retain(|effect| match effect {
+                    Effect::Published { outcome, .. } => {
+                        outcome.as_ref().is_err_and(is_incomplete_error)
+                    }
+                    _ => false,
+                });
+                assert_eq!(effects.len(), usize::from(!is_complete), "{case:?}");
             }
         }
     }
