@@ -54,6 +54,7 @@ pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
                 holding.get_or_insert_with(new).set(bytes);
             }
         }
+        pool.set_process_headroom((limit_bytes / 8 * 7).saturating_sub(resident_bytes));
         // State can grow quickly into memory that idle backlogs hold.
         pool.reclaim();
         let is_small = resident_bytes < limit_bytes / 4;

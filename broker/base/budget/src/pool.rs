@@ -96,6 +96,7 @@ pub struct Pool {
     settled: AtomicU64,
     /// The sum of the accounts' overflow.
     overflow: AtomicU64,
+    is_process_short: AtomicBool,
     /// The sum of the intervals passed to [`Pool::tick`].
     clock_ms: AtomicU64,
     evictable: backlogs::Registry,
@@ -203,10 +204,20 @@ impl Pool {
     }
 
     /// Whether an overdrawn account's sessions may use memory outside the pool, because state may have taken theirs while
-    /// the clients were away. If the process cannot spare that memory, the server charges it as a cache, which ends this.
+    /// the clients were away.
     fn admits_overflow(&self) -> bool {
         self.overflow.load(Relaxed) < self.settled.load(Relaxed) / 8
             && self.retained_and_cached() < self.limit()
+            && !self.is_process_short.load(Relaxed)
+    }
+
+    /// Reports how much more memory the process can safely take. Sessions overflow only while that covers their sockets,
+    /// for which the kernel takes up to as much as they are charged.
+    pub fn set_process_headroom(&self, bytes: u64) {
+        let shares = (self.shortfall() > 0).then(|| self.shares());
+        let sessions = shares.iter().flatten().map(|it| it.used(Purpose::Sessions));
+        let is_short = sessions.fold(0, u64::saturating_add) >= bytes;
+        self.is_process_short.store(is_short, Relaxed);
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -406,6 +406,16 @@ fn sessions_overflow_only_beside_state_and_while_the_process_has_memory() {
 }
 
 #[test]
+fn the_overflow_leaves_the_kernel_memory_for_sockets() {
+    let (pool, _states) = restarted(192 * MIB, [163 * MIB, 0]);
+    let _clients = pool.share("B").hold(Purpose::Sessions, 15 * MIB);
+    for (headroom_mib, admits) in [(60, true), (15, false), (0, false), (16, true)] {
+        pool.set_process_headroom(headroom_mib * MIB);
+        assert_eq!(pool.admits_overflow(), admits);
+    }
+}
+
+#[test]
 fn spare_memory_ends_well_before_state_is_refused() {
     for (quota, neighbour_mib, spare_mib) in [
         (None, 0, 117),
