@@ -67,9 +67,13 @@ fn max_connect_line(options: &Options) -> Option<usize> {
 }
 
 pub fn limits(options: &Options) -> Limits {
+    const SYSTEM_RESERVE: usize = 32;
+    // In operator mode, revocations and reloads arrive over client connections, and must reach a full server too.
+    let has_reserve = options.has_account_jwts() && options.limits.max_connections > 0;
     Limits {
         configured: options.limits.clone(),
         max_connect_line: max_connect_line(options),
+        system_reserve: if has_reserve { SYSTEM_RESERVE } else { 0 },
         auth_timeout: options.authentication_timeout(),
         no_fast_producer_stall: options.no_fast_producer_stall,
         proxy_protocol: options.proxy_protocol,

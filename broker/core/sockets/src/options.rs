@@ -98,6 +98,8 @@ pub struct Limits {
     pub configured: settings::options::Limits,
     /// The longest `CONNECT` line of a client, if it differs from `max_control_line`.
     pub max_connect_line: Option<usize>,
+    /// How many connections beyond `max_connections` may try to log in. Only the system account's are admitted.
+    pub system_reserve: usize,
     /// Time for CONNECT when authentication is required.
     #[default(Duration::from_secs(2))]
     pub auth_timeout: Duration,
@@ -107,6 +109,13 @@ pub struct Limits {
     pub proxy_protocol: bool,
     /// Clients may not use headers at all.
     pub no_header_support: bool,
+}
+
+impl Limits {
+    /// The number of clients at which a new one is refused before its login.
+    pub(crate) fn max_accepted(&self) -> usize {
+        self.max_connections.saturating_add(self.system_reserve)
+    }
 }
 
 impl std::ops::Deref for Limits {

@@ -35,7 +35,7 @@ impl Clients {
 
     fn accept(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
         let greeting = Greeting::new(&self, ListenerKind::Clients, peer);
-        if self.router.clients.lock().len() >= self.shared.limits().max_connections {
+        if self.router.clients.lock().len() >= self.shared.limits().max_accepted() {
             let (shared, cid) = (&self.shared, greeting.cid);
             shared.record_rejected(cid, peer, CloseReason::MaxConnectionsExceeded);
             shared.log_handshake_error(peer, cid, Error::MaxConnections);
@@ -79,12 +79,12 @@ impl Clients {
             connection.set_deadline_ms(limit_ms);
         }
         // Other clients may have connected since this one was accepted.
-        let is_full = self.router.add_client(&connection) >= limits.max_connections;
+        let others = self.router.add_client(&connection);
         if greet {
             let info = &greeting.info;
             batch::run(|| connection.send(0, |out| encode::info(out, info)));
         }
-        if is_full {
+        if others >= limits.max_accepted() {
             self.shared
                 .log_violation(&connection, &Error::MaxConnections);
             close::fail(&connection, Error::MaxConnections);
@@ -96,7 +96,8 @@ impl Clients {
             "{} - Client connection created",
             protocol_log::name(&connection)
         );
-        let session = Session::new(self.clone(), connection.clone());
+        let is_excess = others >= limits.max_connections;
+        let session = Session::new(self.clone(), connection.clone(), is_excess);
         Driver::new(endpoint, session, &self.shared)
     }
 

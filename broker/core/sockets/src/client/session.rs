@@ -46,6 +46,8 @@ pub(crate) struct Session {
     /// Present after the login.
     sender: Option<Sender>,
     tool_slot: Option<ToolSlot>,
+    /// The server was at `max_connections` when this connection arrived.
+    is_excess: bool,
     max_subscriptions: usize,
     verbose: bool,
     pedantic: bool,
@@ -165,7 +167,7 @@ impl Protocol for Session {
 }
 
 impl Session {
-    pub fn new(clients: Arc<Clients>, connection: Arc<Connection>) -> Session {
+    pub fn new(clients: Arc<Clients>, connection: Arc<Connection>, is_excess: bool) -> Session {
         let defaults = ConnectOptions::default();
         let limits = wire::client::Limits {
             max_control_line: clients.shared.limits().max_control_line,
@@ -178,6 +180,7 @@ impl Session {
             limits,
             sender: None,
             tool_slot: None,
+            is_excess,
             max_subscriptions: usize::MAX,
             verbose: defaults.verbose,
             pedantic: defaults.pedantic,

@@ -342,6 +342,40 @@ async fn the_management_user_has_a_bounded_reserve_beyond_the_limits() {
 }
 
 #[tokio::test]
+async fn a_full_server_admits_only_the_system_account_to_its_reserve() {
+    let full = "-ERR 'maximum connections exceeded'\r\n";
+    for (max, reserve) in [(1, 1), (1, 4), (3, 2)] {
+        for last in ["ordinary", "changes its account", "beyond the reserve"] {
+            let (mut options, mut users) = (options("NAUTH"), users());
+            options.limits.configured.max_connections = max;
+            options.limits.system_reserve = reserve;
+            users
+                .users
+                .push(("admin", "$SYS", PermissionRules::default()));
+            let server = Server::with(options, users).await;
+            let mut admitted = Vec::new();
+            for count in 1..max + reserve {
+                admitted.push(login(&server, if count <= max { "root" } else { "admin" }).await);
+            }
+            let mut client = match last {
+                "ordinary" => server.connect().await,
+                _ => login(&server, "admin").await,
+            };
+            if last == "beyond the reserve" {
+                admitted.push(client);
+                client = server.connect().await;
+            } else {
+                client.send("CONNECT {\"user\":\"root\"}\r\n").await;
+            }
+            client.expect(full).await;
+            for client in &mut admitted {
+                client.sync().await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn changed_rights_reach_live_connections() {
     let rights = Arc::new(Changing::default());
     *rights.0.lock() = Ok(Login::unrestricted("A", "u"));

@@ -100,6 +100,9 @@ impl Session {
     /// Moves the connection into the login's account.
     fn join_account(&mut self, login: &Login, client_name: &str) -> Result<(), Error> {
         let account = self.clients.router.account(&login.account);
+        if self.is_excess && account.name() != self.clients.router.system_account() {
+            return Err(Error::MaxConnections);
+        }
         if self
             .account()
             .is_some_and(|current| Arc::ptr_eq(current, &account))
