@@ -80,6 +80,7 @@ use crate::{conditions, difference, names};
 
 use act::Actions;
 use catching_up::CatchingUp;
+use certificates::Listener;
 use config_sync::Sync;
 use dereference::Found;
 use fleet::{PodState, Server};
@@ -252,6 +253,10 @@ async fn reconcile_cluster(
         }
     };
     client_ca::issue(cluster, &found, &mut valid, now).map_err(Error::ClientCertificate)?;
+    if let Some(kept) = found.kept_tls.get(&Listener::Client) {
+        let is_loaded = client_ca::is_loaded(cluster, Listener::Client, kept);
+        valid.certificates.keep_fallback(kept, is_loaded);
+    }
     if let Some(action) = await_certificates(cluster, context, &found, &valid, now).await? {
         return Ok(action);
     }

@@ -42,6 +42,9 @@ pub enum Listener {
     Gateway,
 }
 
+/// The entries of the certificates Secret that hold [`TlsSecret::fallback`]. Servers do not mount them.
+const FALLBACK_ENTRIES: [&str; 3] = ["fallback.crt", "fallback.key", "fallback-ca.crt"];
+
 /// The contents of a TLS Secret. A missing entry is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSecret {
@@ -55,6 +58,8 @@ pub struct TlsSecret {
     pub authority: String,
     /// The previous certificate, which servers present until they have loaded this one.
     pub former: String,
+    /// The client listener's earlier certificate, key and CAs, until all brokers have loaded these.
+    pub fallback: Option<Box<TlsSecret>>,
 }
 
 /// The certificate of each TLS listener.
@@ -326,6 +331,18 @@ impl Certificates {
         }
     }
 
+    /// Keeps the client certificate that brokers still use, because the request to load one of another CA must reach them.
+    /// `kept` is the one that they mount, and `is_loaded` means that all of them have loaded it.
+    pub fn keep_fallback(&mut self, kept: &TlsSecret, is_loaded: bool) {
+        let Some(next) = self.used.get_mut(&Listener::Client) else {
+            return;
+        };
+        let earlier = kept.fallback.as_deref().filter(|_| !is_loaded);
+        let mut served = earlier.into_iter().chain([kept]);
+        let other = served.find(|it| it.revision() != next.revision());
+        next.fallback = other.cloned().map(Box::new);
+    }
+
     /// Sets a listener's certificate. `kept` is the one that servers currently mount.
     pub fn set(&mut self, listener: Listener, secret: TlsSecret, kept: Option<&TlsSecret>) {
         let former = former(kept, &secret);
@@ -336,15 +353,15 @@ impl Certificates {
     pub fn data(&self) -> BTreeMap<String, ByteString> {
         let outgoing = self.outgoing.iter().map(|it| (&Listener::Client, it));
         let entries = outgoing.chain(&self.used).flat_map(|(listener, secret)| {
-            let texts = [
-                secret.certificate.as_str(),
-                secret.key.expose(),
-                secret.authority.as_str(),
-            ];
+            let fallback = secret.fallback.iter().flat_map(|it| it.texts());
+            let fallback = FALLBACK_ENTRIES
+                .map(str::to_owned)
+                .into_iter()
+                .zip(fallback);
             let keys = listener.entries().into_iter().map(|(key, _)| key);
             let former = (listener.former_entry(), secret.former.as_str());
             let former = Some(former).filter(|(_, text)| !text.is_empty());
-            let all = keys.zip(texts).chain(former);
+            let all = keys.zip(secret.texts()).chain(former).chain(fallback);
             all.map(|(key, text)| (key, ByteString(text.as_bytes().to_vec())))
         });
         entries.collect()
@@ -354,7 +371,10 @@ impl Certificates {
     pub fn kept(mounted: &Secret) -> BTreeMap<Listener, TlsSecret> {
         let kept = Listener::ALL.into_iter().filter_map(|listener| {
             let [certificate, key, authority] = listener.entries().map(|(key, _)| key);
+            let fallback = TlsSecret::read(mounted, String::new(), FALLBACK_ENTRIES);
+            let has_fallback = listener == Listener::Client && !fallback.certificate.is_empty();
             let secret = TlsSecret {
+                fallback: has_fallback.then(|| Box::new(fallback)),
                 former: text(mounted, &listener.former_entry()),
                 ..TlsSecret::read(mounted, String::new(), [&certificate, &key, &authority])
             };
@@ -378,16 +398,41 @@ impl TlsSecret {
             key: reconcile::Secret::new(key),
             authority,
             former: String::new(),
+            fallback: None,
         }
+    }
+
+    fn texts(&self) -> [&str; 3] {
+        [&self.certificate, self.key.expose(), &self.authority]
     }
 
     /// The TLS settings with which the operator connects to servers that present this certificate. If they ask for a client
     /// certificate, which they may still do after the spec has changed, the operator presents the same one.
     /// `None` if there is no `ca.crt`, so that the system's CAs apply.
     pub fn to_connect(&self) -> Option<Tls> {
+        let current = self.settings()?;
+        let earlier = self.fallback.as_ref().and_then(|it| it.settings());
+        // With `verify: optional`, brokers ask for a certificate but do not trust their own CA.
+        let identified = [&current]
+            .into_iter()
+            .chain(&earlier)
+            .filter(|it| it.identity.is_some());
+        let anonymous = identified.map(|it| Tls {
+            identity: None,
+            ..it.clone()
+        });
+        let fallbacks = earlier.iter().cloned().chain(anonymous).collect();
+        Some(Tls {
+            fallbacks,
+            ..current
+        })
+    }
+
+    fn settings(&self) -> Option<Tls> {
         let is_for_clients = self.check(true).is_ok();
         (!self.authority.is_empty()).then(|| Tls {
             server_name: None,
+            fallbacks: Vec::new(),
             authorities: self.authority.clone(),
             presented: format!("{}\n{}", self.certificate, self.former),
             identity: is_for_clients.then(|| (self.certificate.clone(), self.key.clone())),
@@ -416,7 +461,7 @@ impl TlsSecret {
     /// Identifies this version by a hash that includes the private key.
     pub fn hash(&self) -> [u8; 32] {
         let mut hasher = Sha256::new();
-        for text in [&self.certificate, self.key.expose(), &self.authority] {
+        for text in self.texts() {
             hasher.update((text.len() as u64).to_be_bytes());
             hasher.update(text);
         }

@@ -113,12 +113,13 @@ fn signs(authority: &str, certificate: &str, now: Timestamp) -> bool {
         key: reconcile::Secret::new(""),
         authority: authority.to_owned(),
         former: String::new(),
+        fallback: None,
     };
     x509::verify(&public, &[], now).is_ok()
 }
 
 /// Whether the last reconciliation saw every broker run with `kept`.
-fn is_loaded(cluster: &Cluster, listener: Listener, kept: &TlsSecret) -> bool {
+pub fn is_loaded(cluster: &Cluster, listener: Listener, kept: &TlsSecret) -> bool {
     cluster.status.as_ref().is_some_and(|status| {
         let (mut conditions, mut used) = (status.conditions.iter(), status.certificates.iter());
         conditions.any(|it| it.type_ == CONFIG_APPLIED && it.status == "True")

@@ -44,6 +44,7 @@ pub struct Servers {
     /// The connection settings. Credentials come from each caller instead.
     login: Login,
     tls: Option<ClientConfig>,
+    tls_fallbacks: Vec<ClientConfig>,
     environment: Environment,
     pool: Pool<Client>,
 }
@@ -60,6 +61,8 @@ pub struct Tls {
     pub identity: Option<(String, crate::Secret)>,
     /// The name to verify instead of the host in the URL, as behind a port forward.
     pub server_name: Option<String>,
+    /// The settings to try next, in order, if a connection fails with these.
+    pub fallbacks: Vec<Tls>,
 }
 
 impl Servers {
@@ -84,6 +87,7 @@ impl Servers {
         let servers = Servers {
             login,
             tls: None,
+            tls_fallbacks: Vec::new(),
             environment,
             pool: Pool::default(),
         };
@@ -96,6 +100,8 @@ impl Servers {
     /// If a certificate or key is invalid.
     pub fn with_tls(mut self, tls: &Tls) -> Result<Servers, String> {
         self.tls = Some(client_config(tls)?);
+        // An invalid fallback must not keep corrected settings from being used.
+        self.tls_fallbacks = tls.fallbacks.iter().flat_map(client_config).collect();
         Ok(self)
     }
 
@@ -142,8 +148,23 @@ impl Servers {
     }
 
     async fn connect(&self, caller: &Caller) -> Result<Client, Failure> {
+        let failure = match self.connect_with(self.options(caller)).await {
+            Err(failure) if !failure.is_timeout => failure,
+            outcome => return outcome,
+        };
+        for config in &self.tls_fallbacks {
+            let options = self.options(caller).tls_client_config(config.clone());
+            match self.connect_with(options).await {
+                Err(next) if !next.is_timeout => {}
+                outcome => return outcome,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn connect_with(&self, options: ConnectOptions) -> Result<Client, Failure> {
         let started = tokio::time::Instant::now();
-        self.options(caller)
+        options
             .name(self.login.name.as_deref().unwrap_or("weir reconcile"))
             // Limit reconnects, or an unused connection would retry forever. The next request replaces a lost
             // connection anyway.
@@ -371,6 +392,59 @@ mod tests {
             assert!(error.to_string().contains(limit), "{error}");
         }
         server.await.expect("it ends").expect("it served both");
+    }
+
+    /// Serves one client after a TLS handshake, until it has logged in.
+    fn greet(
+        mut socket: &std::net::TcpStream,
+        config: Arc<rustls::ServerConfig>,
+    ) -> std::io::Result<()> {
+        use std::io::{BufRead, Write};
+        socket.write_all(b"INFO {\"tls_required\":true}\r\n")?;
+        let connection = rustls::ServerConnection::new(config).expect("a connection");
+        let mut stream = rustls::StreamOwned::new(connection, socket);
+        let mut lines = std::io::BufReader::new(&mut stream).lines();
+        while lines.next().transpose()?.is_some_and(|line| line != "PING") {}
+        stream.write_all(b"PONG\r\n")?;
+        stream.flush()
+    }
+
+    #[tokio::test]
+    async fn tls_settings_are_tried_in_order_until_one_works() {
+        let made = [(); 3].map(|()| {
+            rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).expect("it is made")
+        });
+        let [mut tls, second, third] = made.each_ref().map(|it| Tls {
+            authorities: it.cert.pem(),
+            ..Tls::default()
+        });
+        tls.fallbacks = vec![second, Tls::default(), third];
+        for (failures, served) in made.iter().enumerate() {
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+            let key = PrivateKeyDer::Pkcs8(served.signing_key.serialize_der().into());
+            let config = rustls::ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .expect("they are supported")
+                .with_no_client_auth()
+                .with_single_cert(vec![served.cert.der().clone()], key);
+            let config = Arc::new(config.expect("the key matches"));
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+            let url = format!("tls://{}", listener.local_addr().expect("an address"));
+            let server = std::thread::spawn(move || {
+                let mut sockets = listener.incoming().map_while(Result::ok).enumerate();
+                sockets.find(|(_, socket)| greet(socket, Arc::clone(&config)).is_ok())
+            });
+            let servers = Servers::new(vec![url], Environment::system()).with_tls(&tls);
+            let servers = servers.expect("the settings are valid");
+            servers
+                .client(&Caller::Anonymous)
+                .await
+                .expect("it connects");
+            assert_eq!(
+                server.join().expect("it ends").expect("a client").0,
+                failures
+            );
+        }
     }
 
     #[test]

@@ -109,6 +109,7 @@ pub fn certificate(secret: &str) -> TlsSecret {
         key: reconcile::Secret::new(made.signing_key.serialize_pem()),
         authority: made.cert.pem(),
         former: String::new(),
+        fallback: None,
     }
 }
 

@@ -172,6 +172,7 @@ impl Rollout {
             key: self.key.clone(),
             authority: authorities.join("\n"),
             former: String::new(),
+            fallback: None,
         }
     }
 

@@ -22,6 +22,7 @@ fn for_servers_alone() -> TlsSecret {
         key: reconcile::Secret::new(key.serialize_pem()),
         authority: text,
         former: String::new(),
+        fallback: None,
     }
 }
 
@@ -94,6 +95,38 @@ fn the_previous_certificate_is_remembered_after_a_change() {
         let (presented, mounted) = presented(&found);
         assert!(presented.contains(&first));
         found.kept_tls = Certificates::kept(&mounted);
+    }
+}
+
+#[test]
+fn the_operator_can_use_the_loaded_certificate_until_brokers_load_another() {
+    let made = [(); 3].map(|()| certificate("shop-client"));
+    // Each of three steps mounts one of the certificates, which the brokers then load or not.
+    for case in 0..6 * 6 * 6_usize {
+        let (mut kept, mut loaded) = (made[0].clone(), &made[0]);
+        for step in [case % 6, case / 6 % 6, case / 36] {
+            let (next, is_loaded) = (&made[step / 2], kept.revision() == loaded.revision());
+            let is_settled = is_loaded && next == loaded;
+            let mut certificates = Certificates::default();
+            certificates.set(Listener::Client, next.clone(), Some(&kept));
+            certificates.keep_fallback(&kept, is_loaded);
+            let mounted = k8s_openapi::api::core::v1::Secret {
+                data: Some(certificates.data()),
+                ..Default::default()
+            };
+            kept = Certificates::kept(&mounted)[&Listener::Client].clone();
+            assert_eq!(kept.fallback.is_none(), is_settled, "case {case}");
+            let tls = kept.to_connect().expect("it has an authority");
+            for identity in [None, Some((loaded.certificate.clone(), loaded.key.clone()))] {
+                let mut tried = tls.fallbacks.iter().chain([&tls]);
+                let works =
+                    tried.any(|it| it.authorities == loaded.authority && it.identity == identity);
+                assert!(works, "case {case}");
+            }
+            if step % 2 == 1 {
+                loaded = next;
+            }
+        }
     }
 }
 
