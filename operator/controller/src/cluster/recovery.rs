@@ -140,6 +140,12 @@ impl State {
     /// cluster has no streams and a survivor of another cluster has some.
     fn follow_cluster_id(&mut self, servers: &[Server], reports: &Reports) {
         let Some(leader) = reports.values().find(|report| report.leads) else {
+            // A resource that was recreated without most of its volumes never sees a leader.
+            if self.cluster_id.is_none() {
+                let survivors = reports.values().filter(|report| report.held_count > 0);
+                let mut offers = survivors.filter_map(|report| offer(&report.cluster_id, reports));
+                self.cluster_id = offers.next().map(|offer| offer.cluster_id);
+            }
             return;
         };
         let is_gone = |id: &String| {

@@ -5,14 +5,37 @@ use api::cluster::{
 };
 use api::status::{READY, RECONCILING, STALLED};
 use api::{APPROVE_ANNOTATION, Reason};
+use diagnostics::health::{Member, QuorumReport};
 
-use super::State;
+use super::{Reports, State, has_store};
 use crate::conditions::ConditionState;
 
 /// How many streams a message names.
 const NAMED_MAX: usize = 5;
 
 impl State {
+    /// Explains why a recreated Cluster cannot form from volumes without streams, such as those that a scale-down left.
+    pub fn obsolete_volumes(&self, brokers: usize, reports: &Reports) -> Option<String> {
+        let is_idle = |it: &QuorumReport| has_store(it) && it.held_count == 0 && !it.leads;
+        if self.cluster_id.is_some() || reports.len() < brokers || !reports.values().all(is_idle) {
+            return None;
+        }
+        let newest = reports.values().max_by_key(|report| report.meta_index)?;
+        let is_lost = |it: &&Member| reports.get(&it.name).is_some_and(|now| now.peer != it.peer);
+        let lost = newest.members.iter().filter(is_lost);
+        let lost = Vec::from_iter(lost.map(|member| member.name.as_str()));
+        let old = reports.iter().filter(|(_, it)| !it.cluster_id.is_empty());
+        let old = Vec::from_iter(old.map(|(name, _)| name.as_str())).join(", ");
+        (!lost.is_empty() && lost.len() * 2 >= newest.members.len()).then(|| {
+            format!(
+                "the volumes of {old} belong to an earlier cluster that has no quorum without \
+                 the former volumes of {}; restore those or, to discard all data, delete the Cluster and its PVCs and \
+                 create it again",
+                lost.join(", ")
+            )
+        })
+    }
+
     /// Replaces the conditions that would otherwise advise users to wait.
     pub fn correct(&self, states: &mut [ConditionState]) {
         let Some(recovery) = &self.recovery else {

@@ -228,6 +228,31 @@ fn a_survivor_that_the_status_never_knew_is_offered_unless_the_new_cluster_has_s
 }
 
 #[test]
+fn a_recreated_cluster_without_a_quorum_offers_a_recovery_or_names_its_obsolete_volumes() {
+    // Brokers beyond the first `members` were scaled away.
+    for (members, held_count) in [(1, 0), (2, 0), (3, 0), (3, 1)] {
+        for lost in 0..=3 {
+            let mut world = World::new(3);
+            world.state = State::default();
+            for broker in 0..3 {
+                *world.report(broker) = QuorumReport {
+                    held_count,
+                    meta_index: 1,
+                    ..member_of(OLD, broker, members)
+                };
+            }
+            world.wipe(&Vec::from_iter(0..lost));
+            let is_stuck = lost < 3 && lost * 2 >= members;
+            assert_eq!(world.pass().is_some(), is_stuck && held_count > 0);
+            let message = world.state.obsolete_volumes(3, &world.reports);
+            assert_eq!(message.is_some(), is_stuck && held_count == 0);
+            // A broker that does not respond may have streams.
+            assert_eq!(world.state.obsolete_volumes(4, &world.reports), None);
+        }
+    }
+}
+
+#[test]
 fn the_approval_names_a_new_cluster_whose_replicas_are_on_a_broker_that_is_down() {
     let mut world = World::new(3);
     world.wipe(&[2]);

@@ -71,6 +71,10 @@ fn ready(
     if situation.valid.spec.hibernated {
         return ConditionState::new(READY, false, Reason::Hibernated, HIBERNATED);
     }
+    let (brokers, reports) = (situation.servers.len(), &situation.observed.quorum);
+    if let Some(message) = situation.valid.recovery.obsolete_volumes(brokers, reports) {
+        return ConditionState::new(READY, false, Reason::NoLeader, message);
+    }
     let mut away = situation
         .servers
         .iter()
