@@ -96,6 +96,7 @@ class Soak:
     def _check_backups(self) -> str:
         check_proofs(file.read_text() for name in self.observer.backups for file in self.observer.logs.glob(f"{name}-*.log"))
         good = [it for it in self.observer.backups.values() if it.get("phase") == "Completed"]
+        assert any(it.get("verified") for it in good), "no backup was verified"
         failures = self._check_symptoms(self.observer.failed_backups())
         return f"{failures}; {len(good)} completed, {sum(it.get('verified', False) for it in good)} of them with verifyRestore"
 

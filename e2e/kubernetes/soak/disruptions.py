@@ -102,6 +102,8 @@ class Disruptions:
             self._wait_for_replacement(containers)
             self._on_all_brokers(f"timestamp(weir_server_uptime_seconds) - weir_server_uptime_seconds > {started}")
             after = self._version()
+        # Not earlier, because 0.3.0 fails the verification of a backup whose ephemeral consumers have expired.
+        self.kube.patch("wsbak/regular", verifyRestoreEvery="10m")
         images = {pod["spec"]["containers"][0]["image"] for pod in self.kube.brokers()}
         assert images == {release.image}, f"the brokers run {images}"
         return f"brokers went from {before} to {after}"

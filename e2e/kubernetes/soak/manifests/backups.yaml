@@ -4,7 +4,6 @@ metadata: {name: regular, namespace: messaging}
 spec:
   schedule: "@every 2m"
   immediate: true
-  verifyRestoreEvery: 10m
   clusterRef: {name: main}
   includeTenants: true
   repository:
