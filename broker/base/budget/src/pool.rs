@@ -206,17 +206,17 @@ impl Pool {
     /// Whether an overdrawn account's sessions may use memory outside the pool, because state may have taken theirs while
     /// the clients were away.
     fn admits_overflow(&self) -> bool {
-        self.overflow.load(Relaxed) < self.settled.load(Relaxed) / 8
+        self.overflow.load(Relaxed) < self.settled.load(Relaxed) / 4
             && self.retained_and_cached() < self.limit()
             && !self.is_process_short.load(Relaxed)
     }
 
     /// Reports how much more memory the process can safely take. Sessions overflow only while that covers their sockets,
-    /// for which the kernel takes up to as much as they are charged.
+    /// for which the kernel takes up to two thirds of their charge.
     pub fn set_process_headroom(&self, bytes: u64) {
         let shares = (self.shortfall() > 0).then(|| self.shares());
         let sessions = shares.iter().flatten().map(|it| it.used(Purpose::Sessions));
-        let is_short = sessions.fold(0, u64::saturating_add) >= bytes;
+        let is_short = sessions.fold(0, u64::saturating_add) / 3 * 2 >= bytes;
         self.is_process_short.store(is_short, Relaxed);
     }
 

@@ -371,7 +371,7 @@ fn a_large_account_can_grow_however_far_another_overshoots() {
 }
 
 #[test]
-fn clients_get_a_fifth_of_the_pool_after_state_has_filled_it() {
+fn clients_get_three_tenths_of_the_pool_after_state_has_filled_it() {
     for limit in [32 * MIB, 80 * MIB, 176 * MIB, 752 * MIB] {
         let full = filled(&Pool::new(limit), "A", Purpose::State).amount();
         for (stored, account) in [(0, "B"), (full / 2, "B"), (full, "B"), (full, "A")] {
@@ -379,7 +379,7 @@ fn clients_get_a_fifth_of_the_pool_after_state_has_filled_it() {
             while state.try_add(STEP) {}
             pool.tick(Duration::ZERO);
             let clients = connected(&pool, account, Priority::Connection);
-            assert!((limit / 5..limit / 9 * 2).contains(&clients.amount()));
+            assert!((limit / 10 * 3..limit / 3).contains(&clients.amount()));
             assert_eq!(state.share().pressure(), Pressure::Exhausted);
             assert!(neighbour.share().headroom() > limit / 128 && pool.free() > limit / 25);
             assert!(connected(&pool, "SYS", Priority::Connection).amount() > limit / 50);
@@ -409,7 +409,7 @@ fn sessions_overflow_only_beside_state_and_while_the_process_has_memory() {
 fn the_overflow_leaves_the_kernel_memory_for_sockets() {
     let (pool, _states) = restarted(192 * MIB, [163 * MIB, 0]);
     let _clients = pool.share("B").hold(Purpose::Sessions, 15 * MIB);
-    for (headroom_mib, admits) in [(60, true), (15, false), (0, false), (16, true)] {
+    for (headroom_mib, admits) in [(60, true), (10, false), (0, false), (11, true)] {
         pool.set_process_headroom(headroom_mib * MIB);
         assert_eq!(pool.admits_overflow(), admits);
     }
