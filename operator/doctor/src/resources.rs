@@ -58,6 +58,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
             items(&resource.status["members"]).filter_map(|it| stopped_broker(observation, it)),
         );
         found.extend(readiness(resource, observation.now));
+        found.extend(refused_reload(resource));
         found.extend(deadlines(resource, observation.now));
     }
     found
@@ -117,6 +118,19 @@ fn readiness(resource: &Resource, now: f64) -> Option<Finding> {
         .and_then(|it| it.runbook)
         .map_or(finding.runbook, |page| format!("docs/{page}"));
     Some(finding.note_if(is_in_progress || is_intended))
+}
+
+/// A note for a Cluster whose changes all wait for a restart. It stays ready while it waits for a maintenance window.
+fn refused_reload(resource: &Resource) -> Option<Finding> {
+    let found = condition(resource, api::cluster::CONFIG_APPLIED, "False")
+        .filter(|it| it["reason"] == Reason::ReloadRefused.as_str())?;
+    let (title, evidence) = ("changes wait for a restart", string(&found["message"]));
+    let finding = Finding {
+        runbook: "docs/operate/operations.md#configuration-changes".to_owned(),
+        ..Finding::new(Check::ResourceNotReady, id(resource), title, evidence).keyed("reload")
+    };
+    let remedy = "If they are urgent, open a maintenance window or delete the pods one at a time";
+    Some(finding.with_remedy(Some(remedy)).note_if(true))
 }
 
 fn deadlines(resource: &Resource, now: f64) -> Vec<Finding> {

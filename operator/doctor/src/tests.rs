@@ -226,6 +226,19 @@ fn heavy_load_is_a_finding_only_beside_other_tenants() {
 }
 
 #[test]
+fn a_ready_cluster_is_reported_if_its_changes_wait_for_a_restart() {
+    for (reason, count) in [("Reloading", 0), ("ReloadRefused", 1)] {
+        let config = json!({"type": "ConfigApplied", "status": "False", "reason": reason});
+        let mut observation = Observation::default();
+        observation.resources.push(Resource {
+            status: json!({"conditions": [{"type": "Ready", "status": "True"}, config]}),
+            ..Resource::default()
+        });
+        assert_eq!(crate::resources::examine(&observation).len(), count);
+    }
+}
+
+#[test]
 fn bridges_backups_and_stalled_resources_are_found_by_their_status() {
     let now = "2026-01-01T01:00:00Z";
     let not_ready = |type_, status, reason| json!({"conditions": [{"type": type_, "status": status, "reason": reason, "lastTransitionTime": now}]});

@@ -10,11 +10,12 @@ use api::cluster::{
 use api::status::{READY, RECONCILING, STALLED};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::super::certificates::Listener;
+use super::super::certificates::{Listener, TlsSecret};
 use super::super::fleet::{self, ConfigState, PodState, Server};
 use super::super::roll::{self, Decision};
 use super::super::scale::Next;
 use super::super::trouble::Trouble;
+use super::super::x509;
 use super::{Situation, certificate_end};
 use crate::conditions::ConditionState;
 
@@ -111,7 +112,11 @@ fn ready(
         return ConditionState::new(READY, false, routes.reason, routes.message);
     }
     if awaits_window {
-        return ConditionState::new(READY, true, upgrading.reason, upgrading.message.clone());
+        let message = match config.holds {
+            Some(false) => format!("{}; {}", upgrading.message, config.message),
+            _ => upgrading.message.clone(),
+        };
+        return ConditionState::new(READY, true, upgrading.reason, message);
     }
     ConditionState::new(
         READY,
@@ -126,11 +131,9 @@ fn certificate(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionSta
     let ended = Listener::ALL.into_iter().find_map(|listener| {
         let tls = situation.certificate(listener)?;
         let end = certificate_end(situation, listener).filter(|end| *end <= now)?;
-        Some((listener.name(), &tls.name, end))
+        Some(expiry(listener, tls, "expired", end))
     });
-    let (listener, secret, end) = ended?;
-    let message =
-        format!("the {listener} certificate in Secret {secret} expired at {end}; renew it");
+    let message = ended?;
     Some(ConditionState::new(
         READY,
         false,
@@ -144,20 +147,30 @@ fn expiring(situation: &Situation<'_>, now: Timestamp) -> ConditionState {
     let due = Listener::ALL.into_iter().find_map(|listener| {
         let tls = situation.certificate(listener)?;
         let end = certificate_end(situation, listener)?;
-        (end.duration_since(now) <= tls.notice()).then(|| (listener.name(), &tls.name, end))
+        (end.duration_since(now) <= tls.notice()).then(|| expiry(listener, tls, "expires", end))
     });
-    let Some((listener, secret, end)) = due else {
+    let Some(message) = due else {
         let message = "no certificate expires soon";
         return ConditionState::new(CERTIFICATE_EXPIRING, false, Reason::NoneSoon, message);
     };
-    let message =
-        format!("the {listener} certificate in Secret {secret} expires at {end}; renew it");
     ConditionState::new(
         CERTIFICATE_EXPIRING,
         true,
         Reason::CertificateExpiring,
         message,
     )
+}
+
+/// Describes a certificate that brokers present and that is valid until `end`. `desired` may already be its successor.
+fn expiry(listener: Listener, desired: &TlsSecret, verb: &str, end: Timestamp) -> String {
+    let (listener, secret) = (listener.name(), &desired.name);
+    match x509::validity(&desired.certificate) {
+        Some((_, desired_end_s)) if desired_end_s > end.as_second() => format!(
+            "the {listener} certificate in use {verb} at {end}, and brokers have not loaded the renewed one \
+             from Secret {secret}; see the condition ConfigApplied"
+        ),
+        _ => format!("the {listener} certificate in Secret {secret} {verb} at {end}; renew it"),
+    }
 }
 
 /// A condition for a server whose volume is full, because it cannot acknowledge writes.
@@ -431,13 +444,17 @@ fn resizing(situation: &Situation<'_>) -> ConditionState {
 }
 
 fn config(situation: &Situation<'_>) -> ConditionState {
-    let stale = situation.servers.iter().find(|server| {
-        matches!(
-            server.config,
-            ConfigState::Stale { .. } | ConfigState::Refused
-        )
-    });
-    if let Some(server) = stale {
+    let has_refused = |server: &&Server| server.config == ConfigState::Refused;
+    if let Some(server) = situation.servers.iter().find(has_refused) {
+        let message = format!(
+            "broker {} cannot reload a change, so all other changes, including renewed certificates and removed \
+             logins, also wait for its restart",
+            server.name
+        );
+        return ConditionState::new(CONFIG_APPLIED, false, Reason::ReloadRefused, message);
+    }
+    let is_stale = |server: &&Server| matches!(server.config, ConfigState::Stale { .. });
+    if let Some(server) = situation.servers.iter().find(is_stale) {
         let message = format!(
             "broker {} has not loaded the current configuration yet",
             server.name

@@ -109,6 +109,11 @@ impl World {
 
     /// Status and reason of a condition.
     fn condition(&self, type_: &str) -> (Option<bool>, &'static str) {
+        let found = self.state(type_);
+        (found.holds, found.reason.as_str())
+    }
+
+    fn state(&self, type_: &str) -> ConditionState {
         let now = now();
         let plan = Plan {
             sizes: Default::default(),
@@ -149,8 +154,7 @@ impl World {
         };
         let found = all(&situation, Some(&update), now);
         let found = found.into_iter().find(|state| state.type_ == type_);
-        let found = found.expect("every condition is there");
-        (found.holds, found.reason.as_str())
+        found.expect("every condition is there")
     }
 }
 
@@ -525,6 +529,22 @@ fn conditions_report_each_problem() {
         change(&mut world);
         assert_eq!(world.condition(type_), (*holds, *reason), "{type_}: {what}");
     }
+}
+
+#[test]
+fn changes_that_wait_behind_a_refused_reload_are_reported() {
+    let mut world = World::new();
+    world.awaits_window();
+    assert_eq!(world.condition(CONFIG_APPLIED), (NO, "ReloadRefused"));
+    assert!(world.state(READY).message.contains("removed logins"));
+    for (days, type_) in [(7, CERTIFICATE_EXPIRING), (-1, READY), (-1, STALLED)] {
+        world.certificates_end(days);
+        assert!(world.state(type_).message.contains("the renewed one"));
+    }
+    let tls = crate::cluster::build::tests::certificate("shop-client");
+    let (_, end_s) = x509::validity(&tls.certificate).expect("it is valid");
+    let end = Timestamp::from_second(end_s).expect("a time");
+    assert!(expiry(Listener::Client, &tls, "expires", end).ends_with("renew it"));
 }
 
 #[test]
