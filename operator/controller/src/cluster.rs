@@ -523,6 +523,11 @@ impl Pass<'_> {
         };
         let is_time = maintenance::is_open(&self.valid.windows, self.now);
         if let Some(first) = roll::postponed(server, &plan.next, is_time) {
+            if matches!(first, Decision::Later { .. })
+                && let Some(stale) = config_sync::retry(servers, self.now)
+            {
+                actions.retry_reload(stale).await;
+            }
             return Ok(first);
         }
         if actions.restart(server).await? {

@@ -175,8 +175,7 @@ impl<'a> Actions<'a> {
 
     /// Requests a configuration reload. Returns false if the server refuses it and needs a restart.
     pub async fn reload(&self, server: &Server, id: &str, hash: &str) -> Result<bool, Error> {
-        let subject = format!("$SYS.REQ.SERVER.{id}.RELOAD");
-        match self.request(&subject, &Value::Null).await {
+        match self.request_reload(id).await {
             Ok(()) => Ok(true),
             Err(error @ RequestError::Refused { .. }) => {
                 let refused = json!({ names::CONFIG_REFUSED_ANNOTATION: hash });
@@ -194,6 +193,18 @@ impl<'a> Actions<'a> {
                 Ok(true)
             }
         }
+    }
+
+    /// Repeats a reload request whose failure is already known. The server's next report shows whether it succeeded.
+    pub async fn retry_reload(&self, server: &Server) {
+        if let Some(id) = &server.id {
+            self.request_reload(id).await.ok();
+        }
+    }
+
+    async fn request_reload(&self, id: &str) -> Result<(), RequestError> {
+        let subject = format!("$SYS.REQ.SERVER.{id}.RELOAD");
+        self.request(&subject, &Value::Null).await
     }
 
     /// Advances scaling by one step. If the brokers refuse an evacuation, that is recorded in the plan.

@@ -43,6 +43,16 @@ pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Ser
         .collect()
 }
 
+/// The server to send another reload request while restarts wait for a maintenance window. It may have been unreachable
+/// until the deadline, or have refused files that the kubelet had yet to replace.
+pub fn retry(servers: &[Server], now: Timestamp) -> Option<&Server> {
+    if servers.iter().any(is_unhealthy) || turn(servers, now).is_some() {
+        return None;
+    }
+    let waiting = servers.iter().filter(|it| sync(it, now) == Sync::Restart);
+    waiting.max_by(|a, b| order(a).cmp(&order(b)))
+}
+
 /// The ready server to update next. `None` while a server that has the new configuration is unhealthy.
 fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
     if servers.iter().any(is_unhealthy) {
@@ -122,6 +132,25 @@ mod tests {
             ..stale(None)
         };
         assert_eq!(sync(&stopping, now), Sync::Nothing);
+    }
+
+    #[test]
+    fn a_failed_reload_is_retried_unless_another_server_is_reloading_or_unhealthy() {
+        let now = Timestamp::from_second(1000).expect("a time");
+        let stale = |age_s| ConfigState::Stale {
+            requested_at: Some(now - SignedDuration::from_secs(age_s)),
+        };
+        for failed in [ConfigState::Refused, stale(181)] {
+            for (config, pod, is_retried) in [
+                (ConfigState::Current, PodState::Ready, true),
+                (ConfigState::Current, PodState::Starting, false),
+                (stale(1), PodState::Ready, false),
+            ] {
+                let mut servers = [server(failed.clone()), server(config)];
+                servers[1].pod = pod;
+                assert_eq!(retry(&servers, now), is_retried.then_some(&servers[0]));
+            }
+        }
     }
 
     #[test]
