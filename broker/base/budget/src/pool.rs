@@ -485,7 +485,9 @@ impl Share {
     fn count_retained(&self, purpose: Purpose, mut change: i64) {
         let overflows = || self.pool.admits_overflow() && self.is_overdrawn(self.overdraft());
         if purpose == Purpose::Sessions && (change < 0 || overflows()) {
-            let added = add_clamped(&self.overflow, change, u64::MAX);
+            // Emergency memory returns first. Otherwise each refused connection would move overflow into the pool.
+            let rest = change - self.count_emergency(change.min(0));
+            let added = add_clamped(&self.overflow, rest, u64::MAX);
             if added != 0 {
                 self.pool.overflow.fetch_add(added, Relaxed);
                 change -= added as i64;
@@ -498,14 +500,16 @@ impl Share {
         if add_clamped(&self.overdraft, change, shortfall) != 0 {
             self.pool.has_overdrafts.store(true, Relaxed);
         }
-        if purpose == Purpose::Sessions && (change < 0 || self.is_overdrawn(self.overdraft())) {
+        if purpose == Purpose::Sessions && change > 0 && self.is_overdrawn(self.overdraft()) {
             self.count_emergency(change);
         }
     }
 
-    fn count_emergency(&self, change: i64) {
+    /// Returns the actual change.
+    fn count_emergency(&self, change: i64) -> i64 {
         let added = add_clamped(&self.emergency, change, u64::MAX);
         self.pool.emergency.fetch_add(added, Relaxed);
+        added as i64
     }
 }
 

@@ -416,6 +416,28 @@ fn the_overflow_leaves_the_kernel_memory_for_sockets() {
 }
 
 #[test]
+fn refused_and_returning_clients_take_nothing_more_from_the_pool() {
+    for (account, headroom_mib) in [("A", 0), ("B", 0), ("B", 500)] {
+        let (pool, states) = restarted(192 * MIB, [163 * MIB, 0]);
+        let clients = connected(&pool, account, Priority::Connection);
+        pool.set_process_headroom(headroom_mib * MIB);
+        let used = pool.used();
+        for _ in 0..10_000 {
+            // A connection is charged before it is refused.
+            clients.add(STEP);
+            clients.release(STEP);
+            assert_eq!(pool.used(), used);
+            clients.release(STEP);
+            assert!(clients.share().admits_session(Priority::Connection));
+            clients.add(STEP);
+        }
+        assert!(connected(&pool, "SYS", Priority::Connection).amount() > 3 * MIB);
+        drop((clients, states));
+        assert_eq!((pool.used(), pool.overflow.load(Relaxed)), (0, 0));
+    }
+}
+
+#[test]
 fn spare_memory_ends_well_before_state_is_refused() {
     for (quota, neighbour_mib, spare_mib) in [
         (None, 0, 117),
