@@ -6,7 +6,7 @@
 use std::ops::Bound::{self, Excluded, Unbounded};
 
 use super::state::{Change, MessageId, SessionKey};
-use super::{SESSION_BYTES, SUBSCRIPTION_BYTES, Store};
+use super::{ENTRY_BYTES, SESSION_BYTES, SUBSCRIPTION_BYTES, Store};
 
 /// A checkpoint begins when the journal is longer than twice the state plus this.
 const SLACK_BYTES: usize = 8 << 20;
@@ -14,6 +14,8 @@ const SLACK_BYTES: usize = 8 << 20;
 const MIN_SLACK_BYTES: usize = 64 << 10;
 /// What a session or subscription takes in a checkpoint, besides its text.
 const JOURNALED_ENTITY_BYTES: usize = 64;
+/// What a queued message takes for each session. Below half of the true size, checkpoints could repeat without end.
+const JOURNALED_ENTRY_BYTES: usize = 12;
 /// What a checkpoint adds to one record, give or take an entity.
 const STEP_BYTES: usize = 512 << 10;
 /// The input that a round takes during a checkpoint, on average. That bounds the journal's growth.
@@ -43,6 +45,7 @@ impl Store {
         self.stats.state_bytes as usize
             - self.state.sessions.len() * (SESSION_BYTES - JOURNALED_ENTITY_BYTES)
             - self.stats.subscriptions as usize * (SUBSCRIPTION_BYTES - JOURNALED_ENTITY_BYTES)
+            - self.stats.queued_messages as usize * (ENTRY_BYTES - JOURNALED_ENTRY_BYTES)
     }
 
     pub(super) fn begin_checkpoint(&mut self) {

@@ -358,3 +358,22 @@ fn a_checkpoint_keeps_ahead_of_large_messages() {
         world.check_replay();
     }
 }
+
+#[test]
+fn the_queues_of_a_sleeping_fleet_are_charged_about_their_stored_size() {
+    for (sessions, messages) in [(20, 1000), (200, 100)] {
+        let mut world = World::new(Limits::default());
+        world.storage_quota = Some(600_000);
+        for number in 0..sessions {
+            let away = world.device(&number.to_string());
+            world.subscribe(away, "a", AtLeastOnce);
+            world.disconnect(away, false);
+        }
+        let (writer, payload) = (world.device("writer"), "x".repeat(5000));
+        for _ in 0..messages {
+            assert_eq!(world.publish(writer, message("a", "x")), Outcome::Done);
+            world.publish(writer, retained("status", &payload));
+        }
+        world.check_replay();
+    }
+}
