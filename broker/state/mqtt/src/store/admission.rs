@@ -20,7 +20,7 @@ pub struct Resources {
     pub memory_bytes: usize,
     /// How much the journal may grow. Negative beyond a quota, and `i64::MIN` on a full disk.
     pub storage_bytes: i64,
-    /// The size of the journal at the moment when `storage_bytes` was read. It matters only beyond a quota.
+    /// The size of the journal at the moment when `storage_bytes` was read.
     pub journal_bytes: usize,
     /// The account may add nothing at all.
     pub is_overdrawn: bool,
@@ -47,15 +47,15 @@ impl Store {
         (self.limits, self.resources) = (limits, resources);
     }
 
-    /// Whether a storage quota would be exceeded by this much even after a checkpoint.
-    fn exceeds_storage_by(&self, bytes: i64) -> bool {
+    /// Whether a storage quota would be exceeded by this much even after a checkpoint. The amount may be negative.
+    pub(super) fn exceeds_storage_by(&self, bytes: i64) -> bool {
         let Resources {
             storage_bytes,
             journal_bytes,
             ..
         } = self.resources;
         let obsolete_bytes = || journal_bytes.saturating_sub(self.checkpoint_bytes()) as i64;
-        storage_bytes <= 0 && storage_bytes + obsolete_bytes() <= -bytes
+        storage_bytes <= -bytes && storage_bytes + obsolete_bytes() <= -bytes
     }
 
     /// The size at which the store is full.

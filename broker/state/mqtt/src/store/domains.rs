@@ -49,6 +49,7 @@ impl Store {
         let retained = &self.state.retained;
         message.payload.is_empty()
             || is_below(self.stats.state_bytes as usize, self.capacity())
+                && !self.exceeds_storage_by(-(self.checkpoint_bytes() as i64) / 3)
                 && (is_below(retained.len(), self.limits.max_retained_messages)
                     || retained.contains_key(message.subject))
             || self

@@ -377,3 +377,26 @@ fn the_queues_of_a_sleeping_fleet_are_charged_about_their_stored_size() {
         world.check_replay();
     }
 }
+
+#[test]
+fn other_domains_fill_three_quarters_of_a_storage_quota() {
+    for quota in [1_000_000, 5_000_000] {
+        let mut world = World::new(Limits::default());
+        world.storage_quota = Some(quota);
+        let (writer, text) = (world.device("writer"), "x".repeat(quota / 100));
+        for number in 0..120 {
+            let packed = pack(&retained(&number.to_string(), &text));
+            let (subject, payload) = RetainedUpdate(packed.into()).encode().unwrap();
+            world.inputs.push_back(Input::Retained {
+                subject: subject.into(),
+                payload: payload.into(),
+                access: Access::default(),
+            });
+            world.settle();
+        }
+        let count = world.store.state.retained.len();
+        assert!((72..=76).contains(&count), "{count}");
+        world.publish(writer, retained("own", "on"));
+        assert_eq!(value(&world, "own"), Some("on"));
+    }
+}
