@@ -14,16 +14,16 @@ pub struct Layer {
 
 /// Lowest first.
 pub const LAYERS: &[Layer] = &[
-    layer("broker/base", &[], Some(2_410)),
+    layer("broker/base", &[], Some(2_475)),
     layer("broker/protocol", &["base"], Some(8_950)),
     layer("broker/settings", &["protocol"], Some(9_250)),
     layer("broker/store", &["base"], Some(9_910)),
     layer("broker/auth", &["settings", "store"], Some(8_165)),
-    layer("broker/state", &["protocol", "store"], Some(54_025)),
-    layer("broker/core", &["auth", "state"], Some(27_535)),
-    layer("broker/streams", &["state"], Some(54_200)),
+    layer("broker/state", &["protocol", "store"], Some(54_120)),
+    layer("broker/core", &["auth", "state"], Some(27_555)),
+    layer("broker/streams", &["state"], Some(54_300)),
     layer("broker/services", &["core", "streams"], Some(10_880)),
-    layer("broker/server", &["services"], Some(9_645)),
+    layer("broker/server", &["services"], Some(9_655)),
     layer("operator", &["auth", "state"], None),
     layer("operator/weir", &["server", "operator"], None),
     layer("broker/sim", &["streams"], None),
