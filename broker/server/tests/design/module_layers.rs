@@ -8,7 +8,7 @@ use crate::workspace::{CRATES, Crate};
 const LAYERS: [(&str, &str); 5] = [
     (
         "replicas",
-        "activity blocking memory bus listening clock disk encrypt executions format latency random tasks turns batches archive env holders \
+        "activity blocking memory bus listening clock disk executions format latency random tasks turns batches archive encrypt env holders \
          replica leader",
     ),
     (

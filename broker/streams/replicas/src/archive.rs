@@ -27,6 +27,8 @@ use settings::parse_age;
 pub use settings::{AFTER_KEY, check_after, may_archive, reads_content};
 
 const CONCURRENT_DELETES: usize = 16;
+/// The reserve's name in the store directory. The suffix keeps older releases from encrypting it.
+pub(crate) const RESERVE_FILE: &str = "archive-reserve.tmp";
 
 /// The administrator's settings for the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub struct Archive {
     pub(crate) caching: tokio::sync::Mutex<()>,
     /// On a nearly full volume, held from before a segment's index is written until its file is deleted.
     pub(crate) last_space: tokio::sync::Mutex<()>,
+    /// Held exclusively by a write that borrows from the reserve, and shared by the checkpoints that must not.
+    pub(crate) reserve: RwLock<()>,
     counts: Counts,
     /// The archived messages that each group has needed to apply a command since the server started.
     needed: Mutex<BTreeMap<u64, BTreeSet<u64>>>,
@@ -135,6 +139,7 @@ impl Archive {
             copies: Mutex::default(),
             caching: tokio::sync::Mutex::default(),
             last_space: tokio::sync::Mutex::default(),
+            reserve: RwLock::default(),
             counts: Counts::default(),
             needed: Mutex::default(),
             urgent: Mutex::default(),

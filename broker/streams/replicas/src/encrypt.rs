@@ -23,6 +23,8 @@ pub fn encrypt_files(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<(
             if entry.is_dir {
                 let is_skipped = dir == store_dir && matches!(&*entry.name, "wal" | "lost+found");
                 dirs.extend((!is_skipped).then_some(path));
+            } else if entry.name == crate::archive::RESERVE_FILE {
+                // It holds only zeros.
             } else if entry.name.ends_with(".tmp") {
                 // A crash left this file behind, and it is never read.
                 fs.remove_file(&path)?;

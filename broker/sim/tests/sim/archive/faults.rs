@@ -1,7 +1,8 @@
 //! Failing object operations, and lost objects.
 
 use sim::archive::{Fault, Operation};
-use tokio::time::sleep;
+use storage::fs::{FileSystem, OpenMode};
+use tokio::time::{sleep, timeout};
 
 use super::ownership::{approve, start, until_owner};
 use super::*;
@@ -278,66 +279,138 @@ fn only_an_erasure_of_its_messages_shortens_the_grace_period_of_an_object() {
 
 #[test]
 fn a_full_volume_is_emptied_although_few_indexes_fit() {
-    assert_full_volumes_are_emptied(&[(1, 1, 0), (1, 4, 140_000), (3, 1, 20_000)]);
+    for (brokers, streams) in [(1, 4), (3, 1)] {
+        for free_bytes in [20_000, 140_000] {
+            with_full_volumes(brokers, streams, free_bytes, async |_| {});
+        }
+    }
 }
 
-/// Checkpoints that free nothing use up the WAL's spare, before any stream has written the two that delete a segment.
 #[test]
-#[ignore = "an open fault, which fails .ci/full test-sim"]
 fn a_full_volume_is_emptied_although_few_manifests_fit() {
-    assert_full_volumes_are_emptied(&[(1, 4, 0)]);
+    for streams in [1, 4, 9] {
+        for has_outage in [false, true] {
+            with_full_volumes(1, streams, 0, async |cluster| {
+                if has_outage {
+                    exhaust_during_outage(cluster, streams, Fault::Refused(5)).await;
+                    cluster.world.archive.set_fault(None);
+                }
+            });
+        }
+    }
 }
 
-/// Each archived index takes almost a quarter of the space that the WAL can release.
-fn assert_full_volumes_are_emptied(cases: &[(u64, usize, u64)]) {
-    for &(brokers, streams, free_bytes) in cases {
-        println!("{brokers} brokers, {streams} streams, {free_bytes} bytes free");
-        let plan = Plan {
-            brokers,
-            is_founded: brokers > 1,
-            ..plan()
-        };
-        play_plan(&plan, async |cluster| {
-            for broker in cluster.brokers.values_mut() {
-                broker.files.segment_size_bytes = 64 << 10;
+#[test]
+fn a_purge_frees_a_full_volume_while_the_archive_is_down() {
+    for fault in [Fault::Refused(5), Fault::Hang] {
+        with_full_volumes(1, 2, 0, async |cluster| {
+            exhaust_during_outage(cluster, 2, fault).await;
+            for call in ["STREAM.PURGE.S0", "STREAM.PURGE.S1"] {
+                request(cluster, call, json!({"keep": 1})).await;
             }
-            start(cluster).await;
-            let names = &["A", "B", "C", "D"][..streams];
-            let mut publisher = client(cluster, "publisher");
-            for name in names {
-                let mut config = config(brokers, "24h");
-                (config["name"], config["subjects"]) = (json!(name), json!([format!("{name}.*")]));
-                request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
-                for seq in 0..260 {
-                    let message =
-                        Outgoing::new(format!("{name}.{:x<500}", seq % 30), "x".repeat(2000));
-                    store(&mut publisher, message).await;
-                }
-            }
-            // The sweeps empty the WAL, so that only the archive can free space.
-            sleep(Duration::from_secs(30)).await;
-            cluster
-                .world
-                .archive
-                .set_latency(Duration::from_millis(300));
-            let used = Vec::from_iter(
-                cluster
-                    .nodes()
-                    .into_iter()
-                    .map(|it| (it, cluster.used_bytes(it))),
-            );
-            for (node, bytes) in &used {
-                cluster.brokers[node]
-                    .fs
-                    .set_capacity_bytes(Some(bytes + free_bytes));
-            }
-            until("the archive has freed space", || {
-                let is_freed = used
-                    .iter()
-                    .all(|(node, bytes)| cluster.used_bytes(*node) + 200_000 < *bytes);
-                (is_freed && cluster.engines_at(0).all(|it| !it.env().wal.is_full())).then_some(())
-            })
-            .await;
         });
     }
+}
+
+/// Lets uploads fail, takes the space of the WAL's spare, and has a checkpoint of every stream fail.
+async fn exhaust_during_outage(cluster: &Cluster, streams: usize, fault: Fault) {
+    println!("{fault:?}");
+    cluster
+        .world
+        .archive
+        .set_fault(Some((Operation::Put, fault)));
+    for engine in cluster.engines_at(0) {
+        assert!(engine.env().release_log_spare().await);
+        fill_volumes(cluster, 0);
+        for stream in 0..streams {
+            let local = engine.replica(ACCOUNT, &format!("S{stream}"));
+            assert!(!local.expect("it is open").replica.checkpoint().await);
+        }
+    }
+}
+
+const VOLUME_BYTES: u64 = 12 << 20;
+
+fn fill_volumes(cluster: &Cluster, free_bytes: u64) {
+    for (node, broker) in &cluster.brokers {
+        broker.fs.set_capacity_bytes(Some(VOLUME_BYTES));
+        let growth = VOLUME_BYTES - cluster.used_bytes(*node) - free_bytes;
+        let file = broker.fs.open("/filler".as_ref(), OpenMode::Write);
+        file.and_then(|it| it.allocate(it.len()? + growth))
+            .expect("it fits");
+    }
+}
+
+/// Fills the volumes, runs `scenario`, and waits until every stream accepts messages again. Each index and each
+/// manifest takes up to a quarter of the space that the WAL can release.
+fn with_full_volumes(
+    brokers: u64,
+    streams: usize,
+    free_bytes: u64,
+    scenario: impl AsyncFnOnce(&Cluster),
+) {
+    println!("{brokers} brokers, {streams} streams, {free_bytes} bytes free");
+    let plan = Plan {
+        brokers,
+        is_founded: brokers > 1,
+        ..plan()
+    };
+    play_plan(&plan, async |cluster| {
+        for broker in cluster.brokers.values_mut() {
+            broker.files.segment_size_bytes = 64 << 10;
+        }
+        start(cluster).await;
+        let names = Vec::from_iter((0..streams).map(|it| format!("S{it}")));
+        let (mut publisher, mut locals) = (client(cluster, "publisher"), Vec::new());
+        for name in &names {
+            let mut config = config(brokers, "24h");
+            (config["name"], config["subjects"]) = (json!(name), json!([format!("{name}.*")]));
+            request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
+            for seq in 0..260 {
+                let message = Outgoing::new(format!("{name}.{:x<500}", seq % 30), "x".repeat(2000));
+                store(&mut publisher, message).await;
+            }
+            locals.extend(
+                cluster
+                    .engines_at(0)
+                    .filter_map(|it| it.replica(ACCOUNT, name)),
+            );
+        }
+        // Emptying the WAL takes two sweeps, which is longer than `until` waits.
+        let emptied = timeout(Duration::from_secs(60), async {
+            while cluster
+                .engines_at(0)
+                .any(|it| it.env().wal.stats().segments > 1)
+            {
+                sleep(Duration::from_millis(100)).await;
+            }
+        });
+        emptied.await.expect("the WAL has no segment to free");
+        cluster
+            .world
+            .archive
+            .set_latency(Duration::from_millis(100));
+        fill_volumes(cluster, free_bytes);
+        scenario(cluster).await;
+        until("space is free", || {
+            let is_freed =
+                |node: &NodeId| cluster.used_bytes(*node) + free_bytes + 200_000 < VOLUME_BYTES;
+            (cluster.nodes().iter().all(is_freed) && locals.iter().all(|it| !it.replica.is_full()))
+                .then_some(())
+        })
+        .await;
+        until("no disk is reported as full", || {
+            let nodes = cluster.nodes();
+            let mut disks = cluster.engines_at(0).map(|it| &it.env().disk);
+            disks
+                .all(|it| {
+                    it.problem().is_none() && nodes.iter().all(|node| it.fault_of(*node).is_none())
+                })
+                .then_some(())
+        })
+        .await;
+        for name in names {
+            store(&mut publisher, Outgoing::new(format!("{name}.0"), "x")).await;
+        }
+    });
 }

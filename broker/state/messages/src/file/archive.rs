@@ -237,6 +237,12 @@ impl Archival for FileStore {
         bytes.checked_div(messages)
     }
 
+    fn frees_segment(&self) -> bool {
+        let doomed_bytes: u64 = self.records.doomed_bytes.iter().sum();
+        !self.records.archived_files.is_empty()
+            || 2 * doomed_bytes >= u64::from(self.records.options.segment_size_bytes)
+    }
+
     fn awaits_checkpoint(&self) -> bool {
         // Only synced segments are archived.
         let is_unsynced = |data: &Segment| data.is_finished && data.is_created && !data.is_synced;

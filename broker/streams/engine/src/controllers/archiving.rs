@@ -109,7 +109,7 @@ impl Archiver {
         tokio::join!(
             prover.run(),
             self.watch_space(&archive),
-            self.trim_cache(&archive),
+            self.keep_space(&archive),
             self.run_passes(&archive, owners),
             self.run_cleanup(&archive, owners)
         );
@@ -130,9 +130,11 @@ impl Archiver {
         Owners { current, founder }
     }
 
-    /// Gives the space of downloaded segments to a full WAL.
-    async fn trim_cache(&self, archive: &Archive) {
+    /// Keeps the reserve complete, and gives the space of downloaded segments to a full WAL.
+    async fn keep_space(&self, archive: &Archive) {
         loop {
+            let env = self.env.clone();
+            replicas::blocking::spawn(move || archive::keep_reserve(&env)).await;
             sleep(INTERVAL_MIN).await;
             if self.env.wal.is_full() {
                 archive.trim_cache(0, self.env.free_bytes());

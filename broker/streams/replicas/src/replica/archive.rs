@@ -13,6 +13,7 @@ pub mod lost;
 mod own;
 mod probe;
 pub mod recall;
+mod reserve;
 mod share;
 mod space;
 mod strays;
@@ -33,6 +34,8 @@ use messages::{Compression, Place, Uploaded};
 pub use own::find_strays;
 use parking_lot::Mutex;
 pub(super) use probe::Sharing;
+pub use reserve::keep_reserve;
+pub(super) use reserve::with_reserve;
 pub(super) use space::note_growth;
 pub use space::{capacity, note_follower_shortage, report_shortage, spare_bytes};
 pub(super) use strays::{note_erasure, note_unknown_erasures};
@@ -161,6 +164,10 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         pass.memory.no_checkpoint_until = None;
     }
     outcomes.into_iter().collect::<Result<(), _>>()?;
+    // The error makes the next pass wait, which would otherwise repeat the failed checkpoints at once.
+    if after.is_some() && replica.read(|machine| machine.store().is_full()) {
+        return Err(messages::Error::Full.into());
+    }
     Ok(pass.has_more)
 }
 
@@ -313,11 +320,31 @@ impl Pass<'_> {
         self.delete_unused_own_objects().await
     }
 
-    fn note_archived(&mut self, done: Uploaded) -> bool {
+    /// Writes the index of a segment that is in the archive, and records that. Returns whether the store accepts it, or
+    /// `None` if `write` does. `admitted` is the transfer's memory, which is released before any checkpoint.
+    ///
+    /// On a nearly full volume, the segment's file is deleted before any stream writes another index.
+    async fn finish_segment(
+        &mut self,
+        admitted: impl Send,
+        index_bytes: u64,
+        write: impl FnOnce() -> Result<Option<Uploaded>, messages::Error> + Send + 'static,
+    ) -> Result<Option<bool>, ArchiveError> {
+        let (replica, env) = (self.replica, self.replica.storage.clone());
+        let last_space = space::lock_last_space(replica, self.archive).await?;
+        let write = move || with_reserve(&env, Some(index_bytes), write);
+        let Some(done) = with_files(replica, write).await? else {
+            return Ok(None);
+        };
         if done.frees_file() {
             self.memory.no_checkpoint_until = None;
         }
-        recall::finish_upload(self.replica, done)
+        let is_archived = recall::finish_upload(replica, done);
+        drop(admitted);
+        if last_space.is_some() {
+            self.checkpoint_twice().await;
+        }
+        Ok(Some(is_archived))
     }
 
     /// Turns a message that cannot be read into `None`, so that the other segments need not wait for its repair.

@@ -11,13 +11,15 @@ use messages::{Checkpoint, Rewrite};
 
 use super::directory::Sealed;
 use super::error::store_error;
-use super::{Replica, pages};
+use super::{Replica, archive, pages};
 use crate::level::Feature;
 
 /// The state at one position of the log.
 pub(super) struct Captured {
     store: Checkpoint,
     pages: BTreeSet<u64>,
+    /// The disk space that the checkpoint needs, if it may borrow that from the archive's reserve.
+    loan_bytes: Option<u64>,
     _memory: Holding,
 }
 
@@ -89,6 +91,7 @@ impl Replica {
 
     pub(super) fn capture(&self, seal: Bytes) -> Result<Captured, MachineError> {
         let mut pages = self.files.directory.pages.open(&*self.storage.fs);
+        let mut loan_bytes = None;
         let (checkpoint, memory_bytes) = self.owner.begin_checkpoint(|machine| {
             let is_paged =
                 self.env.level.has(Feature::PagedState) || self.files.directory.pages.count() > 0;
@@ -100,6 +103,10 @@ impl Replica {
             self.files
                 .checkpoint_bytes
                 .store(encoded.len() as u64 + segment_list_bytes, Ordering::Relaxed);
+            if machine.store().frees_segment() {
+                let backlog_bytes = machine.store().backlog().map_or(0, |it| it.bytes() as u64);
+                loan_bytes = Some(backlog_bytes + 2 * segment_list_bytes);
+            }
             let sealed = Sealed {
                 consensus: seal,
                 machine: encoded,
@@ -109,6 +116,8 @@ impl Replica {
         let memory = self.memory_share().holding(Purpose::Queues);
         memory.set(memory_bytes);
         Ok(Captured {
+            // A manifest is stored twice.
+            loan_bytes: loan_bytes.map(|bytes| bytes + 2 * checkpoint.memory_bytes()),
             store: checkpoint,
             _memory: memory,
             pages: pages.retained,
@@ -117,13 +126,16 @@ impl Replica {
 
     pub(super) fn write_checkpoint(&self, captured: Captured) -> Result<(), MachineError> {
         let (fs, directory) = (&*self.storage.fs, &self.files.directory);
-        let placed = directory.make_durable(fs);
-        let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {
-            Ok(()) => captured.store.run(),
-            // The store is responsible for reporting a full volume.
-            Err(error) => captured.store.fail(error.into()),
-        };
-        let ended = self.owner.end_checkpoint(done);
+        let ended = archive::with_reserve(&self.storage, captured.loan_bytes, || {
+            let placed = directory.make_durable(fs);
+            let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {
+                Ok(()) => captured.store.run(),
+                // The store is responsible for reporting a full volume.
+                Err(error) => captured.store.fail(error.into()),
+            };
+            // This closes the deleted files, which frees their space.
+            self.owner.end_checkpoint(done)
+        });
         if let Err(error @ messages::Error::SyncFailed) = &ended {
             // After a failed sync, no later checkpoint can succeed. The replica is reopened from the last checkpoint
             // and replays the log.

@@ -123,6 +123,11 @@ pub trait Archival {
         None
     }
 
+    /// Whether the next two checkpoints delete the files of an archived segment, or at least half a segment of others.
+    fn frees_segment(&self) -> bool {
+        false
+    }
+
     /// Whether a checkpoint would free files or objects, or let a segment be archived.
     fn awaits_checkpoint(&self) -> bool {
         false

@@ -2,7 +2,6 @@
 
 use messages::Upload;
 
-use super::space::lock_last_space;
 use super::strays::may_hold_erased;
 use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
 use crate::archive::{Archive, ArchiveError};
@@ -21,12 +20,8 @@ impl Pass<'_> {
             let Some(work) = work.filter(|_| !self.keeps_all()) else {
                 return Ok(());
             };
-            let last_space = lock_last_space(replica, self.archive).await?;
             if !self.upload_own(work).await? {
                 return Ok(());
-            }
-            if last_space.is_some() {
-                self.checkpoint_twice().await;
             }
         }
         self.has_more = true;
@@ -36,7 +31,7 @@ impl Pass<'_> {
     /// Uploads one segment. Returns false if it is corrupt or has changed.
     async fn upload_own(&mut self, work: Upload) -> Result<bool, ArchiveError> {
         let (replica, folder, seqs) = (self.replica, own_folder(self.replica), work.seqs());
-        let _admitted = replica.env.memory.admit_upload().await;
+        let admitted = replica.env.memory.admit_upload().await;
         let Some(work) = with_files(replica, move || work.read()).await? else {
             self.find_corruption(seqs).await;
             return Ok(false);
@@ -44,12 +39,14 @@ impl Pass<'_> {
         let object = work.object();
         let uploaded = async {
             let stored = self.archive.put(folder, &object, work.content()).await?;
-            // The segment's index has to be written before its file can be deleted.
-            if replica.storage.free_bytes() < work.index_space_bytes() {
+            let index_bytes = work.index_space_bytes();
+            // A volume that was full before it had a reserve has only the WAL's spare.
+            if replica.storage.free_bytes() < index_bytes {
                 replica.storage.release_log_spare().await;
             }
-            let done = with_files(replica, move || work.confirm(&stored)).await?;
-            Ok(self.note_archived(done.ok_or_else(|| ArchiveError::Damaged(object.clone()))?))
+            let done = self.finish_segment(admitted, index_bytes, move || work.confirm(&stored));
+            done.await?
+                .ok_or_else(|| ArchiveError::Damaged(object.clone()))
         };
         let uploaded = uploaded.await;
         if !matches!(uploaded, Ok(true)) {

@@ -9,7 +9,7 @@ use jetstream::archive::{
 use messages::{Compression, ObjectWriter, Place, ReadLimits, object_seqs};
 use storage::encryption::Keys;
 
-use super::{Pass, SEGMENTS_PER_STAGE, compression, shared_folder, with_files};
+use super::{Pass, SEGMENTS_PER_STAGE, compression, shared_folder};
 use crate::archive::ArchiveError;
 use crate::replica::Replica;
 
@@ -230,18 +230,14 @@ impl Pass<'_> {
         if !self.verify(seqs.clone()).await? {
             return Ok(false);
         }
-        let last_space = super::space::lock_last_space(replica, self.archive).await?;
         let admitted = replica.env.memory.admit_upload().await;
-        let Some(done) = with_files(replica, move || work.release()).await? else {
+        let index_bytes = replica.env.options.files.segment_size_bytes.into();
+        let done = self.finish_segment(admitted, index_bytes, move || work.release());
+        let is_archived = done.await?;
+        if is_archived.is_none() {
             self.find_corruption(seqs).await;
-            return Ok(false);
-        };
-        let is_archived = self.note_archived(done);
-        drop(admitted);
-        if last_space.is_some() {
-            self.checkpoint_twice().await;
         }
-        Ok(is_archived)
+        Ok(is_archived == Some(true))
     }
 
     /// Makes sure that this server can read every message among `seqs` from a live object. False if the table has none for one.

@@ -10,7 +10,7 @@ use messages::Place;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
-use super::{SEGMENTS_PER_STAGE, recall};
+use super::{SEGMENTS_PER_STAGE, recall, reserve};
 use crate::archive::{Archive, ArchiveError, may_archive};
 use crate::env::StorageEnv;
 use crate::level::Feature;
@@ -22,8 +22,6 @@ const VOLUME_PER_HEADROOM: u64 = 4;
 const HEADROOM_BYTES_MAX: u64 = 2 << 30;
 /// The segments after which an urgent pass frees their files.
 const SEGMENTS_PER_URGENT_STAGE: usize = 4;
-/// A volume is nearly full if it has space for fewer segments than this.
-const FREE_SEGMENTS_MIN: u64 = 4;
 /// How long a follower's report of a shortage holds.
 const REPORT_LIFETIME: Duration = Duration::from_millis(250);
 /// The longest wait of one batch of a copy. So clients do not time out, and a copy that fits needs no working archive.
@@ -93,12 +91,11 @@ pub(in crate::replica) fn note_growth(env: &StorageEnv, before_bytes: u64, after
     }
 }
 
-/// Whether a pass would free space on this server. A store that cannot write a checkpoint is left to the regular passes.
+/// Whether a pass would free space on this server.
 fn can_free_space(replica: &Replica) -> bool {
     replica.read(|machine| {
         let store = machine.store();
         may_archive(machine.config())
-            && !store.is_full()
             && (store.awaits_checkpoint()
                 || store.next_segment(0..=u64::MAX, Place::Disk).is_some())
     })
@@ -122,12 +119,12 @@ pub(super) async fn lock_last_space<'a>(
     replica: &Replica,
     archive: &'a Archive,
 ) -> Result<Option<MutexGuard<'a, ()>>, ArchiveError> {
-    let segment_bytes = u64::from(replica.env.options.files.segment_size_bytes);
-    if !replica.is_full() && replica.storage.free_bytes() >= FREE_SEGMENTS_MIN * segment_bytes {
+    if !replica.is_full() && !reserve::is_nearly_full(&replica.storage) {
         return Ok(None);
     }
     let guard = archive.last_space.lock().await;
-    if replica.read(|machine| machine.store().is_full()) && !replica.checkpoint().await {
+    let is_stuck = |it: &StreamMachine| it.store().is_full() && it.store().frees_segment();
+    if replica.read(is_stuck) && !replica.checkpoint().await {
         return Err(messages::Error::Full.into());
     }
     Ok(Some(guard))

@@ -1,0 +1,78 @@
+//! A file that holds disk space for the writes that lead to the deletion of a segment file.
+//!
+//! Free space cannot serve that purpose, because the WAL and other checkpoints take it while the archive is unavailable.
+
+use std::io;
+
+use storage::fs::OpenMode;
+
+use crate::archive::RESERVE_FILE;
+use crate::env::StorageEnv;
+
+/// The reserve has the size of this many segments, but at most the volume's size divided by `VOLUME_PER_RESERVE`.
+const SEGMENTS: u64 = 4;
+const VOLUME_PER_RESERVE: u64 = 16;
+const WRITE_BYTES: u64 = 64 << 10;
+
+fn segment_bytes(env: &StorageEnv) -> u64 {
+    env.options.files.segment_size_bytes.into()
+}
+
+pub(super) fn is_nearly_full(env: &StorageEnv) -> bool {
+    env.free_bytes() < SEGMENTS * segment_bytes(env)
+}
+
+/// Creates or completes the reserve, unless that would take the last space. Blocks on disk I/O.
+pub fn keep_reserve(env: &StorageEnv) {
+    let _no_loan = env.archive.as_ref().map(|it| it.reserve.read());
+    if super::spare_bytes(env) > 0 || !is_nearly_full(env) {
+        refill(env).ok();
+    }
+}
+
+/// Runs the write of a checkpoint or an archived index. A write that leads to the deletion of a segment file passes
+/// its estimated size as `loan_bytes`. If space is short, it then runs alone and borrows from the reserve.
+pub(in crate::replica) fn with_reserve<T>(
+    env: &StorageEnv,
+    loan_bytes: Option<u64>,
+    write: impl FnOnce() -> T,
+) -> T {
+    let lock = env.archive.as_ref().map(|it| &it.reserve);
+    let is_short = |bytes: &u64| is_nearly_full(env) || env.free_bytes() < *bytes;
+    let Some(bytes) = lock.and(loan_bytes).filter(is_short) else {
+        let _no_loan = lock.map(|it| it.read());
+        return write();
+    };
+    let _loan = lock.map(|it| it.write());
+    // The margin covers the small files that the estimate omits. With a larger loan, the WAL would accept messages.
+    let missing_bytes = (bytes + segment_bytes(env) / 2).saturating_sub(env.free_bytes());
+    let path = env.options.store_dir.join(RESERVE_FILE);
+    let file = env.fs.open(&path, OpenMode::Write);
+    // The file system logs its errors, and the write may fit without the loan.
+    file.and_then(|it| it.set_len(it.len()?.saturating_sub(missing_bytes)))
+        .ok();
+    let written = write();
+    refill(env).ok();
+    written
+}
+
+/// Grows the reserve until it is complete or the volume is full. Unlike `fallocate`, writes take whatever is left.
+fn refill(env: &StorageEnv) -> io::Result<()> {
+    let dir = &env.options.store_dir;
+    let size = (SEGMENTS * segment_bytes(env)).min(env.fs.space(dir)?.total / VOLUME_PER_RESERVE);
+    let file = env.fs.open(&dir.join(RESERVE_FILE), OpenMode::Write)?;
+    let (len, step) = (
+        file.len()?,
+        WRITE_BYTES.min(segment_bytes(env).div_ceil(16)),
+    );
+    if len == size {
+        return Ok(());
+    }
+    let zeros = vec![0; step as usize];
+    for offset in (len..size).step_by(zeros.len()) {
+        file.write_all_at(&zeros, offset)?;
+    }
+    file.set_len(size)?;
+    file.sync_data()?;
+    env.fs.sync_dir(dir)
+}
