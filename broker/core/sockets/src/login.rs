@@ -111,8 +111,8 @@ pub(crate) async fn reauthenticate(
 }
 
 /// The lower of the user's and the server's subscription limits.
-pub(crate) fn max_subscriptions(login: &Login, server: &Limits) -> usize {
-    let limits = [login.limits.max_subscriptions, server.max_subscriptions];
+pub(crate) fn max_subscriptions(login: &Login, server_limit: Option<u64>) -> usize {
+    let limits = [login.limits.max_subscriptions, server_limit];
     let lowest = limits.into_iter().flatten().min();
     lowest.map_or(usize::MAX, |max| max as usize)
 }

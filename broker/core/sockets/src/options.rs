@@ -99,6 +99,7 @@ pub struct Limits {
     /// The longest `CONNECT` line of a client, if it differs from `max_control_line`.
     pub max_connect_line: Option<usize>,
     /// How many connections beyond `max_connections` may try to log in. Only the system account's are admitted.
+    /// If there is a reserve, `max_subscriptions` does not apply to that account either.
     pub system_reserve: usize,
     /// Time for CONNECT when authentication is required.
     #[default(Duration::from_secs(2))]

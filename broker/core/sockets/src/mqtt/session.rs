@@ -390,7 +390,8 @@ impl Session {
         self.machine.set_limits(Limits {
             max_payload: login::max_payload(login, Some(account), &server),
             max_subject: server.max_control_line,
-            max_subscriptions: login::max_subscriptions(login, &server).min(account_limit),
+            max_subscriptions: login::max_subscriptions(login, server.max_subscriptions)
+                .min(account_limit),
         });
     }
 

@@ -376,6 +376,26 @@ async fn a_full_server_admits_only_the_system_account_to_its_reserve() {
 }
 
 #[tokio::test]
+async fn a_reserve_exempts_only_the_system_account_from_max_subscriptions() {
+    for (reserve, user) in [(0, "admin"), (1, "admin"), (1, "root")] {
+        let (mut options, mut users) = (options("NAUTH"), users());
+        options.limits.configured.max_subscriptions = Some(1);
+        options.limits.system_reserve = reserve;
+        users
+            .users
+            .push(("admin", "$SYS", PermissionRules::default()));
+        let server = Server::with(options, users).await;
+        let mut client = login(&server, user).await;
+        client.send("SUB a 1\r\nSUB b 2\r\nPUB b 0\r\n\r\n").await;
+        let expected = match (reserve, user) {
+            (1, "admin") => "MSG b 2 0\r\n\r\n",
+            _ => "-ERR 'maximum subscriptions exceeded'\r\n",
+        };
+        client.expect(expected).await;
+    }
+}
+
+#[tokio::test]
 async fn changed_rights_reach_live_connections() {
     let rights = Arc::new(Changing::default());
     *rights.0.lock() = Ok(Login::unrestricted("A", "u"));

@@ -151,7 +151,10 @@ impl Session {
         let server = self.clients.shared.limits();
         let account = self.account().map(Arc::as_ref);
         self.limits.max_payload = Some(max_payload(login, account, &server));
-        self.max_subscriptions = max_subscriptions(login, &server);
+        let is_exempt =
+            server.system_reserve > 0 && login.account == self.clients.router.system_account();
+        let server_limit = server.max_subscriptions.filter(|_| !is_exempt);
+        self.max_subscriptions = max_subscriptions(login, server_limit);
     }
 
     /// Checks the credentials again and removes subscriptions that are no longer allowed. A client whose user was
