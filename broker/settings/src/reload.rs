@@ -11,6 +11,9 @@ use std::collections::BTreeSet;
 
 use crate::options::{JetStream, Options};
 
+/// The key in a server's metadata that is present while a partial reload has left changes for a restart.
+pub const RESTART_METADATA: &str = "weir_restart_required";
+
 /// A part of a server that takes in changes as one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
@@ -82,6 +85,39 @@ impl Options {
             ));
         }
         Ok(changes::between(self, new))
+    }
+
+    /// Returns `new` without the changes that need a restart. If there are any, the result has [`RESTART_METADATA`].
+    ///
+    /// A listener that is added, removed or moved keeps all its options, so that an open port never loses its protection.
+    /// So does one that gains TLS, because its certificate may be mounted only at the restart.
+    pub fn reloadable_part(&self, new: &Options) -> Options {
+        let mut part = self.clone();
+        part.take_reloadable(new);
+        macro_rules! keep_listener {
+            ($block:ident) => {
+                if part.$block != new.$block
+                    || self.$block.tls.is_none() && new.$block.tls.is_some()
+                {
+                    part.$block.clone_from(&self.$block);
+                }
+            };
+        }
+        keep_listener!(websocket);
+        keep_listener!(mqtt);
+        keep_listener!(cluster);
+        keep_listener!(gateway);
+        keep_listener!(leafnodes);
+        part.leafnodes.remotes.clone_from(&new.leafnodes.remotes);
+        part.tls.take_if(|_| self.tls.is_none());
+        if self.jetstream.encryption_key != new.jetstream.encryption_key {
+            part.jetstream.previous_encryption_key = self.jetstream.previous_encryption_key.clone();
+        }
+        if part != *new {
+            part.server_metadata
+                .insert(RESTART_METADATA.into(), "true".into());
+        }
+        part
     }
 
     /// Takes over every option that a running server can change, and no other.

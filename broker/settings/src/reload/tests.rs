@@ -462,3 +462,56 @@ fn every_change_of_certificate_mapping_reloads_the_users() {
         }
     }
 }
+
+#[test]
+fn a_partial_reload_leaves_out_exactly_what_needs_a_restart() {
+    let mut changes = vec![
+        (String::new(), TLS.to_owned()),
+        (
+            "jetstream { key: a }".into(),
+            "jetstream { key: b, prev_key: a }".into(),
+        ),
+        (
+            "jetstream { domain: a }".into(),
+            "jetstream { domain: b }".into(),
+        ),
+    ];
+    for (block, plain) in [
+        ("websocket {", "no_tls: true"),
+        ("mqtt {", ""),
+        ("leafnodes {", ""),
+        ("cluster {", ""),
+        ("gateway { name: g,", ""),
+    ] {
+        let listener = |port: u16, rest: &str| format!("{block} port: {port}\n{rest}\n}}");
+        changes.extend([
+            (String::new(), listener(1, TLS)),
+            (listener(1, TLS), String::new()),
+            (listener(1, TLS), listener(2, plain)),
+            (listener(1, plain), listener(1, TLS)),
+        ]);
+    }
+    for (old, new) in changes {
+        let has_mqtt = old.contains("mqtt") || new.contains("mqtt");
+        let jetstream = if has_mqtt { "jetstream: true" } else { "" };
+        let read = |text: &str, token: &str| Options {
+            config_digest: Default::default(),
+            ..options(&format!(
+                "server_name: s\n{jetstream}\nauthorization {{ token: {token} }}\n{text}"
+            ))
+        };
+        let (running, expected) = (read(&old, "a"), read(&old, "b"));
+        let mut part = running.reloadable_part(&read(&new, "b"));
+        running.reload_into(&part).expect(&new);
+        assert_eq!(part.reloadable_part(&read(&new, "b")), part);
+        assert_eq!(part.reloadable_part(&running), running, "a revert");
+        assert!(
+            part.server_metadata
+                .remove(super::RESTART_METADATA)
+                .is_some()
+        );
+        // A gateway's name is also the default of the cluster's, which can be reloaded.
+        part.cluster.name.clone_from(&expected.cluster.name);
+        assert_eq!(part, expected, "{old} to {new}");
+    }
+}
