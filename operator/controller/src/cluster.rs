@@ -428,6 +428,7 @@ impl Pass<'_> {
         let is_settled = is_ready(&status) && !catching_up.is_any() && !is_rebalancing;
         let is_linked = status.links.iter().all(|link| link.reason.is_none());
         let wait = match is_idle || is_settled {
+            true if config_sync::turn(&servers, self.now).is_some() => WORKING,
             true if !is_linked && !valid.spec.hibernated => LINKING,
             true if !valid.logins.problems.is_empty() => LINKING,
             true => SETTLED,

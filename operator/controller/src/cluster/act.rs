@@ -204,7 +204,14 @@ impl<'a> Actions<'a> {
 
     async fn request_reload(&self, id: &str) -> Result<(), RequestError> {
         let subject = format!("$SYS.REQ.SERVER.{id}.RELOAD");
-        self.request(&subject, &Value::Null).await
+        let body = match self
+            .valid
+            .postpones_restarts(self.context.environment.now())
+        {
+            true => json!({ "weir_partial": true }),
+            false => Value::Null,
+        };
+        self.request(&subject, &body).await
     }
 
     /// Advances scaling by one step. If the brokers refuse an evacuation, that is recorded in the plan.

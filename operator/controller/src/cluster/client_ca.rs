@@ -7,6 +7,7 @@
 #[cfg(test)]
 mod tests;
 
+use api::Reason;
 use api::cluster::{CONFIG_APPLIED, Cluster, ROTATE_CLIENT_CA_ANNOTATION};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -122,7 +123,9 @@ fn signs(authority: &str, certificate: &str, now: Timestamp) -> bool {
 pub fn is_loaded(cluster: &Cluster, listener: Listener, kept: &TlsSecret) -> bool {
     cluster.status.as_ref().is_some_and(|status| {
         let (mut conditions, mut used) = (status.conditions.iter(), status.certificates.iter());
-        conditions.any(|it| it.type_ == CONFIG_APPLIED && it.status == "True")
-            && used.any(|it| it.listener == listener.name() && it.revision == Some(kept.revision()))
+        conditions.any(|it| {
+            it.type_ == CONFIG_APPLIED
+                && (it.status == "True" || it.reason == Reason::RestartRequired.as_str())
+        }) && used.any(|it| it.listener == listener.name() && it.revision == Some(kept.revision()))
     })
 }

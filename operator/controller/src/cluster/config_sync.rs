@@ -2,7 +2,7 @@
 //!
 //! The kubelet refreshes a pod's files from the Secret at its next sync, and an annotation triggers that sync at once. The server
 //! then gets reload requests until it reports the new configuration's hash. If it refuses, or the deadline passes, it is
-//! restarted.
+//! restarted. While restarts must wait, it is asked to load everything that needs none.
 //!
 //! Ready servers are updated one at a time, so that a harmful configuration does not spread beyond the first.
 
@@ -49,12 +49,14 @@ pub fn retry(servers: &[Server], now: Timestamp) -> Option<&Server> {
     if servers.iter().any(is_unhealthy) || turn(servers, now).is_some() {
         return None;
     }
-    let waiting = servers.iter().filter(|it| sync(it, now) == Sync::Restart);
+    let waiting = servers
+        .iter()
+        .filter(|it| sync(it, now) == Sync::Restart && !it.config.is_reloaded());
     waiting.max_by(|a, b| order(a).cmp(&order(b)))
 }
 
 /// The ready server to update next. `None` while a server that has the new configuration is unhealthy.
-fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
+pub fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
     if servers.iter().any(is_unhealthy) {
         return None;
     }
@@ -73,7 +75,7 @@ fn is_unhealthy(server: &Server) -> bool {
         .as_ref()
         .is_some_and(|stop_safety| !stop_safety.current);
     match server.config {
-        ConfigState::Current => server.pod != PodState::Ready || is_behind,
+        ConfigState::Current | ConfigState::Partial => server.pod != PodState::Ready || is_behind,
         ConfigState::Unknown => server.was_offered && server.pod != PodState::Ready,
         ConfigState::Stale { .. } | ConfigState::Refused => false,
     }
@@ -91,7 +93,7 @@ fn sync(server: &Server, now: Timestamp) -> Sync {
             },
             _,
         ) if now.duration_since(*since) > DEADLINE => Sync::Restart,
-        (ConfigState::Refused, _) => Sync::Restart,
+        (ConfigState::Refused | ConfigState::Partial, _) => Sync::Restart,
         (
             ConfigState::Stale {
                 requested_at: Some(_),
@@ -127,6 +129,7 @@ mod tests {
         let long_ago = stale(Some(now - SignedDuration::from_secs(181)));
         assert_eq!(sync(&long_ago, now), Sync::Restart);
         assert_eq!(sync(&server(ConfigState::Refused), now), Sync::Restart);
+        assert_eq!(sync(&server(ConfigState::Partial), now), Sync::Restart);
         let stopping = Server {
             pod: PodState::Stopping,
             ..stale(None)
@@ -144,6 +147,8 @@ mod tests {
             for (config, pod, is_retried) in [
                 (ConfigState::Current, PodState::Ready, true),
                 (ConfigState::Current, PodState::Starting, false),
+                (ConfigState::Partial, PodState::Ready, true),
+                (ConfigState::Partial, PodState::Starting, false),
                 (stale(1), PodState::Ready, false),
             ] {
                 let mut servers = [server(failed.clone()), server(config)];

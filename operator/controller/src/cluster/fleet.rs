@@ -57,12 +57,21 @@ pub enum ConfigState {
     #[default]
     Unknown,
     Current,
+    /// The server has loaded all changes except those that need a restart.
+    Partial,
     Stale {
         /// When the update to the desired configuration was requested.
         requested_at: Option<Timestamp>,
     },
     /// The server refused to reload, so it needs a restart.
     Refused,
+}
+
+impl ConfigState {
+    /// Whether the server has every change that a reload can apply.
+    pub fn is_reloaded(&self) -> bool {
+        matches!(self, ConfigState::Current | ConfigState::Partial)
+    }
 }
 
 impl Server {
@@ -91,8 +100,12 @@ pub fn assess(
                 .find(|set| set.name_any() == pool.stateful_set);
             let report = observed.servers.get(&name);
             let hash = config_hashes.get(&name);
+            let loaded = match report.is_some_and(|report| report.needs_restart) {
+                true => ConfigState::Partial,
+                false => ConfigState::Current,
+            };
             let config = match (report.and_then(|report| report.config.as_ref()), hash) {
-                (Some(config), Some(hash)) if config == hash => ConfigState::Current,
+                (Some(config), Some(hash)) if config == hash => loaded,
                 (Some(_), Some(hash)) if pod.is_some_and(|pod| has_refused(pod, hash)) => {
                     ConfigState::Refused
                 }

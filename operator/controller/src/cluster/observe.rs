@@ -9,6 +9,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
+use settings::reload::RESTART_METADATA;
 
 use super::certificates::Listener;
 use super::pages;
@@ -39,6 +40,8 @@ pub struct ServerReport {
     pub id: String,
     /// The hash of the configuration that it has loaded.
     pub config: Option<String>,
+    /// It has left out the changes of that configuration that need a restart.
+    pub needs_restart: bool,
     /// The revision of the route certificates that it has loaded.
     pub route_tls: Option<String>,
     /// The expiry times of the certificates that its listeners present.
@@ -160,6 +163,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
                     certificate_ends: varz.certificate_ends(),
                     id: varz.server_id,
                     config: varz.metadata.remove(names::CONFIG_METADATA),
+                    needs_restart: varz.metadata.contains_key(RESTART_METADATA),
                     route_tls: varz.metadata.remove(names::ROUTE_TLS_METADATA),
                     stored_bytes: varz.jetstream.stats.map(|stats| stats.storage),
                     token_issuers: varz.token_issuers,

@@ -111,7 +111,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     let responding = situation.servers.iter().filter_map(|server| {
         Some(super::token_login::Broker {
             name: &server.name,
-            is_current: server.config == super::fleet::ConfigState::Current,
+            is_current: server.config.is_reloaded(),
             issuers: &situation.observed.servers.get(&server.name)?.token_issuers,
         })
     });

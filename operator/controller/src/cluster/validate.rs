@@ -9,6 +9,7 @@ use jetstream::spread::{Location, NODE_TAG, ZONE_TAG};
 use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 use reconcile::Bootstrap;
 
@@ -444,6 +445,13 @@ fn archive_approvals(cluster: &Cluster) -> Vec<String> {
 }
 
 impl ValidCluster {
+    /// Whether a restart would wait for a maintenance window or for the user. A forced recovery waits for neither.
+    pub fn postpones_restarts(&self, now: Timestamp) -> bool {
+        let is_manual = self.spec.update.strategy == api::cluster::UpdateStrategy::Manual;
+        let is_open = super::maintenance::is_open(&self.windows, now);
+        (is_manual || !is_open) && !self.recovery.is_rebuilding()
+    }
+
     /// Chooses the defaults of a Cluster that was never reconciled. Only the operator's own image is known to accept them.
     pub fn with_initial_defaults(mut self, cluster: &Cluster, own_image: &str) -> Self {
         let is_new = cluster

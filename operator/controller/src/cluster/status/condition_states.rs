@@ -475,6 +475,14 @@ fn config(situation: &Situation<'_>) -> ConditionState {
                 server.name
             ),
         },
+        None if situation
+            .servers
+            .iter()
+            .any(|it| it.config == ConfigState::Partial) =>
+        {
+            let message = "brokers have loaded all changes except those that need a restart";
+            ConditionState::new(CONFIG_APPLIED, false, Reason::RestartRequired, message)
+        }
         None => {
             let message = "all brokers have loaded the current configuration";
             ConditionState::new(CONFIG_APPLIED, true, Reason::Applied, message)

@@ -554,3 +554,21 @@ fn a_full_volume_is_reported_with_its_remedy() {
     let state = full_volume(&world.servers, STALLED, true).expect("one is full");
     assert!(state.message.contains("shop-1") && state.message.contains("storage.size"));
 }
+
+#[test]
+fn a_partial_reload_is_reported_once_every_broker_has_reloaded() {
+    for (other, expected) in [
+        (ConfigState::Current, (NO, "RestartRequired")),
+        (ConfigState::Partial, (NO, "RestartRequired")),
+        (ConfigState::Stale { requested_at: None }, (NO, "Reloading")),
+        (ConfigState::Refused, (NO, "ReloadRefused")),
+        (ConfigState::Unknown, (None, "NoAnswer")),
+    ] {
+        let mut world = World::new();
+        world.awaits_window();
+        world.servers[0].config = ConfigState::Partial;
+        world.servers[1].config = other;
+        assert_eq!(world.condition(CONFIG_APPLIED), expected);
+        assert_eq!(world.condition(READY).0, Some(expected.0.is_some()));
+    }
+}
