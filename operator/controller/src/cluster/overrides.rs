@@ -322,6 +322,7 @@ pub fn checked(cluster: ValidCluster) -> Result<ValidCluster, Invalid> {
     plain.spec.config_overrides.clear();
     let without = read(&build::sample_config(&plain));
     let without = without.map_err(|found| Invalid::Settings(reasons(&found)))?;
+    check_access(&without).map_err(Invalid::Settings)?;
     if cluster.spec.config_overrides.is_empty() {
         return Ok(cluster);
     }
@@ -337,8 +338,52 @@ pub fn checked(cluster: ValidCluster) -> Result<ValidCluster, Invalid> {
         Some((name, instead, _)) => Err(Invalid::Config(format!(
             "{name} cannot be overridden: {instead}"
         ))),
-        None => Ok(cluster),
+        None => check_access(&with)
+            .map(|()| cluster)
+            .map_err(Invalid::Config),
     }
+}
+
+/// Refuses client limits under which the operator, which is a client too, could not request reloads or revoke users.
+fn check_access(options: &Options) -> Result<(), String> {
+    // The operator's `CONNECT` with its JWT.
+    const CONNECT_BYTES: usize = 1000;
+    // A request whose subject has a public key.
+    const REQUEST_LINE_BYTES: usize = 200;
+    // The smallest account JWT.
+    const PAYLOAD_BYTES: usize = 700;
+    const INBOX_TOKENS: usize = 3;
+    if options.no_header_support {
+        return Err("no_header_support would lock the operator out; remove it".to_owned());
+    }
+    let limits = &options.limits;
+    let (connect_option, connect_bytes) = match options.max_connect_line_bytes {
+        Some(bytes) => (
+            "max_connect_line",
+            usize::try_from(bytes).unwrap_or(usize::MAX),
+        ),
+        None => ("max_control_line", limits.max_control_line),
+    };
+    let tokens = limits
+        .max_subscription_tokens
+        .map_or(usize::MAX, usize::from);
+    for (option, value, min) in [
+        (connect_option, connect_bytes, CONNECT_BYTES),
+        (
+            "max_control_line",
+            limits.max_control_line,
+            REQUEST_LINE_BYTES,
+        ),
+        ("max_subscription_tokens", tokens, INBOX_TOKENS),
+        ("limits.maxPayload", limits.max_payload, PAYLOAD_BYTES),
+    ] {
+        if value < min {
+            return Err(format!(
+                "{option} of {value} would lock the operator out; the minimum is {min}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Parses a configuration as a server would, assuming that its certificate files exist.

@@ -169,6 +169,39 @@ fn an_invalid_configuration_is_refused_before_any_restart() {
 }
 
 #[test]
+fn limits_are_refused_only_if_they_lock_the_operator_out() {
+    for (overrides, limits, refused, admitted) in [
+        ("{max_control_line: N}", "{}", "999", "1000"),
+        ("{max_connect_line: N}", "{}", "999", "1000"),
+        (
+            "{max_connect_line: 1000, max_control_line: N}",
+            "{}",
+            "199",
+            "200",
+        ),
+        ("{max_sub_tokens: N}", "{}", "2", "3"),
+        ("{no_header_support: N}", "{}", "true", "false"),
+        ("{}", "{maxSubscriptions: 1, maxPayload: N}", "699", "700"),
+    ] {
+        let check = |value: &str| {
+            let mut cluster = valid("minimal");
+            let spec = &mut cluster.spec;
+            spec.config_overrides =
+                serde_yaml::from_str(&overrides.replace('N', value)).expect(overrides);
+            spec.limits = serde_yaml::from_str(&limits.replace('N', value)).expect(limits);
+            checked(cluster).map(drop)
+        };
+        check(admitted).expect(overrides);
+        let error = check(refused).expect_err(overrides);
+        assert_eq!(error.reason(), "InvalidConfig");
+        assert!(
+            error.to_string().contains("lock the operator out"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
 fn overrides_cannot_remove_the_route_pins() {
     let mut cluster = valid("minimal");
     let added = "{cluster: {tls: {pinned_certs: [], timeout: 9}}}";
