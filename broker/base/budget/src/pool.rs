@@ -127,6 +127,11 @@ impl Pool {
         self.retained_and_cached() + self.queued.sum() + self.backlogged.sum()
     }
 
+    /// The memory of sessions that is outside the pool, and so not part of [`Pool::used`].
+    pub fn overflow(&self) -> u64 {
+        self.overflow.load(Relaxed)
+    }
+
     /// The usage that limits are checked against. It is off by less than 0.4% of the pool.
     #[inline]
     fn estimate(&self) -> u64 {
@@ -206,7 +211,7 @@ impl Pool {
     /// Whether an overdrawn account's sessions may use memory outside the pool, because state may have taken theirs while
     /// the clients were away.
     fn admits_overflow(&self) -> bool {
-        self.overflow.load(Relaxed) < self.settled.load(Relaxed) / 4
+        self.overflow() < self.settled.load(Relaxed) / 4
             && self.retained_and_cached() < self.limit()
             && !self.is_process_short.load(Relaxed)
     }

@@ -379,6 +379,8 @@ fn clients_get_three_tenths_of_the_pool_after_state_has_filled_it() {
             while state.try_add(STEP) {}
             pool.tick(Duration::ZERO);
             let clients = connected(&pool, account, Priority::Connection);
+            let charged = state.amount() + clients.amount();
+            assert_eq!(pool.used() + pool.overflow(), charged);
             assert!((limit / 10 * 3..limit / 3).contains(&clients.amount()));
             assert_eq!(state.share().pressure(), Pressure::Exhausted);
             assert!(neighbour.share().headroom() > limit / 128 && pool.free() > limit / 25);

@@ -102,6 +102,8 @@ definitions! {
         "Size of the memory pool that all accounts share.";
     POOL_USED: GAUGE "weir_memory_used_bytes" []
         "Memory that is charged to the pool.";
+    POOL_OVERFLOW: GAUGE "weir_memory_overflow_bytes" []
+        "Memory that sessions use outside the full pool.";
     ACCOUNT_MEMORY: GAUGE "weir_account_memory_bytes" ["account", "purpose"]
         "Memory that is charged to the account for sessions, state, queues or caches.";
     ACCOUNT_MEMORY_LIMIT: GAUGE "weir_account_memory_limit_bytes" ["account", "purpose"]

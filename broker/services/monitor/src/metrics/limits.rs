@@ -18,6 +18,7 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
     let pool = sources.hub.router.memory();
     sheet.count(&POOL_LIMIT, &[], pool.limit());
     sheet.count(&POOL_USED, &[], pool.used());
+    sheet.count(&POOL_OVERFLOW, &[], pool.overflow());
     let shares = pool.shares();
     fill_counters(&shares, sheet);
     fill_quotas(sources, &shares, sheet);
