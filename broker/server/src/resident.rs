@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Pool, Purpose};
+use budget::{Holding, Purpose};
+use sockets::{Hub, SOCKET_BYTES};
 
 /// The account name under which metrics show this charge.
 const ACCOUNT: &str = "(process)";
@@ -30,7 +31,8 @@ impl Excess {
 }
 
 /// Never ends, unless the system does not report resident memory.
-pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
+pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
+    let pool = hub.router.memory();
     let mut excess = Excess {
         // The rest is for the kernel, and for what grows between two checks.
         slack_bytes: limit_bytes.saturating_sub(pool.limit()) / 8 * 5,
@@ -38,15 +40,19 @@ pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
     };
     let mut holding: Option<Holding> = None;
     let mut was_overrun = false;
-    while let Some(resident_bytes) = anonymous_bytes() {
+    while let Some(process_bytes) = anonymous_bytes() {
         if !std::mem::replace(&mut was_overrun, pool.is_overrun()) && was_overrun {
             tracing::warn!(
                 limit_bytes,
                 "streams and sessions exceed the memory budget, so growth is refused; delete data or raise the memory limit"
             );
         }
-        let charged_bytes =
-            (pool.used()).saturating_sub(holding.as_ref().map_or(0, Holding::amount));
+        // The charges include the kernel's sockets, so the measurement must too.
+        let socket_bytes = hub.router.clients.lock().len() as u64 * SOCKET_BYTES;
+        let resident_bytes = process_bytes + socket_bytes;
+        // The overflow explains only sockets. The rest of it has to fit into the slack.
+        let charged_bytes = (pool.used() + pool.overflow().min(socket_bytes))
+            .saturating_sub(holding.as_ref().map_or(0, Holding::amount));
         match excess.update(resident_bytes, charged_bytes) {
             0 => holding = None,
             bytes => {
@@ -54,7 +60,7 @@ pub async fn charge_excess(pool: Arc<Pool>, limit_bytes: u64) {
                 holding.get_or_insert_with(new).set(bytes);
             }
         }
-        pool.set_process_headroom((limit_bytes / 8 * 7).saturating_sub(resident_bytes));
+        pool.set_process_short(resident_bytes >= limit_bytes / 8 * 7);
         // State can grow quickly into memory that idle backlogs hold.
         pool.reclaim();
         let is_small = resident_bytes < limit_bytes / 4;

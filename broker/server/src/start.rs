@@ -109,8 +109,8 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         &reloader.parts().trust.ocsp_registry,
     )?);
     crate::uplinks::watch(&hub, jetstream.running());
-    let (pool, limit_bytes) = (hub.router.memory().clone(), crate::memory::limit_bytes());
-    tokio::spawn(crate::resident::charge_excess(pool, limit_bytes));
+    let limit_bytes = crate::memory::limit_bytes();
+    tokio::spawn(crate::resident::charge_excess(hub.clone(), limit_bytes));
     tracing::info!("Server is ready");
 
     handle_signals(&mut signals, &system, &reloader).await;

@@ -216,12 +216,8 @@ impl Pool {
             && !self.is_process_short.load(Relaxed)
     }
 
-    /// Reports how much more memory the process can safely take. Sessions overflow only while that covers their sockets,
-    /// for which the kernel takes up to two thirds of their charge.
-    pub fn set_process_headroom(&self, bytes: u64) {
-        let shares = (self.shortfall() > 0).then(|| self.shares());
-        let sessions = shares.iter().flatten().map(|it| it.used(Purpose::Sessions));
-        let is_short = sessions.fold(0, u64::saturating_add) / 3 * 2 >= bytes;
+    /// Reports whether the process is too close to its memory limit for sessions to overflow.
+    pub fn set_process_short(&self, is_short: bool) {
         self.is_process_short.store(is_short, Relaxed);
     }
 

@@ -5,8 +5,10 @@ pub const SERVER_ACCOUNT: &str = "(server)";
 /// The account that is charged for peers that have not logged in.
 pub const ANONYMOUS_ACCOUNT: &str = "(anonymous)";
 
-/// An idle client: 2 KiB for its task and session, and 4 KiB for its socket, which the kernel charges to the cgroup.
-pub(crate) const CONNECTION_BYTES: u64 = 6 << 10;
+/// An idle socket, which the kernel charges to the cgroup.
+pub const SOCKET_BYTES: u64 = 4 << 10;
+/// An idle client: its task, session and socket.
+pub(crate) const CONNECTION_BYTES: u64 = 2048 + SOCKET_BYTES;
 /// A subscription and its entry in the index, and each level of the index that it may add.
 const SUBSCRIPTION_BYTES: usize = 256;
 const WILDCARD_TOKEN_BYTES: usize = 128;

@@ -58,7 +58,7 @@ pub use routing::delivery::{
 };
 pub use routing::lookups::Lookups;
 pub use routing::mappings::{Destination, Mapping, MappingError};
-pub use routing::memory::SERVER_ACCOUNT;
+pub use routing::memory::{SERVER_ACCOUNT, SOCKET_BYTES};
 pub use routing::protocol_log::set_protocol_log;
 pub use routing::publisher::Publisher;
 pub use routing::sharing::{

@@ -408,21 +408,21 @@ fn sessions_overflow_only_beside_state_and_while_the_process_has_memory() {
 }
 
 #[test]
-fn the_overflow_leaves_the_kernel_memory_for_sockets() {
+fn the_overflow_pauses_while_the_process_is_short() {
     let (pool, _states) = restarted(192 * MIB, [163 * MIB, 0]);
     let _clients = pool.share("B").hold(Purpose::Sessions, 15 * MIB);
-    for (headroom_mib, admits) in [(60, true), (10, false), (0, false), (11, true)] {
-        pool.set_process_headroom(headroom_mib * MIB);
-        assert_eq!(pool.admits_overflow(), admits);
+    for is_short in [false, true, false] {
+        pool.set_process_short(is_short);
+        assert_eq!(pool.admits_overflow(), !is_short);
     }
 }
 
 #[test]
 fn refused_and_returning_clients_take_nothing_more_from_the_pool() {
-    for (account, headroom_mib) in [("A", 0), ("B", 0), ("B", 500)] {
+    for (account, is_short) in [("A", true), ("B", true), ("B", false)] {
         let (pool, states) = restarted(192 * MIB, [163 * MIB, 0]);
         let clients = connected(&pool, account, Priority::Connection);
-        pool.set_process_headroom(headroom_mib * MIB);
+        pool.set_process_short(is_short);
         let used = pool.used();
         for _ in 0..10_000 {
             // A connection is charged before it is refused.
