@@ -3,8 +3,8 @@
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -53,6 +53,18 @@ def is_transient(error: Exception) -> bool:
     return isinstance(error, nats.errors.Error | OSError)
 
 
+@contextmanager
+def stray_cancellation_as_error() -> Iterator[None]:
+    """If the connection ends just as a fetch returns, nats-py interrupts the next fetch with a bare CancelledError."""
+    try:
+        yield
+    except asyncio.CancelledError as error:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        raise ConnectionError("the client cancelled a request") from error
+
+
 @asynccontextmanager
 async def connect(login: Login, name: str) -> AsyncIterator[Client]:
     async def on_error(error: Exception) -> None:
@@ -71,7 +83,14 @@ async def connect(login: Login, name: str) -> AsyncIterator[Client]:
         )
         yield client
     finally:
-        await client.close()
+        was_connected = client.is_connected
+        try:
+            await client.close()
+        except (AttributeError, OSError) as error:
+            # nats-py writes its pending commands even to a TLS transport that it has closed.
+            if was_connected:
+                raise
+            await on_error(error)
 
 
 @asynccontextmanager

@@ -1,5 +1,6 @@
 """Each checker accepts a correct history, and rejects it with a planted fault."""
 
+import asyncio
 import random
 from collections.abc import Callable
 from functools import partial
@@ -21,7 +22,7 @@ from soak.checks import (
     check_proofs,
     check_stored,
 )
-from soak.clients import is_transient
+from soak.clients import is_transient, stray_cancellation_as_error
 from soak.report import NOT_CHECKED, Report
 
 END = 50 * 60
@@ -149,3 +150,16 @@ def test_retries_hide_no_loss_corruption_or_refusal() -> None:
     faults = [AssertionError(), errors.ObjectNotFoundError(), errors.DigestMismatchError()]
     faults += [errors.ServerError(code=500, err_code=10028), errors.ServiceUnavailableError(code=503, err_code=10023)]
     assert not any(map(is_transient, faults))
+
+
+@pytest.mark.parametrize(("is_stray", "expected"), [(True, ConnectionError), (False, asyncio.CancelledError)])
+def test_only_a_stray_cancellation_becomes_a_client_error(is_stray: bool, expected: type[BaseException]) -> None:
+    async def request() -> None:
+        reply, task = asyncio.Future[None](), asyncio.current_task()
+        assert task
+        (reply if is_stray else task).cancel()
+        with stray_cancellation_as_error():
+            await reply
+
+    with pytest.raises(expected):
+        asyncio.run(request())

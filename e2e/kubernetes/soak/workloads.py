@@ -15,7 +15,17 @@ from nats.js.kv import KeyValue
 from nats.js.object_store import ObjectStore
 
 from soak.checks import Deliveries, Payloads, Symptom, check_stored
-from soak.clients import REQUEST_SECONDS, Device, Login, connect, describe, is_transient, jetstream, read_stream
+from soak.clients import (
+    REQUEST_SECONDS,
+    Device,
+    Login,
+    connect,
+    describe,
+    is_transient,
+    jetstream,
+    read_stream,
+    stray_cancellation_as_error,
+)
 
 T = TypeVar("T")
 # Streams keep the messages of this period, and their IDs.
@@ -79,7 +89,8 @@ class Workload(ABC):
         async with asyncio.timeout(STALL_SECONDS):
             while True:
                 try:
-                    return await operation()
+                    with stray_cancellation_as_error():
+                        return await operation()
                 except Exception as error:
                     if not is_transient(error):
                         raise
