@@ -1,6 +1,8 @@
 //! Failing object operations, and lost objects.
 
+use messages::Compression;
 use sim::archive::{Fault, Operation};
+use storage::failure::Cause;
 use storage::fs::{FileSystem, OpenMode};
 use tokio::time::{sleep, timeout};
 
@@ -312,6 +314,57 @@ fn a_purge_frees_a_full_volume_while_the_archive_is_down() {
     }
 }
 
+#[test]
+fn repacking_more_than_the_free_space_does_not_fill_the_volume() {
+    for streams in [1, 8] {
+        let plan = Plan {
+            brokers: 1,
+            is_founded: false,
+            ..plan()
+        };
+        play_plan(&plan, async |cluster| {
+            start(cluster).await;
+            let engine = cluster.engines_at(0).next().expect("it runs");
+            let mut publisher = client(cluster, "publisher");
+            let names = Vec::from_iter((0..streams).map(|it| format!("S{it}")));
+            for name in &names {
+                let config = named_config(name, 1, "never");
+                request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
+                for _ in 0..480 / streams {
+                    let noise = (0..512).flat_map(|_| engine.env().random.draw().to_le_bytes());
+                    let message = Outgoing::new(format!("{name}.0"), Vec::from_iter(noise));
+                    store(&mut publisher, message).await;
+                }
+            }
+            fill_volumes(cluster, 700_000);
+            for name in &names {
+                compress(cluster, name, "never").await;
+            }
+            for name in &names {
+                let local = engine.replica(ACCOUNT, name).expect("it is open");
+                until("every segment is repacked", || {
+                    let work = local.replica.read(|it| it.store().repack(Compression::S2));
+                    work.is_none().then_some(())
+                })
+                .await;
+            }
+            assert_eq!(engine.env().disk.watch.error_count(Cause::NoSpace), 0);
+        });
+    }
+}
+
+fn named_config(name: &str, replicas: u64, after: &str) -> Value {
+    let mut config = config(replicas, after);
+    (config["name"], config["subjects"]) = (json!(name), json!([format!("{name}.*")]));
+    config
+}
+
+async fn compress(cluster: &Cluster, name: &str, after: &str) {
+    let mut config = named_config(name, 1, after);
+    config["compression"] = json!("s2");
+    request(cluster, &format!("STREAM.UPDATE.{name}"), config).await;
+}
+
 /// Lets uploads fail, takes the space of the WAL's spare, and has a checkpoint of every stream fail.
 async fn exhaust_during_outage(cluster: &Cluster, streams: usize, fault: Fault) {
     println!("{fault:?}");
@@ -363,8 +416,7 @@ fn with_full_volumes(
         let names = Vec::from_iter((0..streams).map(|it| format!("S{it}")));
         let (mut publisher, mut locals) = (client(cluster, "publisher"), Vec::new());
         for name in &names {
-            let mut config = config(brokers, "24h");
-            (config["name"], config["subjects"]) = (json!(name), json!([format!("{name}.*")]));
+            let config = named_config(name, brokers, "24h");
             request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
             for seq in 0..260 {
                 let message = Outgoing::new(format!("{name}.{:x<500}", seq % 30), "x".repeat(2000));

@@ -4,14 +4,14 @@ use consensus::MachineError;
 use messages::Repack;
 
 use super::Replica;
-use super::archive::compression;
+use super::archive::{compression, spare_bytes};
 
 /// Repacking writes a checkpoint when the unwritten segment indexes reach this size.
 const REPACKED_INDEX_BYTES_MAX: u64 = 8 << 20;
 
 impl Replica {
     /// Rewrites all such segments, while publishes and checkpoints continue. Returns whether there were any. Their former
-    /// files take space until the second checkpoint from now.
+    /// files take space until the second checkpoint from now, which follows each segment while the volume is short of space.
     ///
     /// # Errors
     /// The device has no room, or does not work. Nothing is lost, and it may be tried again.
@@ -38,6 +38,11 @@ impl Replica {
                 return Ok(is_changed);
             }
             is_changed = true;
+            let is_short = self.with_files(|replica| Ok(spare_bytes(&replica.storage) == 0));
+            if is_short.await? == Some(true) {
+                self.checkpoint().await;
+                self.checkpoint().await;
+            }
         }
     }
 
