@@ -315,6 +315,17 @@ fn a_purge_frees_a_full_volume_while_the_archive_is_down() {
 }
 
 #[test]
+fn a_full_volume_is_emptied_although_its_segments_await_compression() {
+    with_full_volumes(1, 2, 20_000, async |cluster| {
+        for name in ["S0", "S1"] {
+            compress(cluster, name, "24h").await;
+        }
+        exhaust_during_outage(cluster, 2, Fault::Refused(5)).await;
+        cluster.world.archive.set_fault(None);
+    });
+}
+
+#[test]
 fn repacking_more_than_the_free_space_does_not_fill_the_volume() {
     for streams in [1, 8] {
         let plan = Plan {

@@ -1,6 +1,6 @@
 //! Archives a replica's segment files as objects that belong to that replica alone. This needs no log entry.
 
-use messages::Upload;
+use messages::{Compression, Upload};
 
 use super::strays::may_hold_erased;
 use super::{Pass, SEGMENTS_PER_STAGE, compression, own_folder, with_files};
@@ -12,10 +12,14 @@ impl Pass<'_> {
         let replica = self.replica;
         for _ in 0..SEGMENTS_PER_STAGE {
             let tag = replica.env.random.draw();
+            let is_full = replica.is_full();
             let work = replica.read(|machine| {
-                machine
-                    .store()
-                    .next_upload(compression(machine), before_ns, tag)
+                let next = |form| machine.store().next_upload(form, before_ns, tag);
+                match is_full {
+                    // A full volume has no space to repack a segment first.
+                    true => next(Compression::None).or_else(|| next(Compression::S2)),
+                    false => next(compression(machine)),
+                }
             });
             let Some(work) = work.filter(|_| !self.keeps_all()) else {
                 return Ok(());
