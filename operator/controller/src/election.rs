@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use candidate::{Candidate, Step};
@@ -79,9 +80,29 @@ impl Election {
         }
     }
 
+    /// Runs `work` while this replica leads. If leadership is lost, it drops the work and returns `None`.
+    ///
+    /// The Lease is renewed in its own task, because on a busy node one poll of all controllers can take seconds.
+    pub async fn lead<T>(mut self, work: impl Future<Output = T>) -> Option<(Election, T)> {
+        let (working, finished) = oneshot::channel::<()>();
+        let mut renewal = tokio::spawn(async move {
+            tokio::select! {
+                () = self.lose() => None,
+                _ = finished => Some(self),
+            }
+        });
+        let output = tokio::select! {
+            biased;
+            _ = &mut renewal => return None,
+            output = work => output,
+        };
+        drop(working);
+        Some((renewal.await.ok()??, output))
+    }
+
     /// Renews the Lease, and resolves when leadership is lost. It meets the renew deadline even if the API
     /// server does not respond.
-    pub async fn lose(&mut self) {
+    async fn lose(&mut self) {
         loop {
             let deadline = self.granted + self.renew_deadline;
             let renewing = async {

@@ -57,9 +57,11 @@ pub async fn run(options: FreeOptions) -> anyhow::Result<()> {
         sleep(RENEW_DEADLINE).await;
         free(&context).await
     };
-    tokio::select! {
-        outcome = freeing => outcome,
-        () = election.lose() => bail!("lost the leader election Lease to a running operator; stop the operator first"),
+    match election.lead(freeing).await {
+        Some((_, outcome)) => outcome,
+        None => {
+            bail!("lost the leader election Lease to a running operator; stop the operator first")
+        }
     }
 }
 

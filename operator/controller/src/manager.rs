@@ -52,10 +52,9 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         () = election.win() => tracing::info!("elected leader"),
         () = stop.clone().wait() => return Ok(()),
     }
-    let ended = tokio::select! {
-        ended = work(&context, &secrets, &stop) => ended,
+    let Some((election, ended)) = election.lead(work(&context, &secrets, &stop)).await else {
         // Another replica may already be working, so exit without finishing anything.
-        () = election.lose() => bail!("leader election lost"),
+        bail!("leader election lost");
     };
     election.release().await;
     ended

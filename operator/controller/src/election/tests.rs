@@ -131,8 +131,26 @@ async fn a_leader_stops_in_time_if_the_api_server_hangs() {
     election.renew_deadline = Duration::from_millis(100);
     election.win().await;
     // Leadership must end well before the request times out.
-    let lost = timeout(super::REQUEST_TIMEOUT / 2, election.lose());
-    lost.await.expect("it stops");
+    let leading = election.lead(std::future::pending::<()>());
+    let lost = timeout(super::REQUEST_TIMEOUT / 2, leading);
+    assert!(lost.await.expect("it stops").is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_lease_is_renewed_while_the_work_does_not_yield() {
+    let (sender, requests) = std::sync::mpsc::channel();
+    let service = tower::service_fn(move |request: http::Request<Body>| {
+        sender.send(request.method().clone()).ok();
+        let lease = br#"{"metadata": {}, "spec": {"holderIdentity": "a"}}"#;
+        std::future::ready(http::Response::builder().body(Body::from(lease.to_vec())))
+    });
+    let client = Client::new(service, "default");
+    let mut election = Election::new(client, "default", "lease", "a".into());
+    election.win().await;
+    assert_eq!(requests.try_iter().count(), 2);
+    let work = async { requests.recv_timeout(LEASE) };
+    let (_, renewal) = election.lead(work).await.expect("it still leads");
+    assert_eq!(renewal, Ok(http::Method::PUT));
 }
 
 #[tokio::test(start_paused = true)]
