@@ -9,7 +9,7 @@ mod show;
 
 use std::collections::BTreeSet;
 
-use crate::options::{JetStream, Options};
+use crate::options::{JetStream, Login, LoginProof, Options};
 
 /// The key in a server's metadata that is present while a partial reload has left changes for a restart.
 pub const RESTART_METADATA: &str = "weir_restart_required";
@@ -94,12 +94,14 @@ impl Options {
     pub fn reloadable_part(&self, new: &Options) -> Options {
         let mut part = self.clone();
         part.take_reloadable(new);
+        let mut has_outdated_port = part.tls.take_if(|_| self.tls.is_none()).is_some();
         macro_rules! keep_listener {
             ($block:ident) => {
                 if part.$block != new.$block
                     || self.$block.tls.is_none() && new.$block.tls.is_some()
                 {
                     part.$block.clone_from(&self.$block);
+                    has_outdated_port |= self.$block.port.is_some();
                 }
             };
         }
@@ -109,7 +111,18 @@ impl Options {
         keep_listener!(gateway);
         keep_listener!(leafnodes);
         part.leafnodes.remotes.clone_from(&new.leafnodes.remotes);
-        part.tls.take_if(|_| self.tls.is_none());
+        if has_outdated_port {
+            part.postpone_anonymous_access(self);
+        }
+        // Without a tag of the running prefix, the server would get no replicas.
+        let unique_tag = &self.jetstream.unique_tag;
+        if unique_tag.is_some() && *unique_tag != new.jetstream.unique_tag {
+            part.server_tags.clone_from(&self.server_tags);
+        }
+        // The limit includes archived messages, so it suits only the configuration that it came with.
+        if self.jetstream.archive.is_some() != new.jetstream.archive.is_some() {
+            part.jetstream.max_store_bytes = self.jetstream.max_store_bytes;
+        }
         if self.jetstream.encryption_key != new.jetstream.encryption_key {
             part.jetstream.previous_encryption_key = self.jetstream.previous_encryption_key.clone();
         }
@@ -118,6 +131,19 @@ impl Options {
                 .insert(RESTART_METADATA.into(), "true".into());
         }
         part
+    }
+
+    /// Undoes any addition or change of a login without credentials, because it may rely on a port being closed or
+    /// requiring client certificates. A removal still applies.
+    fn postpone_anonymous_access(&mut self, running: &Options) {
+        let is_anonymous = |login: &Login| login.proof == LoginProof::Anonymous;
+        if let Some(at) = self.logins.iter().position(is_anonymous) {
+            let kept = running.logins.iter().find(|login| is_anonymous(login));
+            self.logins.splice(at..=at, kept.cloned());
+        }
+        if self.default_sentinel.is_some() {
+            self.default_sentinel.clone_from(&running.default_sentinel);
+        }
     }
 
     /// Takes over every option that a running server can change, and no other.

@@ -2,6 +2,7 @@ use std::path::Path;
 
 use super::{Part, Plan};
 use crate::flags::Flags;
+use crate::options::{Login, LoginProof};
 use crate::{Options, Source};
 
 fn options(text: &str) -> Options {
@@ -475,6 +476,14 @@ fn a_partial_reload_leaves_out_exactly_what_needs_a_restart() {
             "jetstream { domain: a }".into(),
             "jetstream { domain: b }".into(),
         ),
+        (
+            "server_tags: [az1], jetstream { unique_tag: az }".into(),
+            "server_tags: [rack1], jetstream { unique_tag: rack }".into(),
+        ),
+        (
+            "jetstream { max_file_store: 1G }".into(),
+            "jetstream { max_file_store: 9T, archive { url: 'file:///a' } }".into(),
+        ),
     ];
     for (block, plain) in [
         ("websocket {", "no_tls: true"),
@@ -513,5 +522,40 @@ fn a_partial_reload_leaves_out_exactly_what_needs_a_restart() {
         // A gateway's name is also the default of the cluster's, which can be reloaded.
         part.cluster.name.clone_from(&expected.cluster.name);
         assert_eq!(part, expected, "{old} to {new}");
+    }
+}
+
+#[test]
+fn anonymous_access_waits_only_for_the_restart_of_an_open_port() {
+    let read = |text: &str, guest: Option<&str>| {
+        let login = |user: &str| Login {
+            proof: LoginProof::Anonymous,
+            account: "A".into(),
+            user: user.into(),
+        };
+        Options {
+            logins: Vec::from_iter(guest.map(login)),
+            default_sentinel: guest.map(str::to_owned),
+            ..options(text)
+        }
+    };
+    let plain = "websocket { port: 1, no_tls: true }";
+    let encrypted = format!("websocket {{ port: 1, {TLS} }}");
+    for (old, new, waits) in [
+        ("", TLS, true),
+        (plain, encrypted.as_str(), true),
+        (plain, "", true),
+        ("leafnodes { port: 1 }", "", true),
+        ("", plain, false),
+        ("server_name: a", "server_name: b", false),
+    ] {
+        for before in [None, Some("a")] {
+            for after in [None, Some("a"), Some("b")] {
+                let part = read(old, before).reloadable_part(&read(new, after));
+                let expected = read("", if waits { after.and(before) } else { after });
+                assert_eq!(part.logins, expected.logins, "{old} to {new}");
+                assert_eq!(part.default_sentinel, expected.default_sentinel);
+            }
+        }
     }
 }
