@@ -136,11 +136,11 @@ impl Reloader {
     }
 
     /// Reads and applies the configuration. Logs the outcome, and also returns the error for the requester.
-    /// With `allows_partial`, changes that need a restart are left out instead of failing the reload.
+    /// With `allows_partial`, a reload that fails is repeated for certificates and credentials alone.
     pub fn reload(&self, allows_partial: bool) -> Result<(), String> {
         let mut outcome = self.try_reload(false);
         if allows_partial && let Err(error) = &outcome {
-            tracing::warn!("Reloading only the changes that need no restart: {error:#}");
+            tracing::warn!("Reloading only certificates and credentials: {error:#}");
             outcome = self.try_reload(true);
         }
         outcome.map_err(|error| {
@@ -150,7 +150,7 @@ impl Reloader {
         })
     }
 
-    fn read_reloadable(&self, running: &Options) -> anyhow::Result<Options> {
+    fn read_credentials(&self, running: &Options) -> anyhow::Result<Options> {
         // The certificates of new listeners may not be mounted yet. `prepare` reads those that are needed now.
         let read_file = &|path: &Path| match path.extension().and_then(|it| it.to_str()) {
             Some("crt" | "key") if !path.exists() => Ok(String::new()),
@@ -163,7 +163,7 @@ impl Reloader {
             };
             Options::from_flags_and_file(&self.flags, &source)
         })?;
-        let part = running.reloadable_part(&new);
+        let part = running.with_credentials_of(&new);
         part.validate()?;
         Ok(part)
     }
@@ -174,7 +174,7 @@ impl Reloader {
             bail!("can only reload config when a file is provided using -c or --config");
         }
         let mut new = match is_partial {
-            true => self.read_reloadable(&configured)?,
+            true => self.read_credentials(&configured)?,
             false => with_source(|source| Options::from_flags_and_file(&self.flags, source))?,
         };
         let plan = configured.reload_into(&new)?;

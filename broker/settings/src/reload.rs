@@ -9,7 +9,7 @@ mod show;
 
 use std::collections::BTreeSet;
 
-use crate::options::{JetStream, Login, LoginProof, Options};
+use crate::options::{JetStream, LoginProof, Options};
 
 /// The key in a server's metadata that is present while a partial reload has left changes for a restart.
 pub const RESTART_METADATA: &str = "weir_restart_required";
@@ -87,63 +87,28 @@ impl Options {
         Ok(changes::between(self, new))
     }
 
-    /// Returns `new` without the changes that need a restart. If there are any, the result has [`RESTART_METADATA`].
+    /// Returns these options with the credentials and metadata of `new`, and with [`RESTART_METADATA`] if more differs.
     ///
-    /// A listener that is added, removed or moved keeps all its options, so that an open port never loses its protection.
-    /// So does one that gains TLS, because its certificate may be mounted only at the restart.
-    pub fn reloadable_part(&self, new: &Options) -> Options {
-        let mut part = self.clone();
-        part.take_reloadable(new);
-        let mut has_outdated_port = part.tls.take_if(|_| self.tls.is_none()).is_some();
-        macro_rules! keep_listener {
-            ($block:ident) => {
-                if part.$block != new.$block
-                    || self.$block.tls.is_none() && new.$block.tls.is_some()
-                {
-                    part.$block.clone_from(&self.$block);
-                    has_outdated_port |= self.$block.port.is_some();
-                }
-            };
-        }
-        keep_listener!(websocket);
-        keep_listener!(mqtt);
-        keep_listener!(cluster);
-        keep_listener!(gateway);
-        keep_listener!(leafnodes);
-        part.leafnodes.remotes.clone_from(&new.leafnodes.remotes);
-        if has_outdated_port {
-            part.postpone_anonymous_access(self);
-        }
-        // Without a tag of the running prefix, the server would get no replicas.
-        let unique_tag = &self.jetstream.unique_tag;
-        if unique_tag.is_some() && *unique_tag != new.jetstream.unique_tag {
-            part.server_tags.clone_from(&self.server_tags);
-        }
-        // The limit includes archived messages, so it suits only the configuration that it came with.
-        if self.jetstream.archive.is_some() != new.jetstream.archive.is_some() {
-            part.jetstream.max_store_bytes = self.jetstream.max_store_bytes;
-        }
-        if self.jetstream.encryption_key != new.jetstream.encryption_key {
-            part.jetstream.previous_encryption_key = self.jetstream.previous_encryption_key.clone();
+    /// No other option is taken, because it may be safe only together with one that needs a restart. For example, a new
+    /// anonymous login may rely on client certificates. Renewed certificates need no option: every reload reads their files.
+    pub fn with_credentials_of(&self, new: &Options) -> Options {
+        let mut part = Options {
+            config_digest: new.config_digest.clone(),
+            server_metadata: new.server_metadata.clone(),
+            logins: new.logins.clone(),
+            token_issuers: new.token_issuers.clone(),
+            ..self.clone()
+        };
+        part.logins
+            .retain(|it| it.proof != LoginProof::Anonymous || self.logins.contains(it));
+        if let (Some(tls), Some(new)) = (&mut part.cluster.tls, &new.cluster.tls) {
+            tls.pinned_certs.clone_from(&new.pinned_certs);
         }
         if part != *new {
             part.server_metadata
                 .insert(RESTART_METADATA.into(), "true".into());
         }
         part
-    }
-
-    /// Undoes any addition or change of a login without credentials, because it may rely on a port being closed or
-    /// requiring client certificates. A removal still applies.
-    fn postpone_anonymous_access(&mut self, running: &Options) {
-        let is_anonymous = |login: &Login| login.proof == LoginProof::Anonymous;
-        if let Some(at) = self.logins.iter().position(is_anonymous) {
-            let kept = running.logins.iter().find(|login| is_anonymous(login));
-            self.logins.splice(at..=at, kept.cloned());
-        }
-        if self.default_sentinel.is_some() {
-            self.default_sentinel.clone_from(&running.default_sentinel);
-        }
     }
 
     /// Takes over every option that a running server can change, and no other.

@@ -465,7 +465,7 @@ fn every_change_of_certificate_mapping_reloads_the_users() {
 }
 
 #[test]
-fn a_partial_reload_leaves_out_exactly_what_needs_a_restart() {
+fn a_partial_reload_takes_only_credentials() {
     let mut changes = vec![
         (String::new(), TLS.to_owned()),
         (
@@ -474,7 +474,7 @@ fn a_partial_reload_leaves_out_exactly_what_needs_a_restart() {
         ),
         (
             "jetstream { domain: a }".into(),
-            "jetstream { domain: b }".into(),
+            "jetstream { domain: b }, leafnodes { remotes: [{ url: 'nats://a' }] }".into(),
         ),
         (
             "server_tags: [az1], jetstream { unique_tag: az }".into(),
@@ -503,59 +503,54 @@ fn a_partial_reload_leaves_out_exactly_what_needs_a_restart() {
     for (old, new) in changes {
         let has_mqtt = old.contains("mqtt") || new.contains("mqtt");
         let jetstream = if has_mqtt { "jetstream: true" } else { "" };
-        let read = |text: &str, token: &str| Options {
+        let read = |text: &str, user: &str| Options {
             config_digest: Default::default(),
-            ..options(&format!(
-                "server_name: s\n{jetstream}\nauthorization {{ token: {token} }}\n{text}"
-            ))
+            logins: vec![login(LoginProof::Token(user.into()), user)],
+            ..options(&format!("server_name: s\n{jetstream}\n{text}"))
         };
-        let (running, expected) = (read(&old, "a"), read(&old, "b"));
-        let mut part = running.reloadable_part(&read(&new, "b"));
+        let running = read(&old, "a");
+        let changed = read(&format!("max_connections: 9\n{new}"), "b");
+        let mut part = running.with_credentials_of(&changed);
         running.reload_into(&part).expect(&new);
-        assert_eq!(part.reloadable_part(&read(&new, "b")), part);
-        assert_eq!(part.reloadable_part(&running), running, "a revert");
-        assert!(
-            part.server_metadata
-                .remove(super::RESTART_METADATA)
-                .is_some()
-        );
-        // A gateway's name is also the default of the cluster's, which can be reloaded.
-        part.cluster.name.clone_from(&expected.cluster.name);
-        assert_eq!(part, expected, "{old} to {new}");
+        assert_eq!(part.with_credentials_of(&changed), part);
+        assert_eq!(part.with_credentials_of(&running), running, "a revert");
+        let marker = part.server_metadata.remove(super::RESTART_METADATA);
+        assert!(marker.is_some());
+        assert_eq!(part, read(&old, "b"), "{old} to {new}");
+    }
+}
+
+fn login(proof: LoginProof, user: &str) -> Login {
+    Login {
+        proof,
+        account: "A".into(),
+        user: user.into(),
     }
 }
 
 #[test]
-fn anonymous_access_waits_only_for_the_restart_of_an_open_port() {
-    let read = |text: &str, guest: Option<&str>| {
-        let login = |user: &str| Login {
-            proof: LoginProof::Anonymous,
-            account: "A".into(),
-            user: user.into(),
-        };
-        Options {
-            logins: Vec::from_iter(guest.map(login)),
-            default_sentinel: guest.map(str::to_owned),
-            ..options(text)
-        }
+fn a_partial_reload_removes_anonymous_access_but_grants_none() {
+    let read = |guest: Option<&str>| Options {
+        logins: Vec::from_iter(guest.map(|user| login(LoginProof::Anonymous, user))),
+        ..options("")
     };
-    let plain = "websocket { port: 1, no_tls: true }";
-    let encrypted = format!("websocket {{ port: 1, {TLS} }}");
-    for (old, new, waits) in [
-        ("", TLS, true),
-        (plain, encrypted.as_str(), true),
-        (plain, "", true),
-        ("leafnodes { port: 1 }", "", true),
-        ("", plain, false),
-        ("server_name: a", "server_name: b", false),
-    ] {
-        for before in [None, Some("a")] {
-            for after in [None, Some("a"), Some("b")] {
-                let part = read(old, before).reloadable_part(&read(new, after));
-                let expected = read("", if waits { after.and(before) } else { after });
-                assert_eq!(part.logins, expected.logins, "{old} to {new}");
-                assert_eq!(part.default_sentinel, expected.default_sentinel);
-            }
+    for before in [None, Some("a")] {
+        for after in [None, Some("a"), Some("b")] {
+            let part = read(before).with_credentials_of(&read(after));
+            assert_eq!(part.logins, read(after.filter(|_| after == before)).logins);
         }
     }
+}
+
+#[test]
+fn a_partial_reload_takes_the_pins_of_routes() {
+    let read = |digit: &str| {
+        let pins = format!("{{ pinned_certs: ['{}'],", digit.repeat(64));
+        options(&format!(
+            "cluster {{ port: 1, {} }}",
+            TLS.replace('{', &pins)
+        ))
+    };
+    assert_ne!(read("a").cluster, read("b").cluster);
+    assert_eq!(read("a").with_credentials_of(&read("b")), read("b"));
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{RELOADED, Site, client, listener, reload};
 
 #[tokio::test]
-async fn a_new_listener_blocks_other_changes_unless_the_reload_may_be_partial() {
+async fn a_partial_reload_keeps_the_running_options_and_asks_for_a_restart() {
     let config = |user: &str| {
         let users = format!("{{user: s, password: s}}, {{user: {user}, password: {user}}}");
         format!("system_account: S\naccounts {{ S {{ users: [{users}] }} }}\n")
@@ -31,7 +31,7 @@ async fn a_new_listener_blocks_other_changes_unless_the_reload_may_be_partial() 
         assert_eq!(request("RELOAD", json!({})).await["error"]["code"], 500);
         let response = request("RELOAD", json!({"weir_partial": true})).await;
         assert_eq!(response["error"], Value::Null);
-        client(&broker, "b").await;
+        client(&broker, "a").await;
         assert!(needs_restart().await);
         reload(&mut broker, &config("a"), RELOADED).await;
         assert!(!needs_restart().await);

@@ -2,7 +2,7 @@
 //!
 //! The kubelet refreshes a pod's files from the Secret at its next sync, and an annotation triggers that sync at once. The server
 //! then gets reload requests until it reports the new configuration's hash. If it refuses, or the deadline passes, it is
-//! restarted. While restarts must wait, it is asked to load everything that needs none.
+//! restarted. While restarts must wait, it is asked to load at least certificates and credentials.
 //!
 //! Ready servers are updated one at a time, so that a harmful configuration does not spread beyond the first.
 

@@ -57,7 +57,7 @@ pub enum ConfigState {
     #[default]
     Unknown,
     Current,
-    /// The server has loaded all changes except those that need a restart.
+    /// The server has loaded certificates and credentials. The other changes wait for a restart.
     Partial,
     Stale {
         /// When the update to the desired configuration was requested.
@@ -68,7 +68,7 @@ pub enum ConfigState {
 }
 
 impl ConfigState {
-    /// Whether the server has every change that a reload can apply.
+    /// Whether the server has the current certificates and credentials.
     pub fn is_reloaded(&self) -> bool {
         matches!(self, ConfigState::Current | ConfigState::Partial)
     }

@@ -40,7 +40,7 @@ pub struct ServerReport {
     pub id: String,
     /// The hash of the configuration that it has loaded.
     pub config: Option<String>,
-    /// It has left out the changes of that configuration that need a restart.
+    /// It has loaded only the certificates and credentials of that configuration.
     pub needs_restart: bool,
     /// The revision of the route certificates that it has loaded.
     pub route_tls: Option<String>,

@@ -480,7 +480,8 @@ fn config(situation: &Situation<'_>) -> ConditionState {
             .iter()
             .any(|it| it.config == ConfigState::Partial) =>
         {
-            let message = "brokers have loaded all changes except those that need a restart";
+            let message =
+                "brokers have loaded certificates and logins; other changes wait for a restart";
             ConditionState::new(CONFIG_APPLIED, false, Reason::RestartRequired, message)
         }
         None => {
