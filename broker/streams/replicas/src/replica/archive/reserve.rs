@@ -46,6 +46,9 @@ pub(in crate::replica) fn with_reserve<T>(
     let _loan = lock.map(|it| it.write());
     // The margin covers the small files that the estimate omits. With a larger loan, the WAL would accept messages.
     let missing_bytes = (bytes + segment_bytes(env) / 2).saturating_sub(env.free_bytes());
+    if missing_bytes > 0 {
+        tracing::info!(missing_bytes, "volume is full; using the archive's reserve");
+    }
     let path = env.options.store_dir.join(RESERVE_FILE);
     let file = env.fs.open(&path, OpenMode::Write);
     // The file system logs its errors, and the write may fit without the loan.
