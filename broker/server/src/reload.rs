@@ -141,7 +141,7 @@ impl Reloader {
         let mut outcome = self.try_reload(false);
         if allows_partial && let Err(error) = &outcome {
             tracing::warn!("Reloading only certificates and credentials: {error:#}");
-            outcome = self.try_reload(true);
+            outcome = (self.try_reload(true)).map_err(|it| it.context(format!("{error:#}")));
         }
         outcome.map_err(|error| {
             let reason = format!("{error:#}");
@@ -163,7 +163,9 @@ impl Reloader {
             };
             Options::from_flags_and_file(&self.flags, &source)
         })?;
-        let part = running.with_credentials_of(&new);
+        let Some(part) = running.with_credentials_of(&new) else {
+            bail!("changes to TLS options, remotes or the anonymous login need a complete reload");
+        };
         part.validate()?;
         Ok(part)
     }

@@ -468,6 +468,7 @@ fn every_change_of_certificate_mapping_reloads_the_users() {
 fn a_partial_reload_takes_only_credentials() {
     let mut changes = vec![
         (String::new(), TLS.to_owned()),
+        (TLS.to_owned(), TLS.replace('{', "{ verify: true,")),
         (
             "jetstream { key: a }".into(),
             "jetstream { key: b, prev_key: a }".into(),
@@ -510,10 +511,17 @@ fn a_partial_reload_takes_only_credentials() {
         };
         let running = read(&old, "a");
         let changed = read(&format!("max_connections: 9\n{new}"), "b");
-        let mut part = running.with_credentials_of(&changed);
+        let part = running.with_credentials_of(&changed);
+        let changes_tls = old.contains(TLS) || new.starts_with("cluster");
+        assert_eq!(part.is_none(), changes_tls, "{old} to {new}");
+        let Some(mut part) = part else { continue };
         running.reload_into(&part).expect(&new);
-        assert_eq!(part.with_credentials_of(&changed), part);
-        assert_eq!(part.with_credentials_of(&running), running, "a revert");
+        assert_eq!(part.with_credentials_of(&changed), Some(part.clone()));
+        assert_eq!(
+            part.with_credentials_of(&running),
+            Some(running),
+            "a revert"
+        );
         let marker = part.server_metadata.remove(super::RESTART_METADATA);
         assert!(marker.is_some());
         assert_eq!(part, read(&old, "b"), "{old} to {new}");
@@ -537,7 +545,10 @@ fn a_partial_reload_removes_anonymous_access_but_grants_none() {
     for before in [None, Some("a")] {
         for after in [None, Some("a"), Some("b")] {
             let part = read(before).with_credentials_of(&read(after));
-            assert_eq!(part.logins, read(after.filter(|_| after == before)).logins);
+            assert_eq!(
+                part,
+                (after.is_none() || after == before).then(|| read(after))
+            );
         }
     }
 }
@@ -552,5 +563,19 @@ fn a_partial_reload_takes_the_pins_of_routes() {
         ))
     };
     assert_ne!(read("a").cluster, read("b").cluster);
-    assert_eq!(read("a").with_credentials_of(&read("b")), read("b"));
+    assert_eq!(read("a").with_credentials_of(&read("b")), Some(read("b")));
+}
+
+#[test]
+fn a_partial_reload_takes_the_credentials_of_running_remotes() {
+    let read = |host: &str, file: &str| {
+        let secrets = format!("credentials: {file}.creds, tls {{ ca_file: {file}.pem }}");
+        options(&format!(
+            "leafnodes {{ remotes: [{{ url: 'nats://{host}', {secrets} }}] }}"
+        ))
+    };
+    let (running, rotated) = (read("hub", "a"), read("hub", "b"));
+    assert_eq!(running.with_credentials_of(&rotated), Some(rotated));
+    assert_eq!(running.with_credentials_of(&read("other", "b")), None);
+    assert_eq!(running.with_credentials_of(&options("")), None);
 }
