@@ -55,8 +55,8 @@ class Soak:
             "Every client error has a cause": lambda: check_causes(self._client_errors(), history),
         }
         levels = {f"Levels off: {resource}": partial(self._check_level, resource) for resource in TOLERANCES}
-        restores = "The last backup restores"
-        claims = [*steps, restores, *observations]
+        restores, stays_up = "The last backup restores", "No broker restarts after the planned restarts"
+        claims = [*steps, restores, stays_up, *observations]
         report = Report([*claims, *levels]) if self.options.minutes >= FULL_MINUTES else Report(claims, optional=list(levels))
         try:
             with self.observer:
@@ -67,6 +67,7 @@ class Soak:
             for claim, check in (observations | levels if is_complete else observations).items():
                 report.check(claim, check)
             if is_complete:
+                report.check(stays_up, self.disruptions.check_restarts)
                 save_state(self.installation.kube, directory / "before-restore.yaml")
                 # A second observer, only for the logs: the Cluster's deletion is no part of the measurements.
                 with Observer(self.installation.kube, self.observer.prometheus, self.observer.storage, directory / "restore-logs"):

@@ -32,6 +32,7 @@ class Disruptions:
         self.installation, self.kube, self.load, self.prometheus = installation, installation.kube, load, prometheus
         self.history: list[Disruption] = []
         self.last_restart = math.inf
+        self._unplanned_restarts = 0
         self._random = random.Random(seed)
 
     def repeat(self, start: float, seconds: float) -> str:
@@ -51,8 +52,12 @@ class Disruptions:
             if not self._pause(start + seconds):
                 break
             disrupt()
-        assert self._containers() == containers, "a broker restarted without a cause"
+        self._unplanned_restarts = len(containers - self._containers())
         return f"{len(self.history)} disruptions in {(time.time() - start) / 60:.0f} minutes"
+
+    def check_restarts(self) -> str:
+        assert not self._unplanned_restarts, f"{self._unplanned_restarts} of the brokers restarted without a cause"
+        return "none occurred"
 
     def _pause(self, end: float) -> bool:
         """Lets the load run undisturbed. Returns whether time remains."""
