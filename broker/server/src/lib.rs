@@ -35,6 +35,7 @@ mod operators;
 mod reload;
 mod resident;
 mod routes;
+mod runtime;
 mod server_url;
 mod sharing;
 mod signals;
@@ -60,8 +61,6 @@ use settings::{Options, Source};
 /// The nats-server version whose behaviour this server has.
 pub const NATS_VERSION: &str = ::jetstream::level::VERSION;
 
-/// One worker may be stuck in a small write to the WAL.
-const WORKERS_MIN: usize = 2;
 /// How long an exit waits for threads, which a hung disk may hold.
 const THREADS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -121,12 +120,7 @@ fn serve(flags: Flags, options: Options, log: logging::Log) -> anyhow::Result<()
     }));
     allocator::fit_to_limit(memory::limit_bytes());
     storage::fs::set_blocking_hook(engine::hand_off);
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    if cores < WORKERS_MIN && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        builder.worker_threads(WORKERS_MIN);
-    }
-    let runtime = builder.enable_all().build()?;
+    let runtime = runtime::build(memory::limit_bytes())?;
     let handle = runtime.handle().clone();
     storage::fs::start_watchdog(move || {
         task_cpu::resume_yielded();
