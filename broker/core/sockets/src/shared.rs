@@ -1,5 +1,6 @@
 //! State shared by the connections of every protocol. It depends on none of the protocols.
 
+mod closed;
 mod error_log;
 mod history;
 mod info;
@@ -10,7 +11,6 @@ use budget::Share;
 use parking_lot::Mutex;
 use routing::Router;
 use std::{
-    collections::VecDeque,
     sync::{
         Arc,
         atomic::{AtomicU16, AtomicU64},
@@ -32,7 +32,6 @@ use crate::{
     options::{Advertised, JetStreamInfo, Limits, Options, WebSocketOptions},
     panics::PanicCounter,
 };
-use routing::snapshot::ConnectionSnapshot;
 
 /// The lifecycle phase of the hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +58,7 @@ pub struct Shared {
     authenticator: Arc<dyn Authenticator>,
     /// Counts the changes of any account's claims, so that a login in progress notices them.
     pub(crate) claim_changes: Arc<AtomicU64>,
-    closed: Mutex<VecDeque<ConnectionSnapshot>>,
+    closed: Mutex<closed::ClosedConnections>,
     /// The accumulated counters of closed connections.
     pub(crate) closed_totals: Mutex<Totals>,
     /// Publishes and subscriptions that permissions have denied.

@@ -124,11 +124,8 @@ impl Shared {
 
     fn push_closed(&self, snapshot: ConnectionSnapshot) {
         let keep = self.limits().max_closed_clients;
-        let mut closed = self.closed.lock();
-        closed.push_back(snapshot);
-        while closed.len() > keep {
-            closed.pop_front();
-        }
+        let pool_bytes = self.router.memory().limit();
+        self.closed.lock().push(snapshot, keep, pool_bytes);
     }
 
     /// Counts a connection that was closed because of a limit. One that its account refused is skipped, because the
