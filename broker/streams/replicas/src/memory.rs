@@ -26,15 +26,15 @@ const POOL_PER_CHECKPOINTS: u64 = 16;
 const CHECKPOINT_UNITS: u32 = 1024;
 /// The memory of one transfer to or from the archive, which holds a segment in two encodings.
 const TRANSFER_BYTES: u64 = 16 << 20;
-/// Uploads and downloads each use at most the pool size divided by these, unless a single transfer needs more.
-const POOL_PER_UPLOADS: u64 = 8;
-const POOL_PER_DOWNLOADS: u64 = 3;
+/// Uploads and downloads each use at most the free memory divided by these, unless a single transfer needs more.
+const FREE_PER_UPLOADS: u64 = 8;
+const FREE_PER_DOWNLOADS: u64 = 3;
 /// A transfer is charged at most the pool size divided by this. So in a tiny pool, two transfers fit in the reserve and
 /// leave memory for state.
 const POOL_PER_TRANSFER_CHARGE: u64 = 11;
 const TRANSFERS_MAX: u64 = 16;
-/// The semaphore permits of one transfer. The download of a part of an object takes fewer.
-const TRANSFER_UNITS: u64 = 64;
+/// The memory for each direction is divided into this many semaphore permits.
+const TRANSFER_UNITS: u64 = 1024;
 /// The pseudo-account to which transfers are charged, so that slow object storage does not make a tenant's publishers wait.
 const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
@@ -65,16 +65,10 @@ pub struct Memory {
 impl Memory {
     /// The read cache is charged to `cache_account`.
     pub fn new(pool: Arc<Pool>, cache_account: &str, read_cache: ReadCache) -> Memory {
-        let limit = pool.limit();
-        let slots = |part: u64| {
-            let units = limit / part / (TRANSFER_BYTES / TRANSFER_UNITS);
-            Arc::new(Semaphore::new(
-                units.clamp(TRANSFER_UNITS, TRANSFERS_MAX * TRANSFER_UNITS) as usize,
-            ))
-        };
+        let slots = || Arc::new(Semaphore::new(TRANSFER_UNITS as usize));
         Memory {
-            uploads: slots(POOL_PER_UPLOADS),
-            downloads: slots(POOL_PER_DOWNLOADS),
+            uploads: slots(),
+            downloads: slots(),
             cache_charge: pool.share(cache_account).holding(Purpose::Caches),
             pool,
             read_cache: Arc::new(read_cache),
@@ -160,18 +154,20 @@ impl Memory {
 
     /// Waits until an object may be written or verified. Its memory is charged until the result is dropped.
     pub(crate) async fn admit_upload(&self) -> (OwnedSemaphorePermit, Holding) {
-        self.admit_transfer(&self.uploads, TRANSFER_UNITS).await
+        self.admit_transfer(&self.uploads, FREE_PER_UPLOADS, TRANSFER_BYTES)
+            .await
     }
 
     /// Waits until a segment may be downloaded.
     pub(crate) async fn admit_download(&self) -> (OwnedSemaphorePermit, Holding) {
-        self.admit_transfer(&self.downloads, TRANSFER_UNITS).await
+        self.admit_transfer(&self.downloads, FREE_PER_DOWNLOADS, TRANSFER_BYTES)
+            .await
     }
 
     /// Waits until a part of an object may be downloaded and decoded.
     pub(crate) async fn admit_excerpt(&self, bytes: u64) -> (OwnedSemaphorePermit, Holding) {
-        let units = (2 * bytes).div_ceil(TRANSFER_BYTES / TRANSFER_UNITS);
-        self.admit_transfer(&self.downloads, units.min(TRANSFER_UNITS))
+        let bytes = (2 * bytes).min(TRANSFER_BYTES);
+        self.admit_transfer(&self.downloads, FREE_PER_DOWNLOADS, bytes)
             .await
     }
 
@@ -179,9 +175,14 @@ impl Memory {
     async fn admit_transfer(
         &self,
         slots: &Arc<Semaphore>,
-        units: u64,
+        divisor: u64,
+        bytes: u64,
     ) -> (OwnedSemaphorePermit, Holding) {
         let (share, since) = (self.pool.share(ARCHIVE_ACCOUNT), Instant::now());
+        let others = self.pool.used().saturating_sub(share.used(Purpose::Queues));
+        let budget_bytes = (self.pool.limit().saturating_sub(others) / divisor)
+            .clamp(TRANSFER_BYTES, TRANSFERS_MAX * TRANSFER_BYTES);
+        let units = (bytes * TRANSFER_UNITS).div_ceil(budget_bytes);
         let permit = match slots.clone().try_acquire_many_owned(units as u32) {
             Ok(permit) => permit,
             Err(_) => {
@@ -191,8 +192,8 @@ impl Memory {
             }
         };
         let memory = share.holding(Purpose::Queues);
-        let bytes = TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE);
-        memory.set(bytes * units / TRANSFER_UNITS);
+        let whole_bytes = TRANSFER_BYTES.min(self.pool.limit() / POOL_PER_TRANSFER_CHARGE);
+        memory.set(whole_bytes * bytes / TRANSFER_BYTES);
         (permit, memory)
     }
 
@@ -295,6 +296,29 @@ mod tests {
         assert_eq!([on(&full, 3).0, on(&other, 2).0], [Pressure::None; 2]);
         tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(on(&full, 2).0, Pressure::None);
+    }
+
+    #[tokio::test]
+    async fn archive_transfers_fit_beside_any_amount_of_state() {
+        use futures::FutureExt;
+        use std::iter::from_fn;
+
+        for (pool_mib, tenths) in [176, 752, 4000]
+            .into_iter()
+            .flat_map(|mib| (0..=10).map(move |it| (mib, it)))
+        {
+            let memory = Memory::new(Pool::new(pool_mib << 20), "", ReadCache::default());
+            let state_bytes = memory.pool.state_capacity() / 10 * tenths;
+            let _state = memory.pool.share("A").hold(Purpose::State, state_bytes);
+            let downloads = Vec::from_iter(from_fn(|| memory.admit_download().now_or_never()));
+            let uploads = Vec::from_iter(from_fn(|| memory.admit_upload().now_or_never()));
+            assert!(!downloads.is_empty() && !uploads.is_empty());
+            assert!(
+                memory.pool.used() <= memory.pool.limit(),
+                "{pool_mib} MiB, {tenths}"
+            );
+            assert!(memory.pool.free() < 1 << 30 || downloads.len() as u64 == TRANSFERS_MAX);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -26,6 +26,8 @@ const CHUNK_BYTES_DEFAULT: i64 = 128 * 1024;
 const CHUNK_BYTES_MAX: i64 = 1024 * 1024;
 const WINDOW_BYTES_DEFAULT: i64 = 8 * 1024 * 1024;
 const WINDOW_BYTES_MAX: i64 = 32 * 1024 * 1024;
+/// The window is at most the free memory divided by this, because unconfirmed chunks may still be queued here.
+const FREE_PER_WINDOW: u64 = 16;
 const BYTES_MIN: i64 = 1024;
 
 /// The size of a chunk, and the number of chunks that may be unconfirmed.
@@ -36,13 +38,14 @@ struct Sizes {
 }
 
 impl Sizes {
-    fn of(request: &SnapshotRequest) -> Sizes {
+    fn of(request: &SnapshotRequest, free_bytes: u64) -> Sizes {
         let within = |desired: i64, default: i64, max: i64| match desired {
             0 => default,
             desired => desired.clamp(BYTES_MIN, max),
         };
         let chunk = within(request.chunk_size, CHUNK_BYTES_DEFAULT, CHUNK_BYTES_MAX);
         let window = within(request.window_size, WINDOW_BYTES_DEFAULT, WINDOW_BYTES_MAX);
+        let window = window.min((free_bytes / FREE_PER_WINDOW) as i64);
         // Both values are positive and fit in a `usize`.
         Sizes {
             chunk_bytes: chunk as usize,
@@ -113,7 +116,7 @@ async fn stream_out(
     request: &SnapshotRequest,
     pages: &mut Pages,
 ) -> Result<(), Failure> {
-    let sizes = Sizes::of(request);
+    let sizes = Sizes::of(request, replica.memory_share().pool().free());
     let bus = &env.bus;
     let (account, stream) = replica.key();
     let acks = format!("$JS.SNAPSHOT.ACK.{stream}.{:016x}", env.random.draw());
@@ -206,11 +209,12 @@ mod tests {
     use super::*;
 
     fn sizes(chunk_size: i64, window_size: i64) -> (usize, usize) {
-        let sizes = Sizes::of(&SnapshotRequest {
+        let request = SnapshotRequest {
             chunk_size,
             window_size,
             ..SnapshotRequest::default()
-        });
+        };
+        let sizes = Sizes::of(&request, u64::MAX);
         (sizes.chunk_bytes, sizes.window_chunks)
     }
 
@@ -220,6 +224,8 @@ mod tests {
         assert_eq!(sizes(1, 1), (1024, 1));
         assert_eq!(sizes(-5, i64::MAX), (1024, 32 * 1024));
         assert_eq!(sizes(i64::MAX, 2048), (1024 * 1024, 1));
+        let window = |mib: u64| Sizes::of(&SnapshotRequest::default(), mib << 20).window_chunks;
+        assert_eq!([0, 32, 128].map(window), [1, 16, 64]);
     }
 
     #[tokio::test]
