@@ -27,6 +27,8 @@ use super::{Erasure, FileRecords, record};
 const FAILED_READS_MAX: usize = 128;
 /// Bytes copied per checkpoint, so that a checkpoint stays short. One segment may exceed it.
 const REWRITE_BYTES_MAX: u64 = 16 << 20;
+/// A batch is written at the first end of a frame beyond this size. Many streams may be compacted at once.
+const WRITE_BYTES: usize = 128 << 10;
 
 /// A finished segment is merged with its neighbours if it is smaller than the segment size divided by this.
 const SMALL_DIVISOR: u32 = 4;
@@ -129,22 +131,35 @@ impl Rewrite {
     }
 
     fn write(&mut self, path: &std::path::Path) -> Result<Option<Frames>, Error> {
-        let (mut stored, mut frames) = (self.read()?, None);
-        if let keys @ Some(_) = self.fs.keys() {
-            let packed = frames::pack(&stored, 0, &self.cuts, 0, Compression::None, keys);
-            (stored, frames) = (packed.0, Some(packed.1));
-        }
-        let file = self.fs.open(path, OpenMode::Write)?;
+        let fs = self.fs.clone();
+        let file = fs.open(path, OpenMode::Write)?;
         file.set_len(0)?;
-        file.write_all_at(&stored, 0)?;
+        let mut frames: Option<Frames> = None;
+        self.read(|records, start, cuts| {
+            let keys @ Some(_) = fs.keys() else {
+                return file.write_all_at(records, start.into());
+            };
+            let at = frames.as_ref().map_or(0, |it| it.end);
+            let (packed, added) = frames::pack(records, start, cuts, at, Compression::None, keys);
+            match &mut frames {
+                Some(frames) => frames.extend(added),
+                None => frames = Some(added),
+            }
+            file.write_all_at(&packed, at)
+        })?;
         Ok(frames)
     }
 
+    /// Passes the records to `write` in batches, each with its offset in the new segment and the ends of its frames.
+    ///
     /// Corrupt records are copied as they are, or as zeros where there is nothing, and stay corrupt. Unreadable ones
     /// fail the rewrite until they are repaired.
-    fn read(&mut self) -> Result<Vec<u8>, Error> {
-        let (reader, mut all) = (Reader::new(self.fs.clone()), Vec::new());
-        let mut failures = Vec::new();
+    fn read(
+        &mut self,
+        mut write: impl FnMut(&[u8], u32, &[u32]) -> std::io::Result<()>,
+    ) -> Result<(), Error> {
+        let (reader, mut batch) = (Reader::new(self.fs.clone()), Vec::new());
+        let (mut start, mut cuts, mut failures) = (0, &self.cuts[..], Vec::new());
         for Source { block, records } in &mut self.sources {
             let block = &*block;
             for live in records {
@@ -165,10 +180,22 @@ impl Rewrite {
                     bytes => bytes?,
                 };
                 live.time_ns = record::time_ns(&bytes).filter(|_| record::is_intact(&bytes));
-                all.extend_from_slice(&bytes);
+                if !failures.is_empty() {
+                    continue;
+                }
+                let end = start + batch.len() as u32;
+                if batch.len() >= WRITE_BYTES
+                    && let Ok(last) = cuts.binary_search(&end)
+                {
+                    write(&batch, start, &cuts[..=last])?;
+                    (start, cuts) = (end, &cuts[last + 1..]);
+                    batch.clear();
+                }
+                batch.extend_from_slice(&bytes);
             }
         }
-        failures.pop().map_or(Ok(all), Err)
+        failures.pop().map_or(Ok(()), Err)?;
+        Ok(write(&batch, start, cuts)?)
     }
 }
 

@@ -18,7 +18,8 @@ const MAGIC: &[u8; 8] = b"weirobj1";
 
 /// Encodes messages as a shared object.
 pub struct ObjectWriter {
-    content: Vec<u8>,
+    /// Joined at the end, because a growing buffer would be copied again and again.
+    parts: Vec<Vec<u8>>,
     record_bytes: u32,
     compression: Compression,
     keys: Option<Keys>,
@@ -27,7 +28,7 @@ pub struct ObjectWriter {
 impl ObjectWriter {
     pub fn new(compression: Compression, keys: Option<Keys>) -> ObjectWriter {
         ObjectWriter {
-            content: MAGIC.to_vec(),
+            parts: vec![MAGIC.to_vec()],
             record_bytes: 0,
             compression,
             keys,
@@ -54,13 +55,17 @@ impl ObjectWriter {
             self.compression,
             self.keys.as_ref(),
         );
-        self.content.reserve_exact(packed.len() + size_of::<u32>());
-        self.content.extend_from_slice(&packed);
+        self.parts.push(packed);
     }
 
-    pub fn finish(mut self) -> Bytes {
-        put_checksum(&mut self.content);
-        self.content.into()
+    pub fn finish(self) -> Bytes {
+        let size_bytes: usize = self.parts.iter().map(Vec::len).sum();
+        let mut content = Vec::with_capacity(size_bytes + size_of::<u32>());
+        for part in self.parts {
+            content.extend_from_slice(&part);
+        }
+        put_checksum(&mut content);
+        content.into()
     }
 }
 
