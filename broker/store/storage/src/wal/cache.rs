@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use super::GroupId;
 use super::group::Group;
 
-/// Charged for every entry in memory besides its bytes.
-const ENTRY_COST_BYTES: u64 = 64;
+/// Charged for every run besides its bytes. It includes the unused capacity of a command's buffer.
+const ENTRY_COST_BYTES: u64 = 256;
 
 /// Appended together, so evicted together.
 struct Run {
