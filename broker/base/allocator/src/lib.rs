@@ -8,6 +8,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::{c_int, c_long, c_void};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use mimalloc::MiMalloc;
 
@@ -16,11 +17,19 @@ const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: u64 = 1000;
 /// Each millisecond of the delay takes this much of the memory limit: 4 ms at 256 MiB.
 const LIMIT_PER_MS_BYTES: u64 = 64 << 20;
+/// A block of the memory limit divided by this is purged as it is freed. mimalloc checks the delay only when a thread
+/// releases a page of small blocks, so a dead copy of a segment could otherwise stay resident.
+const LIMIT_PER_HUGE_BLOCK: u64 = 64;
+/// Above the default `max_payload`, so that the buffers of ordinary messages are reused.
+const HUGE_BLOCK_BYTES_MIN: usize = 4 << 20;
 
-// SAFETY: the signatures are those of `mimalloc.h`. The functions take integers only, and ignore an unknown option.
+static HUGE_BLOCK_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
+
+// SAFETY: the signatures are those of `mimalloc.h`. The functions take no pointers, and ignore an unknown option.
 #[expect(unsafe_code, reason = "the mimalloc crate has no wrapper for them")]
 unsafe extern "C" {
     safe fn mi_malloc(size: usize) -> *mut c_void;
+    safe fn mi_collect(force: bool);
     safe fn mi_option_set_default(option: c_int, value: c_long);
     #[cfg(test)]
     safe fn mi_option_get(option: c_int) -> c_long;
@@ -52,6 +61,10 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         unsafe { MiMalloc.dealloc(block, layout) }
+        if layout.size() >= HUGE_BLOCK_BYTES_MIN && layout.size() >= HUGE_BLOCK_BYTES.load(Relaxed)
+        {
+            mi_collect(true);
+        }
     }
 
     #[inline]
@@ -64,6 +77,7 @@ unsafe impl GlobalAlloc for Allocator {
 pub fn fit_to_limit(limit_bytes: u64) {
     let delay_ms = (limit_bytes / LIMIT_PER_MS_BYTES).min(DEFAULT_DELAY_MS);
     mi_option_set_default(PURGE_DELAY, delay_ms as c_long);
+    HUGE_BLOCK_BYTES.store((limit_bytes / LIMIT_PER_HUGE_BLOCK) as usize, Relaxed);
 }
 
 #[cfg(test)]
