@@ -105,12 +105,7 @@ impl Options {
         if let (Some(tls), Some(new)) = (&mut part.cluster.tls, &new.cluster.tls) {
             tls.pinned_certs.clone_from(&new.pinned_certs);
         }
-        for remote in &mut part.leafnodes.remotes {
-            let mut remotes = new.leafnodes.remotes.iter();
-            let new = remotes.find(|it| it.urls == remote.urls && it.account == remote.account)?;
-            remote.credentials.clone_from(&new.credentials);
-            remote.tls.clone_from(&new.tls);
-        }
+        part.leafnodes.take_credentials(&new.leafnodes)?;
         let listeners = [
             (&self.tls, &new.tls),
             (&self.websocket.tls, &new.websocket.tls),

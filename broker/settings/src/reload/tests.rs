@@ -579,3 +579,44 @@ fn a_partial_reload_takes_the_credentials_of_running_remotes() {
     assert_eq!(running.with_credentials_of(&read("other", "b")), None);
     assert_eq!(running.with_credentials_of(&options("")), None);
 }
+
+#[test]
+fn a_partial_reload_runs_only_remotes_that_were_configured() {
+    for login in [
+        "url: 'nats://hub', credentials: N.creds",
+        "url: 'nats://N:N@hub'",
+    ] {
+        // Each letter is a remote with its own login. A capital letter also has a deny list.
+        let read = |letters: &str| {
+            let remotes = Vec::from_iter(letters.chars().map(|letter| {
+                let login = login.replace('N', &letter.to_lowercase().to_string());
+                match letter.is_uppercase() {
+                    true => format!("{{ {login}, deny_exports: [secret] }}"),
+                    false => format!("{{ {login} }}"),
+                }
+            }));
+            options(&format!("leafnodes {{ remotes: [{}] }}", remotes.join(",")))
+        };
+        for (old, new, expected) in [
+            ("a", "b", Some("b")),
+            ("a", "A", Some("a")),
+            ("a", "B", None),
+            ("A", "b", None),
+            ("a", "ba", Some("a")),
+            ("a", "Ba", Some("a")),
+            ("aB", "aB", Some("aB")),
+            ("aB", "Cd", Some("dC")),
+            ("ab", "bc", Some("cb")),
+            ("ab", "cd", Some("cd")),
+            ("ab", "a", None),
+            ("ab", "c", None),
+        ] {
+            let part = read(old).with_credentials_of(&read(new));
+            assert_eq!(
+                part.map(|it| it.leafnodes),
+                expected.map(|it| read(it).leafnodes),
+                "{old} to {new} with {login}"
+            );
+        }
+    }
+}
