@@ -411,3 +411,35 @@ fn completions_know_the_flags() {
         );
     }
 }
+
+#[tokio::test]
+async fn users_are_revoked_although_their_account_jwts_exceed_max_payload() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let (dir, port) = (dir.path(), free_up_port());
+    let file = dir.join("manifest.yaml");
+    let mut kept = document("Cluster", "main", "replicas: 1, limits: {maxPayload: 700}");
+    let mut deleted = String::new();
+    for account in ["a", "b"] {
+        let spec = format!("accountRef: {{name: {account}}}");
+        kept += &document("Account", account, "");
+        kept += &document("User", &format!("kept-{account}"), &spec);
+        deleted += &document("User", account, &spec);
+    }
+    std::fs::write(&file, format!("{kept}{deleted}")).expect("the file is written");
+    let running = spawn_up(&mut command(&file, dir, port, "1"), &dir.join("log"));
+    running.logs("Ctrl-C").await;
+    let clients = join_all(["a", "b"].map(|user| connect_as(user, dir, port))).await;
+    std::fs::write(dir.join("next"), kept).expect("the file is written");
+    std::fs::rename(dir.join("next"), &file).expect("the file is replaced");
+    for client in clients {
+        assert_eq!(client.max_payload(), 700);
+        until("the user is disconnected", async || {
+            match client.connection_state() {
+                State::Connected => Err("it is connected"),
+                _ => Ok(()),
+            }
+        })
+        .await;
+    }
+    join_all(["kept-a", "kept-b"].map(|user| connect_as(user, dir, port))).await;
+}

@@ -20,6 +20,8 @@ pub use nats::{Servers, Tls};
 
 /// How long one request may take.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The subject that takes an account's JWT.
+pub(crate) const CLAIMS_UPDATE: &str = "$SYS.REQ.CLAIMS.UPDATE";
 
 /// The identity with which a request is made.
 #[derive(Clone, Debug)]

@@ -11,6 +11,7 @@ mod exchange;
 mod faults;
 mod generic;
 mod operator;
+pub mod pieces;
 mod user;
 mod version_1;
 

@@ -4,13 +4,15 @@
 //! A full resolver serves every request. A cache resolver applies updates only to accounts that it
 //! has. A resolver without a directory keeps pushed updates until the server stops.
 
+use std::mem::take;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use identity::jwt::{AccountClaims, GenericClaims};
+use identity::jwt::{AccountClaims, GenericClaims, pieces};
 use monitor::Sources;
 use monitor::statsz::{self, ServerInfo};
+use parking_lot::Mutex;
 use pki::now_s;
 use serde::Serialize;
 use settings::placeholders::{self, Scope};
@@ -51,12 +53,15 @@ pub struct ClaimsService {
     system_account: String,
     /// Triggers a sync before the interval has elapsed.
     sync_now: Notify,
+    /// The start of the JWT that is arriving in pieces.
+    incoming: Mutex<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RequestKind {
     /// Pushes a JWT. The subject may name its account.
     Update,
+    Piece,
     Delete,
     List,
     /// Requests all JWTs.
@@ -111,7 +116,7 @@ impl ClaimsService {
     ) {
         let backend = resolver.backend();
         backend.source.attach(sources, system_account);
-        let mut subscriptions = std::mem::take(&mut *resolver.subscriptions.lock());
+        let mut subscriptions = take(&mut *resolver.subscriptions.lock());
         for previous in subscriptions.drain(..) {
             hub.router.unsubscribe(previous);
         }
@@ -122,6 +127,7 @@ impl ClaimsService {
             sources: Arc::downgrade(sources),
             system_account: system_account.to_owned(),
             sync_now: Notify::new(),
+            incoming: Mutex::default(),
         });
         let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
         for (subject, kind) in service.subjects() {
@@ -161,6 +167,7 @@ impl ClaimsService {
         if self.backend.store.is_some() {
             subjects.extend([
                 ("$SYS.REQ.CLAIMS.UPDATE", RequestKind::Update),
+                (pieces::SUBJECT, RequestKind::Piece),
                 ("$SYS.REQ.CLAIMS.DELETE", RequestKind::Delete),
                 ("$SYS.REQ.CLAIMS.LIST", RequestKind::List),
             ]);
@@ -271,6 +278,17 @@ impl ClaimsService {
             RequestKind::Update => {
                 let outcome = self.update(request.account.as_deref(), body);
                 self.report(&request.reply, outcome);
+            }
+            RequestKind::Piece => {
+                let mut jwt = self.incoming.lock();
+                match pieces::append(&mut jwt, body) {
+                    Some(true) => self.report(&request.reply, self.update(None, &take(&mut *jwt))),
+                    Some(false) => self.reply(&request.reply, b""),
+                    // The servers that have every piece respond, and the next sync fetches the JWT.
+                    None => {
+                        tracing::warn!("ignoring an invalid or misplaced piece of an account JWT")
+                    }
+                }
             }
             RequestKind::Delete => self.report(&request.reply, self.delete(body)),
             RequestKind::List => self.list(&request.reply),

@@ -350,7 +350,7 @@ fn check_access(options: &Options) -> Result<(), String> {
     const CONNECT_BYTES: usize = 1000;
     // A request whose subject has a public key.
     const REQUEST_LINE_BYTES: usize = 200;
-    // The smallest account JWT.
+    // A signed request to delete an account. Larger account JWTs are sent in pieces.
     const PAYLOAD_BYTES: usize = 700;
     const INBOX_TOKENS: usize = 3;
     if options.no_header_support {

@@ -15,10 +15,10 @@ use client::Login;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use identity::Creds;
-use identity::jwt::{self, UserClaims};
+use identity::jwt::{self, UserClaims, pieces};
 use identity::nkey::KeyPair;
 
-use super::{Broker, Caller, RequestError, own_user};
+use super::{Broker, CLAIMS_UPDATE, Caller, RequestError, own_user};
 use crate::environment::Environment;
 use pool::{Failure, Pool};
 
@@ -47,6 +47,8 @@ pub struct Servers {
     tls_fallbacks: Vec<ClientConfig>,
     environment: Environment,
     pool: Pool<Client>,
+    /// Held while a JWT is sent in pieces, because a server assembles one at a time.
+    transfer: tokio::sync::Mutex<()>,
 }
 
 /// The TLS settings with which servers and client authenticate each other. Certificates and keys are in PEM.
@@ -90,6 +92,7 @@ impl Servers {
             tls_fallbacks: Vec::new(),
             environment,
             pool: Pool::default(),
+            transfer: tokio::sync::Mutex::default(),
         };
         (servers, caller)
     }
@@ -177,6 +180,26 @@ impl Servers {
             })
     }
 
+    /// Sends an account's JWT in pieces, and returns the response to the last one. Servers before 0.4.0 do not respond.
+    async fn send_pieces(
+        &self,
+        client: &Client,
+        token: &[u8],
+        timeout: Duration,
+    ) -> Result<Vec<u8>, RequestError> {
+        let _transfer = self.transfer.lock().await;
+        let mut response = Vec::new();
+        for piece in pieces::split(token, client.max_payload()) {
+            let request = async_nats::Request::new()
+                .payload(piece.into())
+                .timeout(Some(timeout));
+            response = client::request(client, pieces::SUBJECT, request)
+                .await?
+                .to_vec();
+        }
+        Ok(response)
+    }
+
     fn signing(&self, account: &KeyPair) -> ConnectOptions {
         let signer = Arc::new(Signer {
             account: account.clone(),
@@ -200,8 +223,14 @@ impl Broker for Servers {
     ) -> BoxFuture<'a, Result<Vec<u8>, RequestError>> {
         async move {
             let client = self.client(caller).await?;
-            // A connection keeps the limit that it started with, so a retry needs a new one in case the limit was raised.
             if payload.len() > client.max_payload() {
+                if subject == CLAIMS_UPDATE {
+                    match self.send_pieces(&client, &payload, timeout).await {
+                        Ok(response) => return Ok(response),
+                        Err(error) => tracing::warn!(%error, "cannot send a JWT in pieces"),
+                    }
+                }
+                // A connection keeps the limit that it started with, so a retry needs a new one in case the limit was raised.
                 self.pool.remove(&caller.id());
             }
             let request = async_nats::Request::new()

@@ -6,7 +6,7 @@ use identity::jwt::AccountClaims;
 
 use super::{Error, Registry};
 use crate::bootstrap::RootsError;
-use crate::broker::{REQUEST_TIMEOUT, RequestError, call};
+use crate::broker::{CLAIMS_UPDATE, REQUEST_TIMEOUT, RequestError, call};
 
 impl Registry<'_> {
     /// Public keys of the accounts on the brokers, without the system account.
@@ -53,7 +53,7 @@ impl Registry<'_> {
     }
 
     pub(super) async fn push(&self, token: String) -> Result<(), Error> {
-        Ok(self.claims_request("$SYS.REQ.CLAIMS.UPDATE", token).await?)
+        Ok(self.claims_request(CLAIMS_UPDATE, token).await?)
     }
 
     pub(super) async fn claims_request(
