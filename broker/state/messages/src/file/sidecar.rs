@@ -270,6 +270,23 @@ pub(super) fn put_frames(out: &mut Vec<u8>, list: &[Frame]) {
     }
 }
 
+/// Replaces the list of frames in the content of a sidecar file. Returns `None` if that is corrupt.
+pub(super) fn replace_frames(content: &mut Vec<u8>, list: &[Frame]) -> Option<()> {
+    content.truncate(checked(content)?.len());
+    let start = MAGIC.len() + 2 * size_of::<u64>();
+    let mut from = Decoder::new(content.get(start..)?);
+    let mut head = content[..start].to_vec();
+    match head.starts_with(MAGIC_WITHOUT_FRAMES) {
+        true => head[..MAGIC.len()].copy_from_slice(MAGIC_WITHOUT_RUNS),
+        false => drop(frames(&mut from, u32::MAX)?),
+    }
+    put_frames(&mut head, list);
+    let end = content.len() - from.rest.len();
+    content.splice(..end, head);
+    put_checksum(content);
+    Some(())
+}
+
 pub(super) fn decode_frames(rest: &[u8], size_bytes: u32) -> Option<Vec<Frame>> {
     frames(&mut Decoder { rest }, size_bytes)
 }
@@ -291,6 +308,40 @@ fn frames(from: &mut Decoder<'_>, size_bytes: u32) -> Option<Vec<Frame>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn frames_are_replaced_in_every_format() {
+        let name = SegmentName {
+            base_seq: 7,
+            block_id: 2,
+        };
+        let frame = |start| Frame {
+            start,
+            size_bytes: 50,
+            at: 3 * u64::from(start),
+            stored_bytes: 90,
+        };
+        // Each format, and how many of the lists of frames, times and subjects it has.
+        for (magic, lists) in [
+            (MAGIC, 3),
+            (MAGIC_WITHOUT_TIMES, 2),
+            (MAGIC_WITHOUT_RUNS, 2),
+            (MAGIC_WITHOUT_FRAMES, 1),
+        ] {
+            let mut bytes = magic.to_vec();
+            bytes.put_u64_le(name.block_id);
+            bytes.put_u64_le(100);
+            bytes.put_bytes(0, lists);
+            bytes.extend([0, 100, 0]);
+            put_checksum(&mut bytes);
+            for list in [vec![frame(0), frame(50)], vec![frame(0)]] {
+                replace_frames(&mut bytes, &list).expect("intact");
+                let sidecar = Sidecar::of(bytes.clone()).expect("known").expect("intact");
+                let known = sidecar.decode(name, 100).expect("of this segment");
+                assert_eq!((known.frames, known.runs[0].seqs()), (list, 7..8));
+            }
+        }
+    }
 
     /// A sidecar as it was written before messages were told together.
     #[test]

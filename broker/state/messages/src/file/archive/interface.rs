@@ -36,7 +36,7 @@ pub trait Archival {
         None
     }
 
-    /// The next segment to become an [own object](Place::OwnObject): one that has its final form, and whose newest message
+    /// The next segment to become an [own object](Place::OwnObject): one that has this compression, and whose newest message
     /// is older than `before_ns`. `tag` becomes part of file names and must be unique.
     fn next_upload(&self, _compression: Compression, _before_ns: i64, _tag: u64) -> Option<Upload> {
         None

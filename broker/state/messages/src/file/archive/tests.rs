@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use storage::fs::{FileSystem, OpenMode, SimFs};
 
-use crate::tests::{PAGED, open, open_encrypted, put, repack};
+use crate::tests::{PAGED, TINY, encrypted, open, open_encrypted, put, repack};
 use crate::{
     Archival, Compression, Erase, Error, FileStore, MessageStore, ObjectWriter, Place, Purge,
     ReadLimits, object_seqs,
@@ -189,6 +190,68 @@ fn what_was_archived_before_there_was_a_key_is_encrypted() {
     let is_readable = |name: &String| objects[name].windows(7).any(|text| text == b"payload");
     assert!(!store.objects().iter().any(is_readable));
     assert!(objects.keys().any(is_readable));
+}
+
+#[test]
+fn an_upload_gives_a_segment_the_current_key() {
+    for case in 0..24 {
+        let fs = SimFs::new(case as u64);
+        let (options, old_key) = ([TINY, PAGED][case % 2], [None, Some("old")][case / 2 % 2]);
+        let (compression, checkpoints) =
+            ([Compression::None, Compression::S2][case / 4 % 2], case / 8);
+        let open =
+            |fs: Arc<dyn FileSystem>| FileStore::open(fs, "/store", options).expect("opened");
+        let mut store = match old_key {
+            Some(key) => open(encrypted(&fs, key, None, 0)),
+            None => open(Arc::new(fs.clone())),
+        };
+        for seq in 1..=COUNT {
+            put(&mut store, seq, "a");
+        }
+        repack(&mut store, compression);
+        for _ in 0..2 {
+            store.checkpoint(b"").expect("durable");
+        }
+        drop(store);
+
+        let (mut store, mut objects) = (open(encrypted(&fs, "new", old_key, 1)), Objects::new());
+        while let Some(work) = store.next_upload(compression, i64::MAX, 0) {
+            let work = work.read().expect("read").expect("intact");
+            let content = work.content();
+            assert!(!content.windows(7).any(|text| text == b"payload"));
+            objects.insert(work.object(), content.clone());
+            let done = work.confirm(&content).expect("written").expect("the same");
+            assert!(store.uploaded(done));
+        }
+        let frames = store.index.blocks[0].data.frames.as_ref();
+        assert_eq!(
+            frames.map(|it| it.form.key),
+            Some(1 + u32::from(old_key.is_some()))
+        );
+        let assert_readable = |store: &FileStore| {
+            for seq in 1..=COUNT {
+                if matches!(store.get(seq), Err(Error::Archived { .. })) {
+                    bring_back(store, &objects, seq);
+                }
+                assert_eq!(payload(store, seq), format!("payload {seq}"), "case {case}");
+            }
+            assert!(store.next_return(false).is_none());
+        };
+        assert_readable(&store);
+        for _ in 0..checkpoints {
+            store.checkpoint(b"").expect("durable");
+        }
+        drop(store);
+        fs.crash();
+        let mut store = open(encrypted(&fs, "new", None, 2));
+        assert_readable(&store);
+        while let Some(work) = store.next_return(true) {
+            let content = &objects[&work.object()];
+            let done = work.restore(content).expect("written");
+            assert!(store.returned(done).expect("taken back"));
+        }
+        assert_readable(&store);
+    }
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::store::Records;
 use crate::{Compression, Error, Place};
 
 use super::super::codec::checked;
-use super::super::frames::{Form, Frames};
+use super::super::frames::{self, Form, Frames};
 use super::super::segment::{IndexPlace, Segment, SegmentName, means_missing};
 use super::super::times::Times;
 use super::super::{FileRecords, record, sidecar};
@@ -55,6 +55,7 @@ pub struct Uploaded {
     erasures: u32,
     former: Option<Object>,
     object: Object,
+    frames: Option<Frames>,
     index_crc: u32,
     times: Times,
 }
@@ -65,12 +66,37 @@ impl Upload {
         self.segment.base_seq..=self.last_seq
     }
 
-    /// Reads the segment. Returns `None` if it is corrupt.
+    /// Reads the segment, and encrypts it if it lacks the current key. Returns `None` if it is corrupt.
     ///
     /// # Errors
     ///
     /// Fails on an I/O error.
     pub fn read(self) -> Result<Option<Uploading>, Error> {
+        self.read_with(Upload::encrypt)
+    }
+
+    /// Works in memory, because a full volume has no space to repack the segment. The old file then no longer matches
+    /// the segment's frames, so reads go to the archive even before it is deleted.
+    fn encrypt(&mut self, mut content: Vec<u8>) -> Option<Vec<u8>> {
+        let keys = self.fs.keys();
+        let form = self.frames.as_ref().map_or(Form::default(), |it| it.form);
+        if form == Form::new(form.compression, keys) {
+            return Some(content);
+        }
+        if let Some(frames) = &self.frames {
+            content = frames.unpack(&content, self.size_bytes, keys);
+        }
+        let cuts = frames::cuts_at(0, self.records.iter().map(|(range, _)| range.end));
+        let (packed, frames) = frames::pack(&content, 0, &cuts, 0, form.compression, keys);
+        drop(content);
+        sidecar::replace_frames(&mut self.index, &self.frames.insert(frames).list)?;
+        Some(packed)
+    }
+
+    fn read_with(
+        mut self,
+        convert: impl FnOnce(&mut Upload, Vec<u8>) -> Option<Vec<u8>>,
+    ) -> Result<Option<Uploading>, Error> {
         let valid_bytes = self.frames.as_ref().map(|frames| frames.end);
         let mut content = vec![0; valid_bytes.unwrap_or(u64::from(self.size_bytes)) as usize];
         let path = self.dir.join(self.segment.segment_file());
@@ -82,7 +108,8 @@ impl Upload {
             Err(error) if means_missing(&error) => return Ok(None),
             read => read?,
         }
-        let Some(times) = self.times(&content) else {
+        let content = convert(&mut self, content);
+        let Some((times, content)) = content.and_then(|it| Some((self.times(&it)?, it))) else {
             return Ok(None);
         };
         let object = Object {
@@ -97,7 +124,7 @@ impl Upload {
     /// Writes the index of a segment whose messages the caller has found in shared objects. `None` if it is corrupt here.
     pub fn release(mut self) -> Result<Option<Uploaded>, Error> {
         let work = match self.former {
-            None => self.read()?,
+            None => self.read_with(|_, content| Some(content))?,
             Some(own) => {
                 let remains = Remains::read(&*self.fs, &self.dir, &own.name(self.segment))?;
                 remains.map(|remains| {
@@ -128,6 +155,7 @@ impl Upload {
                 erasures: self.erasures,
                 former: self.former,
                 object,
+                frames: self.frames,
                 index_crc: checked(&self.index).map_or(0, crc32fast::hash),
                 times: times.iter().copied().collect(),
             },
@@ -218,14 +246,13 @@ impl FileRecords {
         before_ns: i64,
         tag: u64,
     ) -> Option<Upload> {
-        let final_form = Form::new(compression, self.fs.keys());
         for block in index.blocks.iter().filter(|it| it.data.archived.is_none()) {
             let form = block
                 .data
                 .frames
                 .as_ref()
                 .map_or(Form::default(), |it| it.form);
-            if form != final_form || !self.may_be_archived(block) {
+            if form.compression != compression || !self.may_be_archived(block) {
                 continue;
             }
             let newest = index.locate(index.live.prev(block.last_seq())?).ok()??;
@@ -298,9 +325,12 @@ impl FileRecords {
         });
         // The segment may have been paged out meanwhile, with a table built from its previous sidecar. A table without
         // timestamps is rebuilt with them.
+        let form = |frames: &Option<Frames>| frames.as_ref().map(|it| it.form);
+        let is_reencrypted =
+            found.is_some_and(|at| form(&index.blocks[at].data.frames) != form(&done.frames));
         let mut has_table_source = |at: &usize| {
             let table = index.blocks[*at].data.table;
-            table.source_crc == done.index_crc && table.last_time_ns.is_some()
+            !is_reencrypted && table.source_crc == done.index_crc && table.last_time_ns.is_some()
                 || self.page_in(index, *at).is_ok()
         };
         let Some(at) = found.filter(|at| done.dir == self.dir && has_table_source(at)) else {
@@ -310,6 +340,9 @@ impl FileRecords {
         let block = &mut index.blocks[at];
         self.leave_archive(block);
         (block.data.archived, block.data.writer) = (Some(done.object), None);
+        if is_reencrypted {
+            block.data.frames = done.frames;
+        }
         // What was erased before is not in the object.
         block.data.erasures = 0;
         block.data.index = IndexPlace::Sidecar;
