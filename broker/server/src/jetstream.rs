@@ -23,7 +23,7 @@ use settings::options::{self, SyncInterval};
 use sockets::Hub;
 use storage::encryption::Cipher;
 use storage::fs::{DiskFs, DiskWatch, EncryptedFs, FileSystem, WatchedFs};
-use storage::key_file::{self, STRETCHING_ROUNDS, Secrets};
+use storage::key_file::{STRETCHING_ROUNDS, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 
 use crate::archive;
@@ -97,8 +97,10 @@ impl JetStream {
             max_file_store: options.jetstream.max_store_bytes,
         };
         let max_rtt = options.jetstream.max_rtt.unwrap_or(Timing::DEFAULT_RTT);
-        let log = OpenLog::start(open_wal(options, sizing, &fs, &store_dir)?)?;
-        engine::encrypt_files(&*fs, &store_dir).context("cannot encrypt existing store files")?;
+        let wal = open_wal(options, sizing, &fs, &store_dir)?;
+        let encrypted = engine::encrypt_files(&*fs, &store_dir);
+        let log = OpenLog::start(wal)?;
+        encrypted.context("cannot encrypt existing store files")?;
         let level = ActiveLevel::default();
         let links = Links::new(
             hub.clone(),
@@ -273,7 +275,7 @@ fn disk(options: &options::JetStream, store_dir: &Path) -> anyhow::Result<Arc<dy
         },
         rounds: STRETCHING_ROUNDS,
     });
-    let keys = key_file::open(&DiskFs, store_dir, secrets.as_ref(), rand::random())?;
+    let keys = engine::open_keys(&DiskFs, store_dir, secrets.as_ref(), rand::random())?;
     Ok(match keys {
         Some(keys) => Arc::new(EncryptedFs::new(Arc::new(DiskFs), keys)),
         None => Arc::new(DiskFs),

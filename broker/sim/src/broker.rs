@@ -25,7 +25,7 @@ use storage::encryption::Cipher;
 use storage::fs::{
     DiskWatch, EncryptedFs, FileSystem, SimFs, SimOptions, WatchedFs, write_file_atomic,
 };
-use storage::key_file::{self, Secrets};
+use storage::key_file::Secrets;
 use storage::wal::{self, SyncPolicy, Wal};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -393,7 +393,7 @@ impl Broker {
         };
         let mut entropy = [0; 32];
         entropy[..8].copy_from_slice(&self.dice("keys").draw().to_le_bytes());
-        let keys = key_file::open(&self.fs, Path::new(STORE), Some(&secrets), entropy);
+        let keys = engine::open_keys(&self.fs, Path::new(STORE), Some(&secrets), entropy);
         let keys = keys.map_err(std::io::Error::other)?;
         self.keys += 1;
         Ok(match keys {

@@ -32,7 +32,7 @@ pub use federation::Membership;
 pub use health::{APPLY_LAG_MAX, ReplicaProblem};
 pub use identity::load_identity;
 pub use replicas::blocking::hand_off;
-pub use replicas::encrypt::encrypt_files;
+pub use replicas::encrypt::{encrypt_files, open_keys};
 pub use replicas::leader::LocalStream;
 pub use replicas::meta::allowance::{Allowance, QuotaUse};
 pub use replicas::replica::Replica;

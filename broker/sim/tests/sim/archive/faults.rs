@@ -326,6 +326,25 @@ fn a_full_volume_is_emptied_although_its_segments_await_compression() {
 }
 
 #[test]
+fn a_full_volume_is_emptied_although_its_key_changes() {
+    for streams in [1, 4] {
+        let plan = Plan {
+            brokers: 1,
+            is_encrypted: true,
+            ..plan()
+        };
+        play_with_full_volumes(plan, streams, 0, async |cluster| {
+            exhaust_during_outage(cluster, streams, Fault::Refused(5)).await;
+            cluster.power_failure().await;
+            fill_volumes(cluster, 0);
+            cluster.world.archive.set_fault(None);
+            // Each start rotates the key.
+            start(cluster).await;
+        });
+    }
+}
+
+#[test]
 fn repacking_more_than_the_free_space_does_not_fill_the_volume() {
     for streams in [1, 8] {
         let plan = Plan {
@@ -411,13 +430,22 @@ fn with_full_volumes(
     brokers: u64,
     streams: usize,
     free_bytes: u64,
-    scenario: impl AsyncFnOnce(&Cluster),
+    scenario: impl AsyncFnOnce(&mut Cluster),
 ) {
+    play_with_full_volumes(Plan { brokers, ..plan() }, streams, free_bytes, scenario);
+}
+
+fn play_with_full_volumes(
+    plan: Plan,
+    streams: usize,
+    free_bytes: u64,
+    scenario: impl AsyncFnOnce(&mut Cluster),
+) {
+    let brokers = plan.brokers;
     println!("{brokers} brokers, {streams} streams, {free_bytes} bytes free");
     let plan = Plan {
-        brokers,
         is_founded: brokers > 1,
-        ..plan()
+        ..plan
     };
     play_plan(&plan, async |cluster| {
         for broker in cluster.brokers.values_mut() {
@@ -425,7 +453,7 @@ fn with_full_volumes(
         }
         start(cluster).await;
         let names = Vec::from_iter((0..streams).map(|it| format!("S{it}")));
-        let (mut publisher, mut locals) = (client(cluster, "publisher"), Vec::new());
+        let mut publisher = client(cluster, "publisher");
         for name in &names {
             let config = named_config(name, brokers, "24h");
             request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
@@ -433,11 +461,6 @@ fn with_full_volumes(
                 let message = Outgoing::new(format!("{name}.{:x<500}", seq % 30), "x".repeat(2000));
                 store(&mut publisher, message).await;
             }
-            locals.extend(
-                cluster
-                    .engines_at(0)
-                    .filter_map(|it| it.replica(ACCOUNT, name)),
-            );
         }
         // Emptying the WAL takes two sweeps, which is longer than `until` waits.
         let emptied = timeout(Duration::from_secs(60), async {
@@ -455,6 +478,11 @@ fn with_full_volumes(
             .set_latency(Duration::from_millis(100));
         fill_volumes(cluster, free_bytes);
         scenario(cluster).await;
+        let locals = Vec::from_iter(cluster.engines_at(0).flat_map(|engine| {
+            names
+                .iter()
+                .map(|name| engine.replica(ACCOUNT, name).expect("it is open"))
+        }));
         until("space is free", || {
             let is_freed =
                 |node: &NodeId| cluster.used_bytes(*node) + free_bytes + 200_000 < VOLUME_BYTES;
