@@ -51,6 +51,8 @@ pub struct Archive {
     pub(crate) last_space: tokio::sync::Mutex<()>,
     /// Held exclusively by a write that borrows from the reserve, and shared by the checkpoints that must not.
     pub(crate) reserve: RwLock<()>,
+    /// The groups that must free space before their next snapshot, and when the last one did not fit.
+    pub(crate) failed_snapshots: Mutex<BTreeMap<u64, tokio::time::Instant>>,
     counts: Counts,
     /// The archived messages that each group has needed to apply a command since the server started.
     needed: Mutex<BTreeMap<u64, BTreeSet<u64>>>,
@@ -140,6 +142,7 @@ impl Archive {
             caching: tokio::sync::Mutex::default(),
             last_space: tokio::sync::Mutex::default(),
             reserve: RwLock::default(),
+            failed_snapshots: Mutex::default(),
             counts: Counts::default(),
             needed: Mutex::default(),
             urgent: Mutex::default(),

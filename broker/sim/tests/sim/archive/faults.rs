@@ -345,6 +345,74 @@ fn a_full_volume_is_emptied_although_its_key_changes() {
 }
 
 #[test]
+fn a_follower_archives_its_segments_to_fit_a_snapshot() {
+    // The space runs out in the transfer, in the merge, and at the first and the second page of message IDs.
+    for free_bytes in [200_000, 600_000, 1_500_000, 3_500_000] {
+        println!("{free_bytes} bytes free");
+        play_plan(&plan(), async |cluster| {
+            for broker in cluster.brokers.values_mut() {
+                broker.files.segment_size_bytes = 128 << 10;
+            }
+            start(cluster).await;
+            let mut config = config(3, "24h");
+            config["duplicate_window"] = json!(3_600_000_000_000u64);
+            request(cluster, "STREAM.CREATE.S", config).await;
+            let mut publisher = client(cluster, "publisher");
+            for seq in 1..=178 {
+                let mut message = Outgoing::new(format!("s.{}", seq % 7), payload(seq));
+                message.headers = format!(
+                    "NATS/1.0\r\nNats-Msg-Id: {seq:012000}\r\nPadding: {seq:020000}\r\n\r\n"
+                )
+                .into();
+                store(&mut publisher, message).await;
+            }
+            checkpoint_all(cluster).await;
+            let away = follower(cluster);
+            cluster.crash(away).await;
+            publish(cluster, 179..=650).await;
+            until("the follower's entries are purged", || {
+                let engine = cluster.brokers[&cluster.leader_of("S")?].engine()?;
+                let group = engine
+                    .replica(ACCOUNT, "S")?
+                    .replica
+                    .assignment()
+                    .group_id();
+                (engine.env().wal.log(group).first_index() > 200).then_some(())
+            })
+            .await;
+            let capacity_bytes = cluster.used_bytes(away) + free_bytes;
+            cluster.brokers[&away]
+                .fs
+                .set_capacity_bytes(Some(capacity_bytes));
+            cluster.start(away);
+            let engine = cluster.brokers[&away].engine().expect("it runs");
+            until("the snapshot fills the volume", || {
+                (engine.env().disk.watch.error_count(Cause::NoSpace) > 0).then_some(())
+            })
+            .await;
+            until("the snapshot is installed", || {
+                let replica = engine.replica(ACCOUNT, "S")?.replica.clone();
+                let is_working = !replica.is_full() && replica.stop_reason().is_none();
+                (is_working && replica.read(|it| it.store().last_seq()) == 650).then_some(())
+            })
+            .await;
+            cluster.brokers[&away].fs.set_capacity_bytes(None);
+            publish(cluster, 651..=651).await;
+            assert_readable(cluster, 1..=651).await;
+        });
+    }
+}
+
+async fn checkpoint_all(cluster: &Cluster) {
+    for engine in cluster.engines_at(0) {
+        let local = engine.replica(ACCOUNT, "S").expect("it is open");
+        for _ in 0..2 {
+            assert!(local.replica.checkpoint().await);
+        }
+    }
+}
+
+#[test]
 fn repacking_more_than_the_free_space_does_not_fill_the_volume() {
     for streams in [1, 8] {
         let plan = Plan {

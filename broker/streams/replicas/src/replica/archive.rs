@@ -36,7 +36,7 @@ use parking_lot::Mutex;
 pub(super) use probe::Sharing;
 pub use reserve::keep_reserve;
 pub(super) use reserve::with_reserve;
-pub(super) use space::note_growth;
+pub(super) use space::{admit_snapshot, note_failed_snapshot, note_growth};
 pub use space::{capacity, note_follower_shortage, report_shortage, spare_bytes};
 pub(super) use strays::{note_erasure, note_unknown_erasures};
 use tokio::time::{Instant, timeout};
@@ -106,6 +106,8 @@ struct Pass<'a> {
     owners: Owners,
     /// The age at which the stream's segments are archived, if they are.
     after: Option<Duration>,
+    /// When a snapshot did not fit, if this pass is to free space for the next.
+    snapshot_failed_at: Option<Instant>,
     is_current: bool,
     /// The object that was most recently verified as complete.
     verified: Option<ObjectName>,
@@ -125,12 +127,14 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
     }
     strays::note_pending_erasures(replica);
     let after = replica.read(|machine| archive.after(machine.config()));
+    let snapshot_failed_at = archive.failed_snapshots.lock().get(&replica.id()).copied();
     let mut pass = Pass {
         replica,
         archive,
         memory: &mut *replica.archiving.memory.lock().await,
         owners,
         after,
+        snapshot_failed_at,
         is_current: false,
         verified: None,
         has_more: false,
@@ -145,7 +149,7 @@ pub async fn maintain(replica: &Replica, owners: Owners) -> Result<bool, Archive
         pass.resolve_losses().await,
     ];
     let has_failed = outcomes.iter().any(Result::is_err) || !archive.ownership.is_proven();
-    space::end_pass(replica, has_failed);
+    space::end_pass(&pass, has_failed);
     if replica.has_ended() {
         // An upload may have ended after the replica's folder was emptied.
         note_leftovers(replica);
@@ -248,6 +252,11 @@ impl Pass<'_> {
         recall::is_active(self.replica) || self.after.is_none()
     }
 
+    /// Whether the replica cannot follow its log until it has freed disk space.
+    fn lacks_space(&self) -> bool {
+        self.snapshot_failed_at.is_some() || self.replica.is_full()
+    }
+
     async fn return_segments(&mut self) -> Result<(), ArchiveError> {
         let replica = self.replica;
         for _ in 0..SEGMENTS_PER_STAGE {
@@ -283,7 +292,7 @@ impl Pass<'_> {
             return Ok(());
         };
         let after_ns = i64::try_from(after.as_nanos()).unwrap_or(i64::MAX);
-        let before_ns = match space::is_urgent(self.replica) {
+        let before_ns = match self.snapshot_failed_at.is_some() || space::is_urgent(self.replica) {
             true => i64::MAX,
             false => self.replica.env.now_ns().saturating_sub(after_ns),
         };
@@ -291,7 +300,7 @@ impl Pass<'_> {
             self.replica.env.level.has(Feature::SharedArchives) || self.table(ObjectTable::is_open);
         // A full disk accepts no log entry, and a replica's own objects need none. They are converted to shared objects
         // once there is space again.
-        match may_share && !self.replica.is_full() {
+        match may_share && !self.lacks_space() {
             true => self.share_segments(before_ns).await,
             false => self.upload_own_segments(before_ns).await,
         }

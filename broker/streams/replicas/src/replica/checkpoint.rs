@@ -136,6 +136,9 @@ impl Replica {
             // This closes the deleted files, which frees their space.
             self.owner.end_checkpoint(done)
         });
+        if !matches!(ended, Err(messages::Error::Full)) {
+            directory.pages.mark_used();
+        }
         if let Err(error @ messages::Error::SyncFailed) = &ended {
             // After a failed sync, no later checkpoint can succeed. The replica is reopened from the last checkpoint
             // and replays the log.

@@ -22,7 +22,7 @@ use super::outcome::Outcome;
 use super::owner::{Blocked, Committed};
 use super::proposals::{Undecided, Waiter};
 use super::reads::Preload;
-use super::{Replica, snapshot};
+use super::{Replica, archive, snapshot};
 use crate::blocking;
 use crate::level::Feature;
 
@@ -133,6 +133,7 @@ impl Machine for Replica {
 
     fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
         let replica = self.this().ok_or_else(closing)?;
+        archive::admit_snapshot(self)?;
         Ok(Box::new(snapshot::Writer::new(replica)))
     }
 

@@ -27,6 +27,8 @@ struct Keys {
     /// The pages of the last checkpoint. They are kept because opening falls back to that checkpoint if the next one is
     /// corrupt.
     last: BTreeSet<u64>,
+    /// The written pages that no manifest can refer to, because their checkpoints found no space.
+    unused: Vec<u64>,
 }
 
 /// Access to the pages while a checkpoint is captured or opened.
@@ -79,8 +81,22 @@ impl Pages {
             let mut keys = self.keys.lock();
             keys.unwritten.remove(&key);
             keys.on_disk.insert(key);
+            keys.unused.push(key);
         }
         Ok(())
+    }
+
+    /// Called after a checkpoint whose manifest may have been written.
+    pub(super) fn mark_used(&self) {
+        self.keys.lock().unused.clear();
+    }
+
+    /// Deletes the pages of the checkpoints that found no space. The replica must write no further checkpoint.
+    pub(super) fn delete_unused(&self, fs: &dyn FileSystem) {
+        let unused = std::mem::take(&mut self.keys.lock().unused);
+        for key in unused {
+            fs.remove_file(&self.path(key)).ok();
+        }
     }
 
     /// Deletes the pages that neither the checkpoint just written nor the one before refers to.

@@ -12,10 +12,10 @@ impl Pass<'_> {
         let replica = self.replica;
         for _ in 0..SEGMENTS_PER_STAGE {
             let tag = replica.env.random.draw();
-            let is_full = replica.is_full();
+            let lacks_space = self.lacks_space();
             let work = replica.read(|machine| {
                 let next = |form| machine.store().next_upload(form, before_ns, tag);
-                match is_full {
+                match lacks_space {
                     // A full volume has no space to repack a segment first.
                     true => next(Compression::None).or_else(|| next(Compression::S2)),
                     false => next(compression(machine)),

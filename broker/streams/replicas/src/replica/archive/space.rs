@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
+use consensus::MachineError;
 use jetstream::StreamMachine;
 use messages::Place;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
-use super::{SEGMENTS_PER_STAGE, recall, reserve};
+use super::{Pass, SEGMENTS_PER_STAGE, recall, reserve};
 use crate::archive::{Archive, ArchiveError, may_archive};
 use crate::env::StorageEnv;
 use crate::level::Feature;
@@ -30,6 +31,10 @@ const COPY_DELAY_MAX: Duration = Duration::from_secs(1);
 /// stream would share one batch for each wait, however little they copy.
 const SEGMENT_PER_QUOTA: usize = 16;
 const COPY_POLL: Duration = Duration::from_millis(20);
+/// After a snapshot that did not fit, a replica archives its segments for at least this long before it accepts another.
+const SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
+/// The longest such pause, because passes are slow during an outage of the archive.
+const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Shortage {
@@ -130,8 +135,43 @@ pub(super) async fn lock_last_space<'a>(
     Ok(Some(guard))
 }
 
-pub(super) fn end_pass(replica: &Replica, has_failed: bool) {
+/// Called after a write of a received snapshot has failed. Returns whether the archive is to free space for the next.
+pub(in crate::replica) fn note_failed_snapshot(replica: &Replica) -> bool {
+    let env = &replica.storage;
+    let Some(archive) = env.archive.as_ref().filter(|_| env.disk.is_full()) else {
+        return false;
+    };
+    archive
+        .failed_snapshots
+        .lock()
+        .insert(replica.id(), Instant::now());
+    true
+}
+
+/// Refuses a snapshot until a pass has had the chance to free the space that the last one lacked.
+pub(in crate::replica) fn admit_snapshot(replica: &Replica) -> Result<(), MachineError> {
+    if let Some(archive) = &replica.storage.archive {
+        let failed_at = archive.failed_snapshots.lock().get(&replica.id()).copied();
+        let failed_at = failed_at.filter(|at| at.elapsed() < SNAPSHOT_PAUSE_MAX);
+        if failed_at.is_some_and(|at| at.elapsed() < SNAPSHOT_PAUSE || can_free_space(replica)) {
+            archive.request_pass(replica.id());
+            return Err(MachineError::passing(
+                "the last snapshot did not fit on the volume; archiving segments first",
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn end_pass(pass: &Pass<'_>, has_failed: bool) {
+    let replica = pass.replica;
     replica.archiving.shortage.lock().has_last_pass_failed = has_failed;
+    if pass
+        .snapshot_failed_at
+        .is_some_and(|at| at.elapsed() >= SNAPSHOT_PAUSE)
+    {
+        pass.archive.failed_snapshots.lock().remove(&replica.id());
+    }
 }
 
 /// On a server without spare space: requests a pass if that would help, here and from the leader, which uploads.

@@ -18,6 +18,7 @@ use super::record::{self, End, RECORD_BYTES_MAX, Summary};
 use super::references;
 use crate::activity::Duty;
 use crate::replica::Replica;
+use crate::replica::archive::note_failed_snapshot;
 use crate::replica::directory::Sealed;
 use crate::replica::error::{check_writable, store_error};
 
@@ -150,6 +151,17 @@ pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
 impl Replica {
     fn delete_generation(&self, generation: u64) {
         self.files.directory.give_up(&*self.storage.fs, generation);
+    }
+
+    /// An install that waits for space blocks the checkpoints that delete archived segments. So with an archive, the
+    /// replica is reopened from its last checkpoint instead, as after a crash.
+    fn abandon_install_if_full(&self, error: MachineError) -> MachineError {
+        if !error.may_pass() || !note_failed_snapshot(self) {
+            return error;
+        }
+        self.take_out_of_service(format!("cannot install a snapshot: {error}"));
+        self.files.directory.pages.delete_unused(&*self.storage.fs);
+        MachineError::new(error)
     }
 
     /// Whether a transfer is running or has left files.
@@ -525,6 +537,7 @@ impl SnapshotWriter for Writer {
             staged.bound_and_charge_memory();
             // Messages that cannot be written would pile up in memory.
             if let Err(error) = check_writable(&*staged.store) {
+                note_failed_snapshot(&replica);
                 staging.discard(&replica);
                 return Err(error);
             }
@@ -544,10 +557,11 @@ impl SnapshotWriter for Writer {
             .ok_or_else(|| MachineError::new("snapshot is truncated: stream state is missing"))?;
 
         let applied = self.replica.read(StreamMachine::applied_index);
-        match complete.merge {
-            Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal)?,
-            None => complete.replace(&self.replica, seal)?,
-        }
+        let installed = match complete.merge {
+            Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),
+            None => complete.replace(&self.replica, seal),
+        };
+        installed.map_err(|error| self.replica.abandon_install_if_full(error))?;
         // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
         // this one deletes its own.
         if self.summary.erased_until > applied {
