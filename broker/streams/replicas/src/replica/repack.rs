@@ -40,8 +40,11 @@ impl Replica {
             is_changed = true;
             let is_short = self.with_files(|replica| Ok(spare_bytes(&replica.storage) == 0));
             if is_short.await? == Some(true) {
-                self.checkpoint().await;
-                self.checkpoint().await;
+                for _ in 0..2 {
+                    if !self.checkpoint().await {
+                        return Err(MachineError::passing("the last checkpoint failed"));
+                    }
+                }
             }
         }
     }
