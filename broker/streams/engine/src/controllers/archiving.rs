@@ -97,6 +97,8 @@ impl Archiver {
     pub(crate) async fn run(self) {
         let Some(archive) = self.env.archive.clone() else {
             sleep(INTERVAL_MAX).await;
+            let env = self.env.clone();
+            replicas::blocking::spawn(move || archive::delete_reserve(&env)).await;
             return report_missing_archive(&self.registry);
         };
         let owners = self.owners();

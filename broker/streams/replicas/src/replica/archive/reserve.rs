@@ -30,6 +30,14 @@ pub fn keep_reserve(env: &StorageEnv) {
     }
 }
 
+/// Deletes the reserve of a server that no longer has an archive. Blocks on disk I/O.
+pub fn delete_reserve(env: &StorageEnv) {
+    let path = env.options.store_dir.join(RESERVE_FILE);
+    if env.fs.exists(&path).unwrap_or(false) {
+        env.fs.remove_file(&path).ok();
+    }
+}
+
 /// Runs the write of a checkpoint or an archived index. A write that leads to the deletion of a segment file passes
 /// its estimated size as `loan_bytes`. If space is short, it then runs alone and borrows from the reserve.
 pub(in crate::replica) fn with_reserve<T>(
