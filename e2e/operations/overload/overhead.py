@@ -1,0 +1,166 @@
+"""Work that takes memory besides the streams' state, on a broker that a tenant has filled. None may get it killed."""
+
+import itertools
+import json
+import os
+import random
+import sys
+import tempfile
+import urllib.request
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from weirkit import HOST, Client, Server, free_port, until
+from weirkit.limited import MIB, Broker, prepare_machine, start
+
+SEED = int(os.environ.get("WEIR_SEED") or 1)
+SEGMENT_BYTES = 8 * MIB
+INSUFFICIENT_MEMORY = 10028
+CLOSED_CLIENTS_DEFAULT = 10_000
+# Up to four workers, the main thread, the watchdog, three threads of the WAL, and three that wait for the disk.
+QUIET_THREADS_MAX = 12
+ACCOUNTS = """accounts {
+  A { jetstream: enabled, users: [{user: app, password: p}] }
+  B { jetstream: enabled, users: [{user: ballast, password: p}] }
+}"""
+
+
+@contextmanager
+def running(name: str, limit_mib: int = 256) -> Iterator[Broker]:
+    with ExitStack() as stack:
+        directory, http_port = Path(stack.enter_context(tempfile.TemporaryDirectory())), free_port()
+        (directory / "archive").mkdir()
+        jetstream = f'key: "{os.urandom(16).hex()}"\narchive {{ url: "file://{directory}/archive" }}'
+        server = Server(directory, os.environ["WEIR_SERVER"], name, f'http: "{HOST}:{http_port}"\n{ACCOUNTS}', jetstream)
+        broker = Broker(stack, server, http_port, limit_mib, is_go=False)
+        start([broker])
+        try:
+            yield broker
+        finally:
+            assert not broker.death(), broker.death()
+        print(f"ok: {name}, with at most {server.peak_mib():.0f} of {limit_mib} MiB resident")
+
+
+def connect(broker: Broker, user: str = "app") -> Client:
+    login: dict[str, Any] = {"user": user, "pass": "p"}
+    return Client(broker.server.port, **login)
+
+
+def create(broker: Broker, count: int, **settings: object) -> list[str]:
+    names = [f"S{number}" for number in range(count)]
+    for name in names:
+        connect(broker).call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.*"], **settings})
+    return names
+
+
+def fill(broker: Broker) -> None:
+    """Another account stores new subjects until it is refused."""
+    client, numbers, batch = connect(broker, "ballast"), itertools.count(), 64
+    client.call("$JS.API.STREAM.CREATE.BALLAST", {"name": "BALLAST", "subjects": ["ballast.*"]})
+    sid, inbox = client.inbox()
+    errors: set[int] = set()
+    while not errors:
+        for number in itertools.islice(numbers, batch):
+            client.publish(f"ballast.{number}".ljust(3000, "x"), reply=inbox)
+        answers = [json.loads(client.receive(sid).payload) for _ in range(batch)]
+        errors = {it["error"]["err_code"] for it in answers if "error" in it}
+    assert errors == {INSUFFICIENT_MEMORY}, errors
+
+
+def payloads(stream: str, total_bytes: int) -> Iterator[bytes]:
+    """Their sizes cover the allocator's size classes."""
+    generator = random.Random(f"{SEED} {stream}")
+    while total_bytes > 0:
+        size = generator.randrange(1, 64 << 10)
+        total_bytes -= size
+        yield generator.randbytes(size)
+
+
+def for_each(streams: list[str], work: Callable[[str], None]) -> None:
+    with ThreadPoolExecutor(len(streams)) as threads:
+        list(threads.map(work, streams))
+
+
+def archived_reads() -> None:
+    def write(stream: str) -> None:
+        client = connect(broker)
+        for payload in payloads(stream, 3 * SEGMENT_BYTES):
+            client.call(f"{stream}.a", payload)
+
+    def read(stream: str) -> None:
+        client = connect(broker)
+        client.call(f"$JS.API.CONSUMER.CREATE.{stream}.C", {"stream_name": stream, "config": {"durable_name": "C", "ack_policy": "none"}})
+        for payload in payloads(stream, 3 * SEGMENT_BYTES):
+            assert client.request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.C").payload == payload
+            client.call(f"{stream}.a", payload)
+
+    with running("archived-reads") as broker:
+        streams = create(broker, 8, metadata={"weir.archive.after": "1s"})
+        fill(broker)
+        for_each(streams, write)
+        archive = broker.server.config.with_name("archive")
+        archived_bytes = 2 * SEGMENT_BYTES * len(streams)
+        until("the streams are archived", lambda: sum(it.stat().st_size for it in archive.rglob("*")) >= archived_bytes, (OSError,))
+        for_each(streams, read)
+
+
+def compaction() -> None:
+    def write(stream: str) -> None:
+        client = connect(broker)
+        for payload, subject in zip(payloads(stream, 2 * SEGMENT_BYTES), itertools.cycle("abb")):
+            client.call(f"{stream}.{subject}", payload)
+
+    def read(stream: str) -> None:
+        client = connect(broker)
+        for seq, payload in itertools.islice(enumerate(payloads(stream, 2 * SEGMENT_BYTES), 1), 0, None, 3):
+            assert client.request(f"$JS.API.DIRECT.GET.{stream}", json.dumps({"seq": seq}).encode()).payload == payload
+
+    def stored_bytes() -> int:
+        broker.server.check()
+        return sum(it.stat().st_size for it in broker.server.config.with_name(broker.server.name).rglob("*.seg"))
+
+    def has_few_threads() -> bool:
+        client.call(f"{streams[0]}.a", bytes(256 << 10))
+        assert broker.server.child
+        return len(os.listdir(f"/proc/{broker.server.child.pid}/task")) <= QUIET_THREADS_MAX
+
+    with running("compaction") as broker:
+        streams, client = create(broker, 32, allow_direct=True), connect(broker)
+        fill(broker)
+        for_each(streams, write)
+        compacted_bytes = stored_bytes() - len(streams) * SEGMENT_BYTES // 2
+        for_each(streams, lambda stream: connect(broker).call(f"$JS.API.STREAM.PURGE.{stream}", {"filter": f"{stream}.b"}))
+        until("the streams are compacted", lambda: stored_bytes() < compacted_bytes, (OSError,))
+        for_each(streams, read)
+        until("the threads of the burst end, although one stream stays busy", has_few_threads)
+
+
+def visit(broker: Broker, subscriptions: int) -> None:
+    for _ in range(CLOSED_CLIENTS_DEFAULT):
+        client = connect(broker)
+        client.send("".join(f"SUB {sid:x>200} {sid}\r\n" for sid in range(subscriptions)).encode())
+        client.flush()
+        client.socket.close()
+
+
+def short_connections() -> None:
+    def listed() -> int:
+        with urllib.request.urlopen(f"http://{HOST}:{broker.http_port}/connz?state=closed&limit=1") as page:
+            return int(json.load(page)["total"])
+
+    with running("short-connections") as broker:
+        fill(broker)
+        visit(broker, 32)
+    with running("closed-connections", 1024) as broker:
+        visit(broker, 1)
+        until("all are listed", lambda: listed() == CLOSED_CLIENTS_DEFAULT)
+
+
+if __name__ == "__main__":
+    prepare_machine()
+    cases = {case.__name__: case for case in (archived_reads, compaction, short_connections)}
+    for name in sys.argv[1:] or cases:
+        cases[name]()
