@@ -185,6 +185,9 @@ pub trait MessageStore: Archival + Send + Sync {
     /// must end before the checkpoint begins.
     fn plan_rewrites(&mut self) -> Vec<Rewrite>;
 
+    /// Estimates the memory of the next [`MessageStore::plan_rewrites`].
+    fn rewrite_memory_bytes(&self) -> u64;
+
     /// Puts a rewritten segment in the place of its sources, unless they were replaced in the meantime.
     fn rewritten(&mut self, done: Rewritten);
 

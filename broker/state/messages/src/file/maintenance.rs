@@ -24,6 +24,10 @@ pub trait Maintenance: Records {
         Vec::new()
     }
 
+    fn rewrite_memory_bytes(&self, _index: &Index<Self::Data>) -> u64 {
+        0
+    }
+
     fn rewritten(&mut self, _index: &mut Index<Self::Data>, _done: Rewritten) {}
 
     fn begin_checkpoint(
@@ -68,6 +72,10 @@ impl Maintenance for FileRecords {
 
     fn plan_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {
         self.find_rewrites(index)
+    }
+
+    fn rewrite_memory_bytes(&self, index: &Index<Segment>) -> u64 {
+        self.next_runs(index).1
     }
 
     fn rewritten(&mut self, index: &mut Index<Segment>, done: Rewritten) {

@@ -27,6 +27,8 @@ use super::{Erasure, FileRecords, record};
 const FAILED_READS_MAX: usize = 128;
 /// Bytes copied per checkpoint, so that a checkpoint stays short. One segment may exceed it.
 const REWRITE_BYTES_MAX: u64 = 16 << 20;
+/// The same for the memory of their plans, which for small messages is more than the copied bytes.
+const MEMORY_BYTES_MAX: u64 = 8 << 20;
 /// A batch is written at the first end of a frame beyond this size. Many streams may be compacted at once.
 const WRITE_BYTES: usize = 128 << 10;
 
@@ -231,23 +233,35 @@ impl Rewritten {
 
 impl FileRecords {
     pub(super) fn find_rewrites(&mut self, index: &mut Index<Segment>) -> Vec<Rewrite> {
-        let mut rewrites = Vec::new();
         if self.sync_failed {
-            return rewrites;
+            return Vec::new();
         }
         self.finish_for_rewrite(index);
-        let (mut at, mut bytes, mut sources) = (0, 0, 0);
-        while at < index.blocks.len() && bytes < REWRITE_BYTES_MAX && sources < SOURCES_MAX {
+        let runs = self.next_runs(index).0.into_iter();
+        runs.filter_map(|run| self.plan_rewrite(index, run).ok())
+            .collect()
+    }
+
+    /// The runs of blocks that the next checkpoint rewrites, and the memory that their records take meanwhile.
+    pub(super) fn next_runs(&self, index: &Index<Segment>) -> (Vec<Range<usize>>, u64) {
+        let (mut runs, mut at, mut bytes, mut memory_bytes, mut sources) = (Vec::new(), 0, 0, 0, 0);
+        while at < index.blocks.len()
+            && bytes < REWRITE_BYTES_MAX
+            && memory_bytes < MEMORY_BYTES_MAX
+            && sources < SOURCES_MAX
+        {
             let Some(run) = self.run_worth_rewriting(index, at) else {
                 at += 1;
                 continue;
             };
             (at, sources) = (run.end, sources + run.len());
-            let blocks = index.blocks.range(run.clone());
-            bytes += blocks.map(|block| u64::from(block.live_bytes)).sum::<u64>();
-            rewrites.extend(self.plan_rewrite(index, run).ok());
+            for block in index.blocks.range(run.clone()) {
+                bytes += u64::from(block.live_bytes);
+                memory_bytes += u64::from(block.live) * size_of::<LiveRecord>() as u64;
+            }
+            runs.push(run);
         }
-        rewrites
+        (runs, memory_bytes)
     }
 
     /// Finishes the open segment if it is mostly dead or has a repaired message, because only finished segments are

@@ -1,5 +1,6 @@
 //! What a file store does when the disk does not do its part.
 
+mod compaction;
 mod damage;
 mod paging;
 mod room;

@@ -383,6 +383,10 @@ where
         self.records.plan_rewrites(&mut self.index)
     }
 
+    fn rewrite_memory_bytes(&self) -> u64 {
+        self.records.rewrite_memory_bytes(&self.index)
+    }
+
     fn rewritten(&mut self, done: Rewritten) {
         self.records.rewritten(&mut self.index, done);
     }

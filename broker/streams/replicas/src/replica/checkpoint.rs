@@ -74,7 +74,8 @@ impl Replica {
             let encoded_bytes = self
                 .checkpoint_bytes()
                 .max(machine.consumers().state_bytes() / 4);
-            indexes.finished_bytes + indexes.growing_bytes + 2 * encoded_bytes
+            let rewrite_bytes = machine.store().rewrite_memory_bytes();
+            indexes.finished_bytes + indexes.growing_bytes + 2 * encoded_bytes + rewrite_bytes
         })
     }
 
