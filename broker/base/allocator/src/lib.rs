@@ -61,15 +61,23 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         unsafe { MiMalloc.dealloc(block, layout) }
-        if layout.size() >= HUGE_BLOCK_BYTES_MIN && layout.size() >= HUGE_BLOCK_BYTES.load(Relaxed)
-        {
-            mi_collect(true);
-        }
+        purge_if_huge(layout);
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        unsafe { MiMalloc.realloc(block, layout, size) }
+        let resized = unsafe { MiMalloc.realloc(block, layout, size) };
+        if resized != block {
+            purge_if_huge(layout);
+        }
+        resized
+    }
+}
+
+#[inline]
+fn purge_if_huge(freed: Layout) {
+    if freed.size() >= HUGE_BLOCK_BYTES_MIN && freed.size() >= HUGE_BLOCK_BYTES.load(Relaxed) {
+        mi_collect(true);
     }
 }
 
