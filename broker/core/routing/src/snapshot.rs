@@ -227,11 +227,18 @@ pub fn sub_snapshot((account, tag): (&str, &str), sub: &Sub) -> SubscriptionSnap
         sid: text(sub.sid()),
         messages: sub.delivered(),
         max: sub.max(),
-        cid: match &sub.target {
+        cid: sub.cid(),
+    }
+}
+
+impl Sub {
+    /// See [`SubscriptionSnapshot::cid`].
+    pub fn cid(&self) -> u64 {
+        match &self.target {
             Target::Client(connection) => connection.id,
             Target::Encoded(encoded) => encoded.connection.id,
             Target::Link(remote) => remote.link.connection.id,
             Target::Handler(_) | Target::Service(_) | Target::Shadow(_) => 0,
-        },
+        }
     }
 }

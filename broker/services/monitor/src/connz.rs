@@ -225,12 +225,11 @@ fn info(
     connection: ConnectionSnapshot,
     options: &ConnzOptions,
 ) -> ConnInfo {
-    let detailed = options.subscriptions_detail;
-    let subscriptions: Vec<SubscriptionSnapshot> = match options.subscriptions || detailed {
-        true => subscriptions(hub, leaves, &connection),
-        false => Vec::new(),
+    let (detailed, short) = match (options.subscriptions_detail, options.subscriptions) {
+        (true, _) => (subscriptions(hub, leaves, &connection), Vec::new()),
+        (false, true) => (Vec::new(), subscriptions(hub, leaves, &connection)),
+        (false, false) => Default::default(),
     };
-    let (detailed, short): (Vec<_>, Vec<_>) = subscriptions.into_iter().partition(|_| detailed);
     let detail = match connection.closed_record {
         Some(_) => SubDetail::new,
         None => SubDetail::of_connection,
@@ -304,7 +303,8 @@ fn info(
             .unwrap_or_default(),
         name_tag,
         tags: login.map(|login| login.tags.clone()).unwrap_or_default(),
-        subscriptions_list: short.into_iter().map(|sub| sub.subject).collect(),
+        // `into_iter` would reuse the buffer of the snapshots, which is six times as large.
+        subscriptions_list: short.iter().map(|sub| sub.subject.clone()).collect(),
         subscriptions_list_detail: detailed.into_iter().map(detail).collect(),
         name: connection.name,
         lang: connection.lang,

@@ -44,6 +44,10 @@ pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
 /// The endpoint that queries other servers before it responds.
 const SAFEZ: &str = "/safez";
 
+/// With a query, these can list every consumer or subscription. That takes much memory, so they are built one at a time.
+const LISTINGS: [&str; 5] = ["/jsz", "/connz", "/routez", "/leafz", "/gatewayz"];
+static LISTING_TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// The endpoints, in the order of the index.
 const PAGES: &[(&str, Page)] = &[
     ("/varz", |sources, _| Ok(json(&varz::varz(sources)))),
@@ -118,6 +122,10 @@ pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
     for &(path, page) in PAGES {
         let answer = move |State(sources): State<Arc<Sources>>, RawQuery(query): RawQuery| async move {
             sources.count_request(path);
+            let _turn = match query.is_some() && LISTINGS.contains(&path) {
+                true => Some(LISTING_TURN.lock().await),
+                false => None,
+            };
             let query = Query::parse(query.as_deref().unwrap_or_default());
             page(&sources, &query).unwrap_or_else(|error| refusal(&error))
         };

@@ -117,16 +117,14 @@ pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequ
     let hub = &sources.hub;
     let accounts = wanted_accounts(hub, &options.account);
     let (offset, limit) = window(options.offset, options.limit);
-    let mut found = Vec::new();
-    if options.subscriptions {
-        for account in &accounts {
-            found.extend(hub.router.subscriptions(account));
-        }
-        found.retain(|sub| test.is_empty() || subject::matches(sub.subject.as_bytes(), test));
-    }
-    found.sort_by(|a, b| (a.cid, &a.sid, &a.subject).cmp(&(b.cid, &b.sid, &b.subject)));
-    let total = found.len();
-    let page = found.into_iter().skip(offset).take(limit);
+    let (total, page) = match options.subscriptions {
+        true => hub.router.subscriptions(
+            &accounts,
+            |sub| test.is_empty() || subject::matches(sub.subject(), test),
+            (offset, limit),
+        ),
+        false => (0, Vec::new()),
+    };
     Ok(Subsz {
         server_id: hub.shared.options().server.server_id.clone(),
         now: text::now(),
@@ -134,7 +132,7 @@ pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequ
         total,
         offset,
         limit,
-        subscriptions_list: page.map(SubDetail::new).collect(),
+        subscriptions_list: page.into_iter().map(SubDetail::new).collect(),
     })
 }
 

@@ -92,17 +92,16 @@ fn count(shared: &Shared, query: &CountRequest) -> usize {
         return 0;
     };
     let filter = query.subject.as_bytes();
-    let is_match = |candidate: &str| match subject::is_literal(filter) {
-        true => subject::matches(candidate.as_bytes(), filter),
-        false => subject::is_subset(candidate.as_bytes(), filter),
+    let is_match = |candidate: &[u8]| match subject::is_literal(filter) {
+        true => subject::matches(candidate, filter),
+        false => subject::is_subset(candidate, filter),
     };
     let queue = BASE64.decode(&query.queue).unwrap_or_default();
-    let is_member = |candidate: Option<&str>| {
-        queue.is_empty() || candidate.map(str::as_bytes) == Some(&queue[..])
-    };
-    let subscriptions = shared.hub.router.subscriptions(&account).into_iter();
-    subscriptions
-        .filter(|sub| sub.cid != 0 && is_match(&sub.subject))
-        .filter(|sub| is_member(sub.queue.as_deref()))
-        .count()
+    let is_member = |candidate: Option<&[u8]>| queue.is_empty() || candidate == Some(&queue[..]);
+    let (total, _) = shared.hub.router.subscriptions(
+        &[account],
+        |sub| sub.cid() != 0 && is_match(sub.subject()) && is_member(sub.queue()),
+        (0, 0),
+    );
+    total
 }

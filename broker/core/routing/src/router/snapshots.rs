@@ -56,9 +56,24 @@ impl Router {
         client.map_or(Vec::new(), |client| client.certificates())
     }
 
-    /// The local subscriptions of one account, its handlers included.
-    pub fn subscriptions(&self, account: &Account) -> Vec<SubscriptionSnapshot> {
-        account.snapshots(|sub| sub.is_local())
+    /// The number of selected local subscriptions, including handlers, and one page of them. Only that page is copied.
+    pub fn subscriptions(
+        &self,
+        accounts: &[Arc<Account>],
+        selects: impl Fn(&Sub) -> bool,
+        (offset, limit): (usize, usize),
+    ) -> (usize, Vec<SubscriptionSnapshot>) {
+        let mut found = Vec::new();
+        for account in accounts {
+            account.with_list(|list| list.for_each(|_, _, sub| found.push((sub.clone(), account))));
+        }
+        found.retain(|(sub, _)| sub.is_local() && selects(sub));
+        found.sort_by(|(a, _), (b, _)| {
+            (a.cid(), a.sid(), a.subject()).cmp(&(b.cid(), b.sid(), b.subject()))
+        });
+        let page = found.iter().skip(offset).take(limit);
+        let page = page.map(|(sub, account)| sub_snapshot((account.name(), &account.tag()), sub));
+        (found.len(), page.collect())
     }
 
     /// All details of a client of this server; `None` if it has disconnected.
@@ -80,14 +95,10 @@ impl Account {
         &self,
         of: impl Fn(&Connection) -> bool,
     ) -> Vec<SubscriptionSnapshot> {
-        self.snapshots(|sub| matches!(&sub.target, Target::Link(it) if of(&it.link.connection)))
-    }
-
-    fn snapshots(&self, includes: impl Fn(&Sub) -> bool) -> Vec<SubscriptionSnapshot> {
         let (mut list, tag) = (Vec::new(), self.tag());
         self.with_list(|index| {
             index.for_each(|_, _, sub| {
-                if includes(sub) {
+                if matches!(&sub.target, Target::Link(it) if of(&it.link.connection)) {
                     list.push(sub_snapshot((self.name(), &tag), sub));
                 }
             });

@@ -172,6 +172,26 @@ async fn closed_connections_say_when_and_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_pages_of_subsz_list_each_match_once_and_in_order() {
+    let (server, mut client) = busy().await;
+    for sid in (3..=8).rev() {
+        client.send(&format!("SUB foo.a {sid}\r\n")).await;
+    }
+    client.flush().await;
+    for limit in 1..=8 {
+        let mut sids = String::new();
+        for offset in (0..7).step_by(limit) {
+            let path = format!("/subsz?subs=1&test=foo.a&offset={offset}&limit={limit}");
+            let page = server.page(&path).await;
+            assert_eq!(page["total"], 7);
+            let listed = page["subscriptions_list"].as_array().unwrap();
+            sids.extend(listed.iter().map(|it| it["sid"].as_str().unwrap()));
+        }
+        assert_eq!(sids, "2345678");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_account_sees_only_its_connections() {
     let server = Server::start().await;
     let _client = server.client().await;
