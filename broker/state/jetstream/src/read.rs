@@ -36,6 +36,11 @@ pub enum ReadError {
 impl StreamMachine {
     /// The stream's state, with the details that the request selects.
     pub fn info_state(&self, request: &InfoRequest) -> (Paged, StreamState) {
+        self.info_page(request, u64::MAX)
+    }
+
+    /// As [`Self::info_state`], but the page ends with the subject at which its names exceed `bytes_max`.
+    pub fn info_page(&self, request: &InfoRequest, bytes_max: u64) -> (Paged, StreamState) {
         let store = self.store();
         let mut state = summary(store);
         state.first_seq = state.first_seq.max(self.lowest_first_seq());
@@ -48,7 +53,13 @@ impl StreamMachine {
         if !request.subjects_filter.is_empty() {
             let filter = Bytes::copy_from_slice(request.subjects_filter.as_bytes());
             let subjects = store.subjects(&Filters::one(filter));
-            let (page, counts) = Paged::slice(&subjects, request.offset, SUBJECTS_PAGE);
+            let (mut bytes, rest) = (0, subjects.iter().skip(request.offset));
+            let last = rest.take(SUBJECTS_PAGE).position(|(subject, _)| {
+                bytes += subject.len() as u64;
+                bytes > bytes_max
+            });
+            let limit = last.map_or(SUBJECTS_PAGE, |last| last + 1);
+            let (page, counts) = Paged::slice(&subjects, request.offset, limit);
             if !subjects.is_empty() {
                 paged = page;
             }

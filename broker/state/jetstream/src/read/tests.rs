@@ -225,6 +225,28 @@ fn too_many_subjects_are_refused() {
 }
 
 #[test]
+fn pages_of_any_size_list_each_subject_once() {
+    let machine = StreamMachine::new(Default::default(), 0, Box::new(store()));
+    let from = |offset| InfoRequest {
+        subjects_filter: ">".to_owned(),
+        offset,
+        ..InfoRequest::default()
+    };
+    let all = machine.info_state(&from(0)).1.subjects;
+    for bytes_max in 0..16 {
+        let (mut offset, mut listed) = (0, Vec::new());
+        while offset < all.len() {
+            let (paged, state) = machine.info_page(&from(offset), bytes_max);
+            let fitting = bytes_max as usize / "kv.a".len() + 1;
+            assert_eq!(state.subjects.len(), fitting.min(paged.total - offset));
+            offset += paged.limit;
+            listed.extend(state.subjects);
+        }
+        assert_eq!(listed, all);
+    }
+}
+
+#[test]
 fn stream_info_gives_details_only_when_asked() {
     let config = crate::StreamConfig {
         name: "KV".to_owned(),

@@ -35,6 +35,9 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A later leader also responds to a stream's creation within this many nanoseconds, in case the first leader did not.
 /// The first leader responds however late it is.
 const AWAITED_NS: i64 = 10_000_000_000;
+/// The names in a page of subjects may take the free memory divided by this, and always the second value.
+const FREE_PER_SUBJECTS: u64 = 4;
+const SUBJECTS_BYTES_MIN: u64 = 8 << 20;
 
 pub(crate) async fn names(meta: &MetaGroup, federation: &Federation, job: &Job) -> Handled {
     let request: ListRequest = job.read_if_any()?;
@@ -114,7 +117,12 @@ impl Infos {
 
     pub(crate) fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
         let request: InfoRequest = job.read_if_any()?;
-        let (paged, state) = local.replica.query(|machine| machine.info_state(&request));
+        let bytes_max = SUBJECTS_BYTES_MIN.max(self.env.memory.pool.free() / FREE_PER_SUBJECTS);
+        let (paged, state) = local.replica.query(|it| it.info_page(&request, bytes_max));
+        if (1..jetstream::api::SUBJECTS_PAGE).contains(&paged.limit) {
+            let (account, stream) = local.replica.key();
+            tracing::info!(account, stream, "page of subjects shortened to fit memory");
+        }
         let mut info = self.stream_info(local);
         info.state = state;
         if let Some(group) = &info.cluster {
