@@ -21,7 +21,9 @@ pub use blocking::{BlockingHook, blocking, set_blocking_hook, start_watchdog};
 pub use disk::DiskFs;
 pub use encrypted::EncryptedFs;
 pub use sim::{SimCounters, SimFs, SimOp, SimOptions};
-pub use twice::{read_either_copy, replace_file_twice, write_file_twice, write_parts_twice};
+pub use twice::{
+    read_either_copy, replace_file_twice, replace_with_parts, write_file_twice, write_parts_twice,
+};
 pub use watched::{DiskWatch, Operation, Symptoms, WatchedFs};
 
 /// How [`FileSystem::open`] treats a file.

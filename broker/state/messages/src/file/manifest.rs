@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, Bytes};
-use storage::fs::{FileSystem, OpenMode, read_either_copy, write_parts_twice};
+use storage::fs::{FileSystem, OpenMode, read_either_copy, replace_with_parts};
 
 use crate::index::Paged;
 use crate::{Compression, Error};
@@ -121,7 +121,9 @@ impl Manifest {
         parts.push(&crc);
         check_size(MANIFEST_SIZE_BYTES_MAX, &parts)?;
         fs.open(&dir.join(IN_DOUBT), OpenMode::Write)?;
-        write_parts_twice(fs, &path(dir, self.generation), &parts)?;
+        replace_with_parts(fs, &path(dir, self.generation), &parts)?;
+        // Callers take `Error::Full` to mean that the manifest was not replaced.
+        fs.sync_dir(dir).map_err(Error::Io)?;
         fs.remove_file(&dir.join(IN_DOUBT)).ok();
         Ok(())
     }

@@ -41,7 +41,8 @@ pub fn replace_file_twice(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io:
     replace_with_parts(fs, path, &[bytes])
 }
 
-fn replace_with_parts(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+/// As [`write_parts_twice`], but leaves the sync of the directory to the caller.
+pub fn replace_with_parts(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let sealed = fs.keys().map(|keys| {
         let mut out = ENCRYPTED.to_vec();
         keys.seal_parts(ENCRYPTED, parts, &mut out);
