@@ -16,7 +16,8 @@ from pathlib import Path
 from weirkit import clean_up_on_sigterm
 
 from soak import recovery
-from soak.checks import Symptom, check_causes, check_level, check_observed, check_proofs
+from soak.checks import Symptom, check_causes, check_level, check_observed, check_proofs, rebalancings
+from soak.clients import REQUEST_SECONDS
 from soak.disruptions import Disruptions
 from soak.installation import Installation, Release
 from soak.kube import Kube
@@ -41,7 +42,6 @@ class Soak:
         self.start = self.end = time.time()
 
     def run(self, release: Release, directory: Path) -> bool:
-        history = self.disruptions.history
         steps: dict[str, Callable[[], str]] = {
             "The previous release is upgraded under load": partial(self.disruptions.upgrade, release),
             "The brokers reach their memory limit": self.disruptions.fill_memory,
@@ -52,7 +52,7 @@ class Soak:
             "Every alert has a cause": lambda: self._check_symptoms(self.observer.alerts),
             "Every container exit has a cause, and no broker panics": lambda: self._check_symptoms(list(self.observer.crashes.values())),
             "Every failed backup has a cause": self._check_backups,
-            "Every client error has a cause": lambda: check_causes(self._client_errors(), history),
+            "Every client error has a cause": self._check_client_errors,
         }
         levels = {f"Levels off: {resource}": partial(self._check_level, resource) for resource in TOLERANCES}
         restores, stays_up = "The last backup restores", "No broker restarts after the planned restarts"
@@ -89,6 +89,11 @@ class Soak:
 
     def _client_errors(self) -> list[Symptom]:
         return [error for workload in self.load.workloads for error in workload.errors]
+
+    def _check_client_errors(self) -> str:
+        logs = (file.read_text() for file in self.observer.logs.glob("main-*.log"))
+        handovers = rebalancings(logs, self.disruptions.last_restart, REQUEST_SECONDS)
+        return check_causes(self._client_errors(), [*handovers, *self.disruptions.history])
 
     def _check_symptoms(self, symptoms: list[Symptom]) -> str:
         check_observed("the cluster", self.observer.sample_times, self.start, self.end)

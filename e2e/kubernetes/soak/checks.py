@@ -2,8 +2,10 @@
 
 import hashlib
 import math
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from itertools import pairwise
 
 NUMBER_BYTES = 8
@@ -11,6 +13,10 @@ NUMBER_BYTES = 8
 SETTLING_SECONDS = 10 * 60
 TREND_SECONDS_MIN = 30 * 60
 SAMPLE_GAP_SECONDS_MAX = 120
+# A broker hands over no leadership that is younger than a minute, so leaders still move for this long after a restart.
+REBALANCING_SECONDS = 120
+HANDOVER_SECONDS = 1
+HANDOVER = re.compile(r"(\S+ \S+) \[INF\] handing over stream leadership .* stream=(?:KV_|OBJ_)?(\S+) .*leads more than its share")
 
 # Pairs of a time and a value.
 Series = list[tuple[float, float]]
@@ -101,6 +107,17 @@ class Disruption:
             it.name == symptom.name and it.labels.items() <= symptom.labels.items() and self.start <= symptom.time <= self.end + it.linger
             for it in self.effects
         )
+
+
+def rebalancings(broker_logs: Iterable[str], last_restart: float, request_seconds: float) -> list[Disruption]:
+    """The logged handovers that even out the leaders after restarts. Each may fail a request of that stream's workload."""
+    found = []
+    for logged, stream in (match for log in broker_logs for match in HANDOVER.findall(log)):
+        time = datetime.strptime(logged, "%Y/%m/%d %H:%M:%S.%f").replace(tzinfo=UTC).timestamp()
+        if time <= last_restart + REBALANCING_SECONDS:
+            effect = Effect("ClientError", request_seconds, {"workload": stream.lower()})
+            found.append(Disruption(f"rebalance {stream}", [effect], time, time + HANDOVER_SECONDS))
+    return found
 
 
 def check_causes(symptoms: Iterable[Symptom], disruptions: Sequence[Disruption]) -> str:

@@ -21,6 +21,7 @@ from soak.checks import (
     check_level,
     check_proofs,
     check_stored,
+    rebalancings,
 )
 from soak.clients import is_transient, stray_cancellation_as_error
 from soak.report import NOT_CHECKED, Report
@@ -90,6 +91,15 @@ def test_a_cause_must_match_in_name_labels_and_time() -> None:
     for name, time, labels in [("Refused", 99, own), ("Refused", 251, own), ("Other", 150, own), ("Refused", 150, {"account": "shop"})]:
         with pytest.raises(AssertionError, match="no cause"):
             check_causes([*good, Symptom(name, time, labels)], history)
+
+
+def test_a_handover_explains_only_its_own_streams_errors_soon_after_a_restart() -> None:
+    log = "[1] 1970/01/01 00:10:00.000000 [INF] handing over stream leadership account=A stream=KV_stock "
+    balance = log + 'reason="this server leads more than its share"'
+    [handover] = rebalancings([balance, log + 'reason="another"'], 540, 10)
+    errors = [(600.1, "stock"), (610, "stock"), (599, "stock"), (612, "stock"), (600.1, "orders")]
+    assert [it for it in errors if handover.explains(Symptom("ClientError", it[0], {"workload": it[1]}))] == errors[:2]
+    assert not rebalancings([balance], 400, 10)
 
 
 def test_a_failed_proof_is_found_behind_a_successful_attempt() -> None:
