@@ -334,6 +334,17 @@ fn a_full_volume_is_emptied_although_its_key_changes() {
             ..plan()
         };
         play_with_full_volumes(plan, streams, 0, async |cluster| {
+            // Move the indexes out of the manifests, which would otherwise be too large for the reserve.
+            for broker in cluster.brokers.values() {
+                broker
+                    .fs
+                    .remove_file("/filler".as_ref())
+                    .expect("it exists");
+            }
+            for stream in 0..streams {
+                checkpoint_all(cluster, &format!("S{stream}")).await;
+            }
+            fill_volumes(cluster, 0);
             exhaust_during_outage(cluster, streams, Fault::Refused(5)).await;
             cluster.power_failure().await;
             fill_volumes(cluster, 0);
@@ -366,7 +377,7 @@ fn a_follower_archives_its_segments_to_fit_a_snapshot() {
                 .into();
                 store(&mut publisher, message).await;
             }
-            checkpoint_all(cluster).await;
+            checkpoint_all(cluster, "S").await;
             let away = follower(cluster);
             cluster.crash(away).await;
             publish(cluster, 179..=650).await;
@@ -403,9 +414,9 @@ fn a_follower_archives_its_segments_to_fit_a_snapshot() {
     }
 }
 
-async fn checkpoint_all(cluster: &Cluster) {
+async fn checkpoint_all(cluster: &Cluster, stream: &str) {
     for engine in cluster.engines_at(0) {
-        let local = engine.replica(ACCOUNT, "S").expect("it is open");
+        let local = engine.replica(ACCOUNT, stream).expect("it is open");
         for _ in 0..2 {
             assert!(local.replica.checkpoint().await);
         }
