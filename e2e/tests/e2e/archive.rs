@@ -222,7 +222,11 @@ async fn share_an_archive(archive: Options) {
         .get(objects.first().expect("there"))
         .await
         .expect("readable");
-    assert!(!content.windows(4).any(|part| part == b"news"));
+    // A shorter text would also occur in ciphertext, by chance.
+    for text in [SUBJECT, "news of day"] {
+        let mut parts = content.windows(text.len());
+        assert!(!parts.any(|part| part == text.as_bytes()), "{text}");
+    }
 
     cluster.kill(2).await;
     std::fs::remove_dir_all(&cluster.setup_mut(2).store_dir).expect("deleted");
