@@ -121,7 +121,8 @@ class Cluster:
         """Whether an example program is logged in with the JWT that the file has now."""
         pages = [monitor(index, "connz?auth=true") or {"connections": []} for index in range(BROKERS)]
         clients = [client for page in pages for client in page["connections"] if client.get("name") == "bookshop"]
-        return any(client["jwt"] in creds.read_text() for client in clients)
+        # A client that is being refused or closed is listed without its JWT.
+        return any("jwt" in client and client["jwt"] in creds.read_text() for client in clients)
 
 
 def monitor(index: int, page: str) -> Any:
