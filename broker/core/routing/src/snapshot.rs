@@ -10,6 +10,7 @@ use identity::Login;
 use wire::CloseReason;
 
 use crate::model::{
+    account::Account,
     connection::{Connection, traits},
     delivery::OriginKind,
     registry::Registry,
@@ -93,6 +94,22 @@ pub struct SubscriptionSnapshot {
     pub max: u64,
     /// Connection it belongs to; 0 for one of this process.
     pub cid: u64,
+}
+
+/// A subscription in a list. A snapshot is over ten times as large, so it is taken only when the entry is encoded.
+#[derive(Clone)]
+pub enum SubscriptionRef {
+    Live(Arc<Account>, Sub),
+    Closed(Box<SubscriptionSnapshot>),
+}
+
+impl SubscriptionRef {
+    pub fn snapshot(&self) -> SubscriptionSnapshot {
+        match self {
+            Self::Live(account, sub) => sub_snapshot((account.name(), &account.tag()), sub),
+            Self::Closed(snapshot) => (**snapshot).clone(),
+        }
+    }
 }
 
 /// Limit on the subscriptions recorded for each closed connection.
@@ -188,7 +205,7 @@ pub fn snapshot(connection: &Connection) -> ConnectionSnapshot {
 }
 
 /// Up to `max` subscriptions of one client.
-pub fn subscriptions(client: &Connection, max: usize) -> Vec<SubscriptionSnapshot> {
+fn subscriptions(client: &Connection, max: usize) -> Vec<SubscriptionSnapshot> {
     let account = client.facts.lock().account.clone();
     let (name, tag) = match account {
         Some(account) => (account.name().to_owned(), account.tag()),
@@ -217,14 +234,22 @@ pub fn rtt(connection: &Connection) -> Option<Duration> {
     (us > 0).then(|| Duration::from_micros(us))
 }
 
-pub fn sub_snapshot((account, tag): (&str, &str), sub: &Sub) -> SubscriptionSnapshot {
+fn sub_snapshot((account, tag): (&str, &str), sub: &Sub) -> SubscriptionSnapshot {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let is_routed =
+        matches!(&sub.target, Target::Link(it) if it.link.connection.kind == OriginKind::Route);
+    // A route's subscription has no ID, so nats-server shows this instead.
+    let sid = match (is_routed, sub.queue()) {
+        (true, Some(queue)) => format!("R {account} {} {}", text(sub.subject()), text(queue)),
+        (true, None) => format!("R {account} {}", text(sub.subject())),
+        (false, _) => text(sub.sid()),
+    };
     SubscriptionSnapshot {
         account: account.to_owned(),
         account_tag: tag.to_owned(),
         subject: text(sub.subject()),
         queue: sub.queue().map(text),
-        sid: text(sub.sid()),
+        sid,
         messages: sub.delivered(),
         max: sub.max(),
         cid: sub.cid(),

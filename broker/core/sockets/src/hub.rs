@@ -8,6 +8,7 @@ mod timers;
 
 use std::sync::Arc;
 
+use routing::connection::Connection;
 use routing::{
     Router, RouterOptions,
     account::{Account, AccountLimits},
@@ -16,7 +17,6 @@ use routing::{
     rate::Rate,
     sharing::Sharing,
 };
-use routing::{connection::Connection, snapshot::SubscriptionSnapshot};
 use wire::CloseReason;
 
 use crate::{
@@ -190,13 +190,6 @@ impl Hub {
     /// Every leafnode and gateway connection, established or not.
     pub(crate) fn link_connections(&self) -> Vec<Arc<Connection>> {
         [self.router.live_leafnodes(), self.gateways.connections()].concat()
-    }
-
-    /// The interest that the peer of a leafnode or outbound gateway link has announced.
-    pub fn link_subscriptions(&self, connection_id: u64) -> Vec<SubscriptionSnapshot> {
-        let accounts = self.router.accounts().into_iter();
-        let found = accounts.flat_map(|it| it.link_subscriptions(|link| link.id == connection_id));
-        found.collect()
     }
 }
 

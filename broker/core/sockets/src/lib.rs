@@ -73,7 +73,7 @@ pub use routing::{
     Router,
     connection::PeerTls,
     rate::Rate,
-    snapshot::{ClosedRecord, ConnectionSnapshot, SubscriptionSnapshot},
+    snapshot::{ClosedRecord, ConnectionSnapshot, SubscriptionRef, SubscriptionSnapshot},
 };
 pub use shared::{ByKind, ClientEvent, ClientWatcher, Phase, Shared, Totals};
 pub use stream::{AsyncStream, StreamMemory};

@@ -5,20 +5,19 @@ use std::cmp::Reverse;
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
-use sockets::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionSnapshot};
+use sockets::{ConnectionSnapshot, GatewayLink, Hub, SubscriptionRef};
 
 use crate::certificate::PeerCertificate;
 use crate::interest::LeafInterest;
 use crate::options::{ConnectionState, ConnzOptions, Sort, window};
 use crate::query::BadRequest;
-use crate::subsz::SubDetail;
 use crate::varz::Proxy;
 use crate::{Sources, text};
 
 /// The account of clients that are not assigned to any other.
 const GLOBAL_ACCOUNT: &str = "$G";
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Connz {
     pub server_id: String,
     pub now: Timestamp,
@@ -33,7 +32,7 @@ pub struct Connz {
 
 #[serde_with::apply(Vec => #[serde(skip_serializing_if = "Vec::is_empty")])]
 #[serde_with::skip_serializing_none]
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct ConnInfo {
     pub cid: u64,
     pub kind: &'static str,
@@ -73,8 +72,10 @@ pub struct ConnInfo {
     pub authorized_user: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub account: String,
-    pub subscriptions_list: Vec<String>,
-    pub subscriptions_list_detail: Vec<SubDetail>,
+    #[serde(serialize_with = "crate::subsz::subjects")]
+    pub subscriptions_list: Vec<SubscriptionRef>,
+    #[serde(serialize_with = "crate::subsz::details::<_, false>")]
+    pub subscriptions_list_detail: Vec<SubscriptionRef>,
     pub jwt: Option<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub issuer_key: String,
@@ -161,7 +162,8 @@ fn is_wanted(
 ) -> bool {
     let mqtt_client = connection.mqtt_client.as_deref().unwrap_or_default();
     let wanted = options.filter_subject.as_bytes();
-    let hears = |sub: &SubscriptionSnapshot| subject::overlaps(sub.subject.as_bytes(), wanted);
+    let hears =
+        |sub: &SubscriptionRef| subject::overlaps(sub.snapshot().subject.as_bytes(), wanted);
     (options.cid == 0 || options.cid == connection.cid)
         && (options.mqtt_client.is_empty() || options.mqtt_client == mqtt_client)
         && (options.user.is_empty() || options.user == connection.user)
@@ -173,9 +175,12 @@ fn subscriptions(
     hub: &Hub,
     leaves: &mut LeafInterest,
     connection: &ConnectionSnapshot,
-) -> Vec<SubscriptionSnapshot> {
+) -> Vec<SubscriptionRef> {
     match &connection.closed_record {
-        Some(closed_record) => closed_record.subscriptions.clone(),
+        Some(closed_record) => {
+            let kept = closed_record.subscriptions.iter().cloned();
+            kept.map(Box::new).map(SubscriptionRef::Closed).collect()
+        }
         None if connection.is_leaf => leaves.of(hub, connection),
         None => hub.router.subscriptions_of(connection.cid),
     }
@@ -229,10 +234,6 @@ fn info(
         (true, _) => (subscriptions(hub, leaves, &connection), Vec::new()),
         (false, true) => (Vec::new(), subscriptions(hub, leaves, &connection)),
         (false, false) => Default::default(),
-    };
-    let detail = match connection.closed_record {
-        Some(_) => SubDetail::new,
-        None => SubDetail::of_connection,
     };
     let (certificates, jwt) = match (options.auth, &connection.closed_record) {
         (false, _) => Default::default(),
@@ -303,9 +304,8 @@ fn info(
             .unwrap_or_default(),
         name_tag,
         tags: login.map(|login| login.tags.clone()).unwrap_or_default(),
-        // `into_iter` would reuse the buffer of the snapshots, which is six times as large.
-        subscriptions_list: short.iter().map(|sub| sub.subject.clone()).collect(),
-        subscriptions_list_detail: detailed.into_iter().map(detail).collect(),
+        subscriptions_list: short,
+        subscriptions_list_detail: detailed,
         name: connection.name,
         lang: connection.lang,
         version: connection.version,

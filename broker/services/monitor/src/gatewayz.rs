@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
 use serde::Serialize;
-use sockets::{GatewayLink, GatewayOptions, GatewaySnapshot, Hub, SubscriptionSnapshot};
+use sockets::{GatewayLink, GatewayOptions, GatewaySnapshot, Hub, SubscriptionRef};
 
 use crate::connz::{self, ConnInfo};
 use crate::options::GatewayzOptions;
-use crate::subsz::SubDetail;
 use crate::{Sources, text};
 
 /// The only mode that this server uses.
@@ -17,7 +16,7 @@ const INTEREST_ONLY: &str = "Interest-Only";
 /// nats-server reports this constant for every account, in any mode.
 const INTEREST_ONLY_THRESHOLD: u32 = 1000;
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Gatewayz {
     pub server_id: String,
     pub now: Timestamp,
@@ -33,14 +32,14 @@ pub struct Gatewayz {
 }
 
 /// This cluster's name, and the address that this server advertises.
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Listener {
     pub name: String,
     pub host: String,
     pub port: u16,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct LinkInfo {
     /// Always false for an inbound link.
     pub configured: bool,
@@ -49,7 +48,7 @@ pub struct LinkInfo {
     pub accounts: Vec<AccountInterest>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct AccountInterest {
     pub name: String,
     pub interest_mode: &'static str,
@@ -59,12 +58,14 @@ pub struct AccountInterest {
     #[serde(skip_serializing_if = "is_empty")]
     pub num_queue_subs: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions_list: Vec<String>,
+    #[serde(serialize_with = "crate::subsz::subjects")]
+    pub subscriptions_list: Vec<SubscriptionRef>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions_list_detail: Vec<SubDetail>,
+    #[serde(serialize_with = "crate::subsz::details::<_, false>")]
+    pub subscriptions_list_detail: Vec<SubscriptionRef>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct RemoteInfo {
     pub name: String,
     pub configured: bool,
@@ -140,11 +141,15 @@ fn remote(cluster: &GatewaySnapshot) -> RemoteInfo {
 
 /// Lists the accounts in which the other cluster has interest.
 fn outbound(hub: &Hub, link: GatewayLink, configured: bool, options: &GatewayzOptions) -> LinkInfo {
-    let mut accounts: BTreeMap<String, Vec<SubscriptionSnapshot>> = BTreeMap::new();
+    let mut accounts: BTreeMap<String, Vec<SubscriptionRef>> = BTreeMap::new();
     if options.lists_accounts() {
-        let subscriptions = hub.link_subscriptions(link.connection.cid).into_iter();
-        for sub in subscriptions.filter(|sub| options.includes(&sub.account)) {
-            accounts.entry(sub.account.clone()).or_default().push(sub);
+        let cid = link.connection.cid;
+        for account in hub.router.accounts() {
+            let name = account.name().to_owned();
+            if options.includes(&name) {
+                let mut by_link = hub.router.link_subscriptions(&[account], |it| it.id == cid);
+                accounts.extend(by_link.remove(&cid).map(|list| (name, list)));
+            }
         }
     }
     let interest = |(name, subscriptions)| interest(name, subscriptions, options);
@@ -174,10 +179,12 @@ fn inbound(hub: &Hub, link: GatewayLink, options: &GatewayzOptions) -> LinkInfo 
 
 fn interest(
     name: String,
-    subscriptions: Vec<SubscriptionSnapshot>,
+    subscriptions: Vec<SubscriptionRef>,
     options: &GatewayzOptions,
 ) -> AccountInterest {
-    let queues = subscriptions.iter().filter(|sub| sub.queue.is_some());
+    let queues = subscriptions
+        .iter()
+        .filter(|sub| sub.snapshot().queue.is_some());
     let mut interest = AccountInterest {
         name,
         interest_mode: INTEREST_ONLY,
@@ -187,11 +194,10 @@ fn interest(
         subscriptions_list: Vec::new(),
         subscriptions_list_detail: Vec::new(),
     };
-    let subscriptions = subscriptions.into_iter();
     if options.subscriptions_detail {
-        interest.subscriptions_list_detail = subscriptions.map(SubDetail::of_connection).collect();
+        interest.subscriptions_list_detail = subscriptions;
     } else if options.subscriptions {
-        interest.subscriptions_list = subscriptions.map(|sub| sub.subject).collect();
+        interest.subscriptions_list = subscriptions;
     }
     interest
 }

@@ -2,16 +2,16 @@
 
 use std::collections::HashMap;
 
-use sockets::{ConnectionSnapshot, Hub, OriginKind, SubscriptionSnapshot};
+use sockets::{ConnectionSnapshot, Hub, OriginKind, SubscriptionRef};
 
-type ByLink = HashMap<u64, Vec<SubscriptionSnapshot>>;
+type ByLink = HashMap<u64, Vec<SubscriptionRef>>;
 
 /// Reads each account's index once. A pass for each of a hub's thousands of links would take quadratic time.
 #[derive(Default)]
 pub(crate) struct LeafInterest(HashMap<String, ByLink>);
 
 impl LeafInterest {
-    pub fn of(&mut self, hub: &Hub, link: &ConnectionSnapshot) -> Vec<SubscriptionSnapshot> {
+    pub fn of(&mut self, hub: &Hub, link: &ConnectionSnapshot) -> Vec<SubscriptionRef> {
         let account = self.0.entry(link.account.clone());
         let by_link = account.or_insert_with(|| read(hub, &link.account));
         by_link.get(&link.cid).cloned().unwrap_or_default()
@@ -19,12 +19,7 @@ impl LeafInterest {
 }
 
 fn read(hub: &Hub, name: &str) -> ByLink {
-    let mut by_link = ByLink::new();
-    let Some(account) = hub.router.existing_account(name) else {
-        return by_link;
-    };
-    for sub in account.link_subscriptions(|link| link.kind == OriginKind::Leaf) {
-        by_link.entry(sub.cid).or_default().push(sub);
-    }
-    by_link
+    let account = hub.router.existing_account(name);
+    hub.router
+        .link_subscriptions(account.as_slice(), |link| link.kind == OriginKind::Leaf)
 }

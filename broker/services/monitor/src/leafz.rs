@@ -2,14 +2,14 @@
 
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
-use sockets::{LeafRemoteStatus, LeafSnapshot, SubscriptionSnapshot};
+use sockets::{LeafRemoteStatus, LeafSnapshot, SubscriptionRef};
 
 use crate::interest::LeafInterest;
 use crate::options::LeafzOptions;
 use crate::varz::Proxy;
 use crate::{Sources, text};
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Leafz {
     pub server_id: String,
     pub now: Timestamp,
@@ -20,7 +20,7 @@ pub struct Leafz {
     pub remotes: Vec<RemoteInfo>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct LeafInfo {
     pub id: u64,
     /// The name of the server at the other end.
@@ -39,7 +39,8 @@ pub struct LeafInfo {
     pub out_bytes: u64,
     pub subscriptions: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions_list: Vec<String>,
+    #[serde(serialize_with = "crate::subsz::subjects")]
+    pub subscriptions_list: Vec<SubscriptionRef>,
     pub compression: &'static str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub websocket: bool,
@@ -47,7 +48,7 @@ pub struct LeafInfo {
     pub proxy: Option<Proxy>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct RemoteInfo {
     pub account: String,
     /// `host:port`, without credentials.
@@ -94,7 +95,7 @@ pub fn leafz(sources: &Sources, options: &LeafzOptions) -> Leafz {
     }
 }
 
-fn info(link: LeafSnapshot, subscriptions: Vec<SubscriptionSnapshot>) -> LeafInfo {
+fn info(link: LeafSnapshot, subscriptions: Vec<SubscriptionRef>) -> LeafInfo {
     let connection = link.connection;
     let proxy = connection.login.and_then(|login| login.proxy);
     LeafInfo {
@@ -111,7 +112,7 @@ fn info(link: LeafSnapshot, subscriptions: Vec<SubscriptionSnapshot>) -> LeafInf
         in_bytes: connection.in_bytes,
         out_bytes: connection.out_bytes,
         subscriptions: connection.subscriptions,
-        subscriptions_list: subscriptions.into_iter().map(|sub| sub.subject).collect(),
+        subscriptions_list: subscriptions,
         compression: link.compression,
         websocket: connection.is_websocket,
         proxy: proxy.map(|key| Proxy { key }),

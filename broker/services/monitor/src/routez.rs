@@ -4,13 +4,12 @@ use std::collections::HashMap;
 
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
-use sockets::{RouteSnapshot, SubjectPermission, SubscriptionSnapshot};
+use sockets::{OriginKind, RouteSnapshot, SubjectPermission, SubscriptionRef};
 
 use crate::options::RoutezOptions;
-use crate::subsz::SubDetail;
 use crate::{Sources, text};
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Routez {
     pub server_id: String,
     pub server_name: String,
@@ -25,7 +24,7 @@ pub struct Routez {
 }
 
 #[serde_with::skip_serializing_none]
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct RouteInfo {
     pub rid: u64,
     pub remote_id: String,
@@ -48,9 +47,11 @@ pub struct RouteInfo {
     pub out_bytes: u64,
     pub subscriptions: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions_list: Vec<String>,
+    #[serde(serialize_with = "crate::subsz::subjects")]
+    pub subscriptions_list: Vec<SubscriptionRef>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions_list_detail: Vec<SubDetail>,
+    #[serde(serialize_with = "crate::subsz::details::<_, false>")]
+    pub subscriptions_list_detail: Vec<SubscriptionRef>,
     pub account: Option<String>,
     pub compression: &'static str,
 }
@@ -60,7 +61,11 @@ pub fn routez(sources: &Sources, options: &RoutezOptions) -> Routez {
     let hub = &sources.hub;
     let server = &hub.shared.options().server;
     let mut subscriptions = match options.subscriptions || options.subscriptions_detail {
-        true => hub.route_subscriptions(),
+        true => hub
+            .router
+            .link_subscriptions(&hub.router.accounts(), |link| {
+                link.kind == OriginKind::Route
+            }),
         false => HashMap::new(),
     };
     let routes = hub.routes.snapshots().into_iter().map(|route| {
@@ -82,8 +87,11 @@ pub fn routez(sources: &Sources, options: &RoutezOptions) -> Routez {
     }
 }
 
-fn info(route: RouteSnapshot, list: Vec<SubscriptionSnapshot>, is_detailed: bool) -> RouteInfo {
-    let (detailed, short): (Vec<_>, Vec<_>) = list.into_iter().partition(|_| is_detailed);
+fn info(route: RouteSnapshot, list: Vec<SubscriptionRef>, is_detailed: bool) -> RouteInfo {
+    let (detailed, short) = match is_detailed {
+        true => (list, Vec::new()),
+        false => (Vec::new(), list),
+    };
     RouteInfo {
         rid: route.connection.cid,
         remote_id: route.remote_id,
@@ -105,8 +113,8 @@ fn info(route: RouteSnapshot, list: Vec<SubscriptionSnapshot>, is_detailed: bool
         in_bytes: route.connection.in_bytes,
         out_bytes: route.connection.out_bytes,
         subscriptions: route.connection.subscriptions,
-        subscriptions_list: short.into_iter().map(|sub| sub.subject).collect(),
-        subscriptions_list_detail: detailed.into_iter().map(SubDetail::of_connection).collect(),
+        subscriptions_list: short,
+        subscriptions_list_detail: detailed,
         account: route.account,
         compression: route.compression,
     }

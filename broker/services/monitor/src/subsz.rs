@@ -2,15 +2,15 @@
 
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
-use serde::Serialize;
-use sockets::{Account, Hub, Lookups, SubscriptionSnapshot};
+use serde::{Serialize, Serializer};
+use sockets::{Account, Hub, Lookups, SubscriptionRef};
 use std::sync::Arc;
 
 use crate::options::{SubszOptions, window};
 use crate::query::BadRequest;
 use crate::{Sources, text};
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct Subsz {
     pub server_id: String,
     pub now: Timestamp,
@@ -21,7 +21,8 @@ pub struct Subsz {
     pub offset: usize,
     pub limit: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions_list: Vec<SubDetail>,
+    #[serde(serialize_with = "details::<_, true>")]
+    pub subscriptions_list: Vec<SubscriptionRef>,
 }
 
 /// Usage statistics of the subject index. Publishers cache its results, so one result may be counted once per
@@ -63,8 +64,8 @@ fn ratio(part: u64, whole: u64) -> f64 {
     }
 }
 
-#[derive(Debug, Serialize)]
-pub struct SubDetail {
+#[derive(Serialize)]
+struct SubDetail {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub account: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -79,21 +80,24 @@ pub struct SubDetail {
     pub cid: u64,
 }
 
-impl SubDetail {
-    pub(crate) fn new(sub: SubscriptionSnapshot) -> SubDetail {
-        let (account, account_tag) = (sub.account.clone(), sub.account_tag.clone());
+pub(crate) fn subjects<S: Serializer>(list: &[SubscriptionRef], out: S) -> Result<S::Ok, S::Error> {
+    out.collect_seq(list.iter().map(|it| it.snapshot().subject))
+}
+
+/// As in nats-server, the subscriptions of a closed connection always show their account.
+pub(crate) fn details<S: Serializer, const SHOWS_ACCOUNT: bool>(
+    list: &[SubscriptionRef],
+    out: S,
+) -> Result<S::Ok, S::Error> {
+    out.collect_seq(list.iter().map(|entry| {
+        let sub = entry.snapshot();
+        let (account, account_tag) = match entry {
+            SubscriptionRef::Live(..) if !SHOWS_ACCOUNT => Default::default(),
+            _ => (sub.account, sub.account_tag),
+        };
         SubDetail {
             account,
             account_tag,
-            ..SubDetail::of_connection(sub)
-        }
-    }
-
-    /// The details of a subscription without its account, which the enclosing connection shows.
-    pub(crate) fn of_connection(sub: SubscriptionSnapshot) -> SubDetail {
-        SubDetail {
-            account: String::new(),
-            account_tag: String::new(),
             subject: sub.subject,
             qgroup: sub.queue,
             sid: sub.sid,
@@ -101,7 +105,7 @@ impl SubDetail {
             max: sub.max,
             cid: sub.cid,
         }
-    }
+    }))
 }
 
 pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequest> {
@@ -132,7 +136,7 @@ pub fn subsz(sources: &Sources, options: &SubszOptions) -> Result<Subsz, BadRequ
         total,
         offset,
         limit,
-        subscriptions_list: page.into_iter().map(SubDetail::new).collect(),
+        subscriptions_list: page,
     })
 }
 

@@ -1,5 +1,6 @@
 //! The router's queries about its connections and subscriptions, for monitoring and events.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::Router;
@@ -10,7 +11,7 @@ use crate::{
         connection::Connection,
         subscription::{Sub, Target},
     },
-    snapshot::{ConnectionSnapshot, SubscriptionSnapshot, snapshot, sub_snapshot, subscriptions},
+    snapshot::{ConnectionSnapshot, SubscriptionRef, snapshot},
 };
 
 impl Router {
@@ -40,9 +41,14 @@ impl Router {
     }
 
     /// The subscriptions of one client.
-    pub fn subscriptions_of(&self, cid: u64) -> Vec<SubscriptionSnapshot> {
+    pub fn subscriptions_of(&self, cid: u64) -> Vec<SubscriptionRef> {
         let client = self.clients.lock().get(&cid).cloned();
-        client.map_or(Vec::new(), |client| subscriptions(&client, usize::MAX))
+        let list = client.and_then(|client| {
+            let account = client.facts.lock().account.clone()?;
+            let entry = |sub: &Sub| SubscriptionRef::Live(account.clone(), sub.clone());
+            Some(Vec::from_iter(client.subs.lock().iter().map(entry)))
+        });
+        list.unwrap_or_default()
     }
 
     /// The JWT that one live client presented; see [`crate::snapshot::jwt`].
@@ -56,13 +62,13 @@ impl Router {
         client.map_or(Vec::new(), |client| client.certificates())
     }
 
-    /// The number of selected local subscriptions, including handlers, and one page of them. Only that page is copied.
+    /// The number of selected local subscriptions, including handlers, and one page of them.
     pub fn subscriptions(
         &self,
         accounts: &[Arc<Account>],
         selects: impl Fn(&Sub) -> bool,
         (offset, limit): (usize, usize),
-    ) -> (usize, Vec<SubscriptionSnapshot>) {
+    ) -> (usize, Vec<SubscriptionRef>) {
         let mut found = Vec::new();
         for account in accounts {
             account.with_list(|list| list.for_each(|_, _, sub| found.push((sub.clone(), account))));
@@ -72,7 +78,8 @@ impl Router {
             (a.cid(), a.sid(), a.subject()).cmp(&(b.cid(), b.sid(), b.subject()))
         });
         let page = found.iter().skip(offset).take(limit);
-        let page = page.map(|(sub, account)| sub_snapshot((account.name(), &account.tag()), sub));
+        let page =
+            page.map(|(sub, account)| SubscriptionRef::Live(Arc::clone(account), sub.clone()));
         (found.len(), page.collect())
     }
 
@@ -87,23 +94,25 @@ impl Router {
     pub fn describe(&self, connection: &ConnectionSnapshot) -> ClientInfo {
         self.registry.describe(connection)
     }
-}
 
-impl Account {
-    /// The interest that the peers of some links have announced.
+    /// The interest that the peers of some links have announced in these accounts, by the link's connection ID.
     pub fn link_subscriptions(
         &self,
+        accounts: &[Arc<Account>],
         of: impl Fn(&Connection) -> bool,
-    ) -> Vec<SubscriptionSnapshot> {
-        let (mut list, tag) = (Vec::new(), self.tag());
-        self.with_list(|index| {
-            index.for_each(|_, _, sub| {
-                if matches!(&sub.target, Target::Link(it) if of(&it.link.connection)) {
-                    list.push(sub_snapshot((self.name(), &tag), sub));
-                }
+    ) -> HashMap<u64, Vec<SubscriptionRef>> {
+        let mut by_link = HashMap::<u64, Vec<_>>::new();
+        for account in accounts {
+            account.with_list(|index| {
+                index.for_each(|_, _, sub| {
+                    if matches!(&sub.target, Target::Link(it) if of(&it.link.connection)) {
+                        let entry = SubscriptionRef::Live(account.clone(), sub.clone());
+                        by_link.entry(sub.cid()).or_default().push(entry);
+                    }
+                });
             });
-        });
-        list
+        }
+        by_link
     }
 }
 

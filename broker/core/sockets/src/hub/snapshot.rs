@@ -1,15 +1,11 @@
 //! Snapshots for monitoring: plain data, copied without holding any lock for long.
 
-use std::{
-    collections::HashMap,
-    sync::atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use routing::{account::Account, delivery::OriginKind, policy::LinkKind, traffic::Traffic};
+use routing::{account::Account, policy::LinkKind, traffic::Traffic};
 
 use super::Hub;
 use crate::shared::Totals;
-use routing::snapshot::SubscriptionSnapshot;
 
 /// One account's counters on this server, in which clients and other servers are counted together.
 #[derive(Clone, Debug, Default)]
@@ -41,22 +37,6 @@ pub struct AccountSnapshot {
 }
 
 impl Hub {
-    /// The subscriptions of route peers, by the ID of the connection on which they were announced. As in nats-server,
-    /// `sid` consists of the account, the subject and the queue.
-    pub fn route_subscriptions(&self) -> HashMap<u64, Vec<SubscriptionSnapshot>> {
-        let mut by_route: HashMap<u64, Vec<SubscriptionSnapshot>> = HashMap::new();
-        for account in self.router.accounts() {
-            for mut snapshot in account.link_subscriptions(|link| link.kind == OriginKind::Route) {
-                snapshot.sid = format!("R {} {}", snapshot.account, snapshot.subject);
-                if let Some(queue) = &snapshot.queue {
-                    snapshot.sid = format!("{} {queue}", snapshot.sid);
-                }
-                by_route.entry(snapshot.cid).or_default().push(snapshot);
-            }
-        }
-        by_route
-    }
-
     /// The counters of every account, by name.
     pub fn account_snapshots(&self) -> Vec<AccountSnapshot> {
         let accounts = self.router.accounts();

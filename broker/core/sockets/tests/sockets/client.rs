@@ -453,7 +453,7 @@ async fn monitoring_sees_live_and_closed_connections() {
     assert_eq!((live.in_messages, live.in_bytes), (1, 3));
     assert_eq!((live.out_messages, live.out_bytes), (1, 3));
     assert_eq!((live.account.as_str(), live.subscriptions), ("$G", 1));
-    let sub = server.hub.router.subscriptions_of(live.cid).remove(0);
+    let sub = server.hub.router.subscriptions_of(live.cid)[0].snapshot();
     assert_eq!(
         (sub.subject.as_str(), sub.queue.as_deref()),
         ("foo", Some("q"))

@@ -150,12 +150,12 @@ async fn a_clustered_leafnode_gets_a_mapped_message_once() {
     first.learns("inside").await;
     eventually("both links", || {
         let links = hub.hub.leaves.snapshots();
-        let has_all = |id| {
+        let router = &hub.hub.router;
+        let by_link = router.link_subscriptions(&router.accounts(), |_| true);
+        let has_all = |id: u64| {
             ["outside", "end"].map(|wanted| {
-                hub.hub
-                    .link_subscriptions(id)
-                    .iter()
-                    .any(|sub| sub.subject == wanted)
+                let mut subs = by_link.get(&id).into_iter().flatten();
+                subs.any(|sub| sub.snapshot().subject == wanted)
             })
         };
         links.len() == 2
