@@ -6,6 +6,7 @@ import os
 import random
 import sys
 import tempfile
+import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -159,8 +160,33 @@ def short_connections() -> None:
         until("all are listed", lambda: listed() == CLOSED_CLIENTS_DEFAULT)
 
 
+def listings() -> None:
+    def get(path: str) -> bytes:
+        try:
+            with urllib.request.urlopen(f"http://{HOST}:{broker.http_port}/{path}") as page:
+                return bytes(page.read())
+        except urllib.error.HTTPError as error:
+            return error.read()
+
+    def request(limit: int) -> bytes:
+        options = json.dumps({"subscriptions_detail": True, "limit": limit}).encode()
+        return connect(broker).request("$SYS.REQ.ACCOUNT.PING.CONNZ", options).payload
+
+    with running("listings") as broker:
+        clients = []
+        for number in range(300):
+            clients.append(client := connect(broker))
+            client.send("".join(f"SUB orders.region.{number}.customer.{sid} {sid}\r\n" for sid in range(1000)).encode())
+            client.flush()
+        fill(broker)
+        for refused in get("connz?subs=detail"), get("subsz?subs=1&limit=300000"), request(300):
+            assert b"does not fit" in refused, refused[:200]
+        for served in get("connz?subs=detail&limit=50"), request(50):
+            assert served.count(b"orders.region") == 50_000, served[:200]
+
+
 if __name__ == "__main__":
     prepare_machine()
-    cases = {case.__name__: case for case in (archived_reads, compaction, short_connections)}
+    cases = {case.__name__: case for case in (archived_reads, compaction, short_connections, listings)}
     for name in sys.argv[1:] or cases:
         cases[name]()

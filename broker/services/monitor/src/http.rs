@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderValue, Response, StatusCode, Uri, header};
 use axum::response::IntoResponse;
@@ -20,8 +20,8 @@ use crate::options::{
 use crate::query::{BadRequest, Query};
 use crate::safez::{self, SafezOptions};
 use crate::{
-    Sources, accountz, connz, diagz, expvarz, gatewayz, healthz, index, ipqueuesz, jsz, leafz,
-    metrics, raftz, routez, subsz, threads, varz,
+    Encoded, Sources, accountz, connz, diagz, expvarz, gatewayz, healthz, index, ipqueuesz, jsz,
+    leafz, metrics, raftz, routez, subsz, threads, varz,
 };
 
 /// Serves the endpoints under `base_path` until `shutdown` resolves.
@@ -50,19 +50,24 @@ static LISTING_TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// The endpoints, in the order of the index.
 const PAGES: &[(&str, Page)] = &[
-    ("/varz", |sources, _| Ok(json(&varz::varz(sources)))),
+    ("/varz", |sources, _| {
+        Ok(json(sources, &varz::varz(sources)))
+    }),
     ("/jsz", |sources, query| {
-        Ok(json(&jsz::jsz(sources, &JszOptions::from_query(query)?)?))
+        Ok(json(
+            sources,
+            &jsz::jsz(sources, &JszOptions::from_query(query)?)?,
+        ))
     }),
     ("/connz", |sources, query| {
         let options = ConnzOptions::from_query(query)?;
-        Ok(json(&connz::connz(sources, &options)?))
+        Ok(json(sources, &connz::connz(sources, &options)?))
     }),
     ("/accountz", |sources, query| {
         let options = AccountzOptions {
             account: query.text("acc"),
         };
-        Ok(json(&accountz::accountz(sources, &options)?))
+        Ok(json(sources, &accountz::accountz(sources, &options)?))
     }),
     ("/accstatz", |sources, query| {
         let include_unused = query.flag("unused")?;
@@ -70,21 +75,21 @@ const PAGES: &[(&str, Page)] = &[
             include_unused,
             ..Default::default()
         };
-        Ok(json(&accountz::account_statz(sources, &options)))
+        Ok(json(sources, &accountz::account_statz(sources, &options)))
     }),
     ("/subsz", subscriptions),
     ("/subscriptionsz", subscriptions),
     ("/routez", |sources, query| {
         let options = RoutezOptions::from_query(query)?;
-        Ok(json(&routez::routez(sources, &options)))
+        Ok(json(sources, &routez::routez(sources, &options)))
     }),
     ("/leafz", |sources, query| {
         let options = LeafzOptions::from_query(query)?;
-        Ok(json(&leafz::leafz(sources, &options)))
+        Ok(json(sources, &leafz::leafz(sources, &options)))
     }),
     ("/gatewayz", |sources, query| {
         let options = GatewayzOptions::from_query(query)?;
-        Ok(json(&gatewayz::gatewayz(sources, &options)))
+        Ok(json(sources, &gatewayz::gatewayz(sources, &options)))
     }),
     ("/raftz", groups),
     ("/healthz", health),
@@ -92,20 +97,22 @@ const PAGES: &[(&str, Page)] = &[
     ("/diagz", |sources, query| {
         let metrics = query.flag("metrics")?;
         let options = diagz::DiagzOptions { metrics };
-        Ok(json(&diagz::diagz(sources, &options)))
+        Ok(json(sources, &diagz::diagz(sources, &options)))
     }),
     ("/ipqueuesz", |sources, query| {
         let options = IpqueueszOptions {
             all: query.flag("all")?,
             filter: query.text("queues"),
         };
-        Ok(json(&ipqueuesz::ipqueuesz(sources, &options)))
+        Ok(json(sources, &ipqueuesz::ipqueuesz(sources, &options)))
     }),
     ("/stacksz", |_, _| {
         let threads = threads::text(&threads::all());
         Ok(answer(StatusCode::OK, TEXT, threads))
     }),
-    ("/debug/vars", |_, _| Ok(json(&expvarz::expvarz()))),
+    ("/debug/vars", |sources, _| {
+        Ok(json(sources, &expvarz::expvarz()))
+    }),
     ("/metrics", |sources, _| Ok(prometheus(sources))),
 ];
 
@@ -175,7 +182,7 @@ fn elsewhere(uri: &Uri) -> Response<Body> {
 
 fn subscriptions(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
     let options = SubszOptions::from_query(query)?;
-    Ok(json(&subsz::subsz(sources, &options)?))
+    Ok(json(sources, &subsz::subsz(sources, &options)?))
 }
 
 fn groups(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
@@ -184,7 +191,7 @@ fn groups(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
         group: query.text("group"),
     };
     Ok(match raftz::raftz(sources, &options) {
-        Some(groups) => json(&groups),
+        Some(groups) => json(sources, &groups),
         None => answer(StatusCode::NOT_FOUND, TEXT, "No Raft nodes registered"),
     })
 }
@@ -195,7 +202,7 @@ fn quorum(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
     let report = sources.engine().map(|engine| engine.quorum_report(listed));
     let mut report = report.unwrap_or_default();
     report.zones.get_or_insert_default();
-    Ok(json(&report))
+    Ok(json(sources, &report))
 }
 
 fn health(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRequest> {
@@ -222,7 +229,7 @@ async fn safety(sources: &Sources, query: &Query) -> Response<Body> {
         let text = format!("server {:?} not found in the cluster\n", options.server);
         return answer(StatusCode::NOT_FOUND, TEXT, text);
     };
-    let mut response = json(&safety);
+    let mut response = json(sources, &safety);
     if !safety.safe {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
@@ -239,14 +246,11 @@ fn prometheus(sources: &Arc<Sources>) -> Response<Body> {
     }
 }
 
-pub(crate) fn json(page: &impl Serialize) -> Response<Body> {
-    match serde_json::to_vec_pretty(page) {
-        Ok(body) => for_everyone(answer(StatusCode::OK, "application/json", body)),
-        Err(error) => {
-            tracing::error!(%error, "cannot encode monitoring response");
-            answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string())
-        }
-    }
+fn json(sources: &Sources, page: &impl Serialize) -> Response<Body> {
+    for_everyone(match Encoded::new(sources, page, true) {
+        Ok(body) => answer(StatusCode::OK, "application/json", Bytes::from_owner(body)),
+        Err(error) => answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
+    })
 }
 
 fn refusal(error: &BadRequest) -> Response<Body> {

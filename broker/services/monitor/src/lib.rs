@@ -42,6 +42,7 @@ mod profiling;
 pub mod query;
 mod quotas;
 pub mod raftz;
+mod response;
 pub mod routez;
 pub mod safez;
 mod servers;
@@ -60,6 +61,7 @@ pub use feature_flags::FeatureFlags;
 pub use http::{router, serve};
 pub use profiling::serve_profiles;
 pub use query::BadRequest;
+pub use response::Encoded;
 pub use servers::KnownServers;
 pub use sources::{
     AccountToken, CertificateEnds, JetStreamConfig, JetStreamFacts, JetStreamLimits, ServerFacts,

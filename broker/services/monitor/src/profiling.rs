@@ -10,7 +10,7 @@ use axum::http::{Response, StatusCode};
 use axum::routing::get;
 use axum::serve::Listener;
 
-use crate::http::{TEXT, answer, json};
+use crate::http::{TEXT, answer};
 use crate::query::{BadRequest, Query};
 use crate::{expvarz, profilez};
 
@@ -33,7 +33,7 @@ pub async fn serve_profiles<L: Listener<Addr: Debug>>(
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
     let router = Router::new()
-        .route("/debug/vars", get(async || json(&expvarz::expvarz())))
+        .route("/debug/vars", get(async || axum::Json(expvarz::expvarz())))
         .route("/debug/pprof/", get(async || index()))
         .route("/debug/pprof/{name}", get(profile));
     axum::serve(crate::limits::LimitedListener::new(listener), router)

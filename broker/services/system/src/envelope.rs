@@ -3,9 +3,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jetstream::timestamp::Timestamp;
-use monitor::Sources;
 use monitor::accountz::{AccountStat, DataStats};
 use monitor::statsz::{self, ServerInfo, ServerStats};
+use monitor::{Encoded, Sources};
 use pki::ocsp::clients::Rejection;
 use pki::tls;
 use rand::distr::{Alphanumeric, SampleString};
@@ -42,26 +42,32 @@ pub const BAD_REQUEST: u16 = 400;
 /// The request is well-formed but cannot be fulfilled.
 pub const INTERNAL_ERROR: u16 = 500;
 
-pub fn data(server: &ServerInfo, data: impl Serialize) -> Vec<u8> {
-    json(&Response {
-        server,
-        data: Some(data),
-        error: None,
-    })
-}
+/// Encodes the pages that this server responds with.
+pub struct Pages<'a>(pub &'a Sources, pub &'a ServerInfo);
 
-/// The requested page, or the error that prevented it.
-pub fn result<T: Serialize, E: ToString>(server: &ServerInfo, page: Result<T, E>) -> Vec<u8> {
-    match page {
-        Ok(page) => data(server, page),
-        Err(error) => json(&Response::<T> {
-            server,
+impl Pages<'_> {
+    pub fn data(&self, page: impl Serialize) -> Vec<u8> {
+        let response = Response {
+            server: self.1,
+            data: Some(page),
+            error: None,
+        };
+        // Once it is published, the response is charged to its receiver.
+        Encoded::new(self.0, &response, false).map_or_else(|error| self.error(error), |it| it.bytes)
+    }
+
+    /// The requested page, or the error that prevented it.
+    pub fn result(&self, page: Result<impl Serialize, impl ToString>) -> Vec<u8> {
+        page.map_or_else(|error| self.error(error), |page| self.data(page))
+    }
+
+    fn error(&self, error: impl ToString) -> Vec<u8> {
+        let (code, description) = (INTERNAL_ERROR, error.to_string());
+        json(&Response::<()> {
+            server: self.1,
             data: None,
-            error: Some(ApiError {
-                code: INTERNAL_ERROR,
-                description: error.to_string(),
-            }),
-        }),
+            error: Some(ApiError { code, description }),
+        })
     }
 }
 

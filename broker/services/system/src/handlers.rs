@@ -11,7 +11,7 @@ use monitor::{
 };
 use wire::CloseReason;
 
-use super::envelope::{self, BAD_REQUEST, INTERNAL_ERROR};
+use super::envelope::{self, BAD_REQUEST, INTERNAL_ERROR, Pages};
 use super::request::{
     AccountEndpoint, Command, ConnectionOptions, Filter, RequestKind, ServerEndpoint, options,
 };
@@ -51,7 +51,7 @@ pub(super) async fn respond(shared: &Shared, request: &Request) -> Option<Vec<u8
             &request.body,
         ),
         RequestKind::User => {
-            Ok(user::info(shared, request).map(|info| envelope::data(&server, info)))
+            Ok(user::info(shared, request).map(|info| Pages(sources, &server).data(info)))
         }
         RequestKind::ClusterSubscribers => {
             Ok(Some(subscribers::count_in_cluster(shared, request).await))
@@ -70,47 +70,38 @@ async fn server_response(
     endpoint: ServerEndpoint,
     body: &[u8],
 ) -> ResponseResult {
+    let pages = Pages(sources, server);
     Ok(Some(match endpoint {
         ServerEndpoint::Idz => envelope::identity(server),
         ServerEndpoint::Statsz => envelope::statistics(server, sources),
-        ServerEndpoint::Varz => envelope::data(server, varz::varz(sources)),
-        ServerEndpoint::Subsz => envelope::result(server, subsz::subsz(sources, &options(body)?)),
-        ServerEndpoint::Connz => envelope::result(server, connz::connz(sources, &options(body)?)),
-        ServerEndpoint::Routez => envelope::data(server, routez::routez(sources, &options(body)?)),
-        ServerEndpoint::Gatewayz => {
-            envelope::data(server, gatewayz::gatewayz(sources, &options(body)?))
-        }
-        ServerEndpoint::Leafz => envelope::data(server, leafz::leafz(sources, &options(body)?)),
-        ServerEndpoint::Accountz => {
-            envelope::result(server, accountz::accountz(sources, &options(body)?))
-        }
+        ServerEndpoint::Varz => pages.data(varz::varz(sources)),
+        ServerEndpoint::Subsz => pages.result(subsz::subsz(sources, &options(body)?)),
+        ServerEndpoint::Connz => pages.result(connz::connz(sources, &options(body)?)),
+        ServerEndpoint::Routez => pages.data(routez::routez(sources, &options(body)?)),
+        ServerEndpoint::Gatewayz => pages.data(gatewayz::gatewayz(sources, &options(body)?)),
+        ServerEndpoint::Leafz => pages.data(leafz::leafz(sources, &options(body)?)),
+        ServerEndpoint::Accountz => pages.result(accountz::accountz(sources, &options(body)?)),
         ServerEndpoint::Jsz => {
             let options: JszOptions = options(body)?;
             if !jsz::is_asked(sources, &options) {
                 return Ok(None);
             }
-            envelope::result(server, jsz::jsz(sources, &options))
+            pages.result(jsz::jsz(sources, &options))
         }
-        ServerEndpoint::Healthz => {
-            envelope::data(server, healthz::healthz(sources, &options(body)?))
-        }
+        ServerEndpoint::Healthz => pages.data(healthz::healthz(sources, &options(body)?)),
         ServerEndpoint::Safez => {
             let options: SafezOptions = options(body)?;
             let page = safez::safez(sources, &options).await;
             let unknown = || format!("server {:?} not found in the cluster", options.server);
-            envelope::result(server, page.ok_or_else(unknown))
+            pages.result(page.ok_or_else(unknown))
         }
-        ServerEndpoint::Profilez => {
-            envelope::data(server, profilez::profilez(&options(body)?).await)
-        }
-        ServerEndpoint::Diagz => envelope::data(server, diagz::diagz(sources, &options(body)?)),
-        ServerEndpoint::Expvarz => envelope::data(server, expvarz::expvarz()),
-        ServerEndpoint::Ipqueuesz => {
-            envelope::data(server, ipqueuesz::ipqueuesz(sources, &options(body)?))
-        }
+        ServerEndpoint::Profilez => pages.data(profilez::profilez(&options(body)?).await),
+        ServerEndpoint::Diagz => pages.data(diagz::diagz(sources, &options(body)?)),
+        ServerEndpoint::Expvarz => pages.data(expvarz::expvarz()),
+        ServerEndpoint::Ipqueuesz => pages.data(ipqueuesz::ipqueuesz(sources, &options(body)?)),
         ServerEndpoint::Raftz => {
             let groups = raftz::raftz(sources, &options(body)?);
-            envelope::data(server, groups.unwrap_or_default())
+            pages.data(groups.unwrap_or_default())
         }
     }))
 }
@@ -122,33 +113,34 @@ fn account_response(
     body: &[u8],
 ) -> ResponseResult {
     let name = name.to_owned();
+    let pages = Pages(sources, server);
     Ok(Some(match endpoint {
         AccountEndpoint::Statz => return statistics(sources, server, &name, body),
         AccountEndpoint::Subsz => {
             let mut options: SubszOptions = options(body)?;
             options.account = name;
             options.subscriptions = true;
-            envelope::result(server, subsz::subsz(sources, &options))
+            pages.result(subsz::subsz(sources, &options))
         }
         AccountEndpoint::Connz => {
             let mut options: ConnzOptions = options(body)?;
             options.acc = name;
-            envelope::result(server, connz::connz(sources, &options))
+            pages.result(connz::connz(sources, &options))
         }
         AccountEndpoint::Leafz => {
             let mut options: LeafzOptions = options(body)?;
             options.account = name;
-            envelope::data(server, leafz::leafz(sources, &options))
+            pages.data(leafz::leafz(sources, &options))
         }
         AccountEndpoint::Jsz => {
             let options: JszOptions = options(body)?;
             if !jsz::is_asked(sources, &options) {
                 return Ok(None);
             }
-            envelope::result(server, jsz::account_detail(sources, &name, &options))
+            pages.result(jsz::account_detail(sources, &name, &options))
         }
-        AccountEndpoint::Diagz => envelope::data(server, diagz::of_accounts(sources, Some(&name))),
-        AccountEndpoint::Info => envelope::result(server, accountz::account_info(sources, &name)),
+        AccountEndpoint::Diagz => pages.data(diagz::of_accounts(sources, Some(&name))),
+        AccountEndpoint::Info => pages.result(accountz::account_info(sources, &name)),
         AccountEndpoint::Conns => match accountz::account_stat(sources, &name) {
             Some(stat) => envelope::account_connections(server, stat),
             None => return Ok(None),
@@ -167,7 +159,7 @@ fn statistics(sources: &Sources, server: &ServerInfo, name: &str, body: &[u8]) -
     if statistics.account_statz.is_empty() && !options.include_unused {
         return Ok(None);
     }
-    Ok(Some(envelope::data(server, statistics)))
+    Ok(Some(Pages(sources, server).data(statistics)))
 }
 
 fn execute(shared: &Shared, server: &ServerInfo, command: Command, body: &[u8]) -> Vec<u8> {

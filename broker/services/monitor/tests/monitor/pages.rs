@@ -227,3 +227,39 @@ async fn without_jetstream_its_pages_are_empty() {
     let health = server.page("/healthz?account=A&stream=S").await;
     assert_eq!(health, serde_json::json!({"status": "ok"}));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_listing_is_refused_only_if_it_does_not_fit_into_memory() {
+    // Each listing takes about 2 MiB.
+    for (pool_mib, free_mib, fits) in [
+        (16, 12, true),
+        (16, 3, false),
+        (16, 0, false),
+        (176, 0, true),
+    ] {
+        let pool = budget::Pool::new(pool_mib << 20);
+        let options = sockets::Options {
+            memory: pool.clone(),
+            ..Default::default()
+        };
+        let server = Server::start_with(options).await;
+        let mut client = server.client().await;
+        for sid in 0..1000 {
+            client.send(&format!("SUB {sid:x>2000} {sid}\r\n")).await;
+        }
+        client.flush().await;
+        let state_bytes = pool.free().saturating_sub(free_mib << 20);
+        let _state = pool.share("B").hold(budget::Purpose::State, state_bytes);
+        for path in ["/connz?subs=1", "/connz?subs=detail", "/subsz?subs=1"] {
+            let (status, _, body) = server.get(path).await;
+            assert_eq!(status, if fits { 200 } else { 500 }, "{path}");
+            assert_eq!(body.matches("\"xxx").count(), if fits { 1000 } else { 0 });
+        }
+        for path in ["/varz", "/connz", "/subsz?subs=1&limit=400", "/metrics"] {
+            assert_eq!(server.get(path).await.0, 200, "{path}");
+        }
+        let expected = (!fits).then_some((budget::Reason::MonitoringResponse, 3));
+        let refusals = pool.share(sockets::SERVER_ACCOUNT).refusals();
+        assert_eq!(refusals, expected.as_slice());
+    }
+}
