@@ -257,7 +257,7 @@ impl Directory {
         self.dir.parent().expect("it is in the store's directory")
     }
 
-    fn read_current(&self, fs: &dyn FileSystem) -> Result<u64, OpenError> {
+    pub(super) fn read_current(&self, fs: &dyn FileSystem) -> Result<u64, OpenError> {
         let file = self.current_file();
         if !fs.exists(&file)? {
             return Ok(0);

@@ -155,11 +155,15 @@ impl Replica {
 
     /// An install that waits for space blocks the checkpoints that delete archived segments. So with an archive, the
     /// replica is reopened from its last checkpoint instead, as after a crash.
-    fn abandon_install_if_full(&self, error: MachineError) -> MachineError {
-        if !error.may_pass() || !note_failed_snapshot(self) {
+    fn abandon_install_if_full(&self, generation: u64, error: MachineError) -> MachineError {
+        // A switch that failed only in its last sync has made the generation current, and must be completed.
+        let current = self.files.directory.read_current(&*self.storage.fs);
+        let is_unused = current.is_ok_and(|it| it != generation);
+        if !error.may_pass() || !is_unused || !note_failed_snapshot(self) {
             return error;
         }
         self.take_out_of_service(format!("cannot install a snapshot: {error}"));
+        self.delete_generation(generation);
         self.files.directory.pages.delete_unused(&*self.storage.fs);
         MachineError::new(error)
     }
@@ -561,7 +565,8 @@ impl SnapshotWriter for Writer {
             Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),
             None => complete.replace(&self.replica, seal),
         };
-        installed.map_err(|error| self.replica.abandon_install_if_full(error))?;
+        let generation = complete.staged.generation;
+        installed.map_err(|error| self.replica.abandon_install_if_full(generation, error))?;
         // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
         // this one deletes its own.
         if self.summary.erased_until > applied {
