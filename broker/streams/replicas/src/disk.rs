@@ -1,6 +1,7 @@
 //! Whether this server's disk works, and what its peers report about theirs.
 
 mod delays;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -123,6 +124,7 @@ pub struct Disk {
     /// report it.
     pub space: Mutex<Option<Space>>,
     pub delays: Mutex<Delays>,
+    pub(crate) snapshots: Mutex<snapshots::Backoff>,
     wal: Wal,
     problem: Mutex<Option<DiskProblem>>,
     /// The faults of peers, and when each was last reported.
@@ -136,6 +138,7 @@ impl Disk {
             wal,
             space: Mutex::default(),
             delays: Mutex::default(),
+            snapshots: Mutex::default(),
             problem: Mutex::default(),
             reports: Mutex::default(),
         }

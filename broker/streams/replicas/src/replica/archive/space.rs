@@ -135,20 +135,19 @@ pub(super) async fn lock_last_space<'a>(
     Ok(Some(guard))
 }
 
-/// Called after a write of a received snapshot has failed. Returns whether the archive is to free space for the next.
-pub(in crate::replica) fn note_failed_snapshot(replica: &Replica) -> bool {
-    let env = &replica.storage;
-    let Some(archive) = env.archive.as_ref().filter(|_| env.disk.is_full()) else {
-        return false;
-    };
-    archive
-        .failed_snapshots
-        .lock()
-        .insert(replica.id(), Instant::now());
-    true
+/// Called when a received snapshot is discarded after a failed write. Its transfer began with `free_bytes`.
+pub(in crate::replica) fn note_failed_snapshot(replica: &Replica, free_bytes: u64) {
+    let (env, group, now) = (&replica.storage, replica.id(), Instant::now());
+    if env.disk.is_full() {
+        env.disk.snapshots.lock().fail(group, free_bytes, now);
+        if let Some(archive) = &env.archive {
+            archive.failed_snapshots.lock().insert(group, now);
+        }
+    }
 }
 
-/// Refuses a snapshot until a pass has had the chance to free the space that the last one lacked.
+/// Refuses a snapshot until a pass has had the chance to free the space that the last one lacked, and during
+/// the pause after repeated failures.
 pub(in crate::replica) fn admit_snapshot(replica: &Replica) -> Result<(), MachineError> {
     if let Some(archive) = &replica.storage.archive {
         let failed_at = archive.failed_snapshots.lock().get(&replica.id()).copied();
@@ -160,7 +159,14 @@ pub(in crate::replica) fn admit_snapshot(replica: &Replica) -> Result<(), Machin
             ));
         }
     }
-    Ok(())
+    let free_bytes = replica.storage.free_bytes();
+    let backoff = replica.storage.disk.snapshots.lock();
+    match backoff.admits(replica.id(), free_bytes, Instant::now()) {
+        true => Ok(()),
+        false => Err(MachineError::passing(
+            "the last snapshots did not fit on the volume; enlarge it or delete messages",
+        )),
+    }
 }
 
 pub(super) fn end_pass(pass: &Pass<'_>, has_failed: bool) {

@@ -1,9 +1,11 @@
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use consensus::{Machine, MachineError, SnapshotReader, SnapshotWriter};
 use jetstream::StreamConfig;
 use jetstream::command::{Action, Command, Publish};
+use storage::fs::{SimFs, WatchedFs};
 
 use super::record::{VERSION, put_record};
 use super::*;
@@ -300,5 +302,47 @@ async fn every_replica_of_an_mqtt_journal_is_charged_for_its_live_state() {
         for replica in [open(0), second] {
             assert_eq!(replica.read(|it| replica.charged_bytes(it)), charge(bytes));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_that_never_fits_is_deleted_and_rarely_repeated() {
+    const CAPACITY_BYTES: u64 = 1 << 30;
+    // With one message, the space runs out in the install. With several chunks of them, it runs out in the transfer.
+    for (has_archive, count) in [(true, 1), (true, 2000), (false, 2000)] {
+        let sender = open(&testing::env());
+        let message = Publish {
+            subject: "a".into(),
+            payload: vec![1; 2000].into(),
+            ..Publish::default()
+        };
+        for _ in 0..count {
+            apply(&[&sender], Action::PublishBatch(vec![message.clone()]));
+        }
+        let (disk, archive) = (SimFs::new(1), testing::env_with_archive().archive.clone());
+        let mut env = testing::custom_env(
+            Arc::new(testing::Unconnected),
+            disk.clone(),
+            archive.filter(|_| has_archive),
+        );
+        env.fs = Arc::new(WatchedFs::new(env.fs.clone(), env.disk.watch.clone()));
+        let env = Arc::new(env);
+        disk.set_capacity_bytes(Some(CAPACITY_BYTES));
+        disk.set_capacity_bytes(Some(CAPACITY_BYTES - env.free_bytes() + 2100));
+        let mut transfers = 0;
+        for _ in 0..30 {
+            let receiver = open(&env);
+            if Machine::receive(&*receiver).is_ok() {
+                transfer(&sender, &receiver).expect_err("it does not fit");
+                transfers += 1;
+            }
+            assert_eq!(env.free_bytes(), 2100, "{has_archive}, {count}");
+            tokio::time::advance(Duration::from_secs(10)).await;
+        }
+        assert_eq!(transfers, 6, "{has_archive}, {count}");
+        disk.set_capacity_bytes(Some(CAPACITY_BYTES));
+        let receiver = open(&env);
+        assert!(Machine::receive(&*receiver).is_ok());
+        transfer(&sender, &receiver).expect("it fits");
     }
 }

@@ -155,13 +155,20 @@ impl Replica {
 
     /// An install that waits for space blocks the checkpoints that delete archived segments. So with an archive, the
     /// replica is reopened from its last checkpoint instead, as after a crash.
-    fn abandon_install_if_full(&self, generation: u64, error: MachineError) -> MachineError {
+    fn abandon_install_if_full(
+        &self,
+        generation: u64,
+        free_bytes: u64,
+        error: MachineError,
+    ) -> MachineError {
         // A switch that failed only in its last sync has made the generation current, and must be completed.
         let current = self.files.directory.read_current(&*self.storage.fs);
         let is_unused = current.is_ok_and(|it| it != generation);
-        if !error.may_pass() || !is_unused || !note_failed_snapshot(self) {
+        let needs_archiving = self.storage.archive.is_some() && self.storage.disk.is_full();
+        if !error.may_pass() || !is_unused || !needs_archiving {
             return error;
         }
+        note_failed_snapshot(self, free_bytes);
         self.take_out_of_service(format!("cannot install a snapshot: {error}"));
         self.delete_generation(generation);
         self.files.directory.pages.delete_unused(&*self.storage.fs);
@@ -191,6 +198,8 @@ impl Replica {
 pub struct Writer {
     replica: Arc<Replica>,
     number: u64,
+    /// The free disk space when the transfer began.
+    free_bytes: u64,
     has_begun: bool,
     input: BytesMut,
     summary: Summary,
@@ -215,6 +224,7 @@ impl Writer {
             staging.writer
         };
         Writer {
+            free_bytes: replica.storage.free_bytes(),
             replica,
             number,
             has_begun: false,
@@ -541,7 +551,7 @@ impl SnapshotWriter for Writer {
             staged.bound_and_charge_memory();
             // Messages that cannot be written would pile up in memory.
             if let Err(error) = check_writable(&*staged.store) {
-                note_failed_snapshot(&replica);
+                note_failed_snapshot(&replica, self.free_bytes);
                 staging.discard(&replica);
                 return Err(error);
             }
@@ -565,8 +575,10 @@ impl SnapshotWriter for Writer {
             Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),
             None => complete.replace(&self.replica, seal),
         };
-        let generation = complete.staged.generation;
-        installed.map_err(|error| self.replica.abandon_install_if_full(generation, error))?;
+        let (replica, generation) = (&self.replica, complete.staged.generation);
+        installed.map_err(|it| replica.abandon_install_if_full(generation, self.free_bytes, it))?;
+        let group = replica.id();
+        replica.storage.disk.snapshots.lock().reset(group);
         // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
         // this one deletes its own.
         if self.summary.erased_until > applied {
