@@ -60,6 +60,9 @@ pub struct Resolver {
     /// Interval at which this server synchronizes its JWTs with the others.
     sync_interval: Mutex<Duration>,
     jwts: RwLock<BTreeMap<String, ActiveJwt>>,
+    /// Held from reading or changing a JWT's file until `jwts` agrees with it, so that a reload cannot undo an update.
+    /// The store's own lock cannot be held that long, because listeners and logins may need it.
+    files: Mutex<()>,
     /// Locked for the whole of a change, so that listeners see changes in the order they were
     /// applied.
     listeners: Mutex<Vec<ChangeListener>>,
@@ -106,6 +109,7 @@ impl Resolver {
             subscriptions: Mutex::default(),
             sync_interval: Mutex::new(sync_interval(settings)),
             jwts: RwLock::default(),
+            files: Mutex::default(),
             listeners: Mutex::default(),
             fetches: Mutex::default(),
             pinned_account_fails: AtomicU64::new(0),
@@ -171,6 +175,7 @@ impl Resolver {
         let Some(store) = &backend.store else {
             return Ok(());
         };
+        let _files = self.files.lock();
         let jwts = store.lock().read()?;
         for (file, jwt) in jwts {
             match self.verify(&jwt) {
@@ -277,6 +282,7 @@ impl Resolver {
         claims: Arc<AccountClaims>,
         policy: Replace,
     ) -> anyhow::Result<Arc<AccountClaims>> {
+        let _files = self.files.lock();
         if let Some(store) = &self.backend().store {
             let account = &claims.subject;
             let mut store = store.lock();
@@ -322,6 +328,7 @@ impl Resolver {
         if accounts.iter().any(|account| account == system_account) {
             bail!("not allowed to delete system account");
         }
+        let _files = self.files.lock();
         for account in &accounts {
             store.lock().delete(account)?;
             self.remove(account);

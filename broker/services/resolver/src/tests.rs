@@ -92,6 +92,40 @@ async fn saved_jwts_persist_and_merging_ignores_older_ones() {
 }
 
 #[tokio::test]
+async fn concurrent_reloads_undo_no_update_or_deletion() {
+    let dir = tempfile::tempdir().unwrap();
+    let configured = directory(&dir, DirectoryKind::Full);
+    let resolver = open(configured.clone()).await.unwrap();
+    let settings = settings(configured);
+    let numbers = 2..22;
+    for number in numbers.clone() {
+        let old = jwt(number, 10, |_| {});
+        resolver.save(&old, Replace::Always).unwrap();
+    }
+    for number in numbers {
+        let limit = (number < 12).then_some(1);
+        let new = jwt(number, 0, |claims| claims.body.limits.conn = 1);
+        let mut deletion = GenericClaims::new(&operator().public_key());
+        deletion.issuer = operator().public_key();
+        let accounts = vec![account(number)].into();
+        deletion.body.0.insert("accounts".to_owned(), accounts);
+        let start = std::sync::Barrier::new(2);
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                start.wait();
+                match limit {
+                    Some(_) => resolver.save(&new, Replace::UnlessOlder).map(drop).unwrap(),
+                    None => assert_eq!(resolver.delete(&deletion, &account(99)).unwrap(), 1),
+                }
+            });
+            start.wait();
+            resolver.reload(&settings, None).unwrap();
+        });
+        assert_eq!(limit_of(&resolver, number), limit);
+    }
+}
+
+#[tokio::test]
 async fn untrusted_expired_and_invalid_jwts_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
