@@ -487,19 +487,25 @@ impl Resolver {
 
     /// Merges a pack of JWTs from another server.
     fn merge(&self, pack: &str) {
+        let backend = self.backend();
+        let cache = backend.store.as_ref().filter(|_| backend.is_cache);
         for line in pack.lines() {
             let Some((_, jwt)) = line.split_once('|') else {
                 continue;
             };
-            // A cache stores only the accounts that its own clients use.
-            let merged = match self.backend().is_cache {
-                true => self
-                    .verify(jwt)
-                    .map(|claims| self.activate(jwt, &claims, Replace::UnlessOlder)),
-                false => self.save(jwt, Replace::UnlessOlder).map(drop),
-            };
+            // A cache stores only the accounts that its own clients use, and activates a JWT even if that fails.
+            let merged = self.verify(jwt).and_then(|claims| {
+                let mut saved = Ok(claims.clone());
+                if cache.is_none_or(|store| store.lock().contains(&claims.subject)) {
+                    saved = self.save_verified(jwt, claims.clone(), Replace::UnlessOlder);
+                }
+                if cache.is_some() {
+                    self.activate(jwt, &claims, Replace::UnlessOlder);
+                }
+                saved
+            });
             if let Err(error) = merged {
-                tracing::debug!("ignoring account JWT from another server: {error:#}");
+                tracing::debug!("cannot save account JWT from another server: {error:#}");
             }
         }
     }

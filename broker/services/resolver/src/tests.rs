@@ -126,6 +126,22 @@ async fn concurrent_reloads_undo_no_update_or_deletion() {
 }
 
 #[tokio::test]
+async fn a_reload_keeps_the_updates_from_other_servers() {
+    for kind in [DirectoryKind::Full, DirectoryKind::Cache] {
+        let dir = tempfile::tempdir().unwrap();
+        let configured = directory(&dir, kind);
+        let resolver = open(configured.clone()).await.unwrap();
+        let settings = settings(configured);
+        for limit in 1..4 {
+            let new = jwt(2, 10 - limit, |claims| claims.body.limits.conn = limit);
+            resolver.merge(&format!("{}|{new}", account(2)));
+            resolver.reload(&settings, None).unwrap();
+            assert_eq!(limit_of(&resolver, 2), Some(limit));
+        }
+    }
+}
+
+#[tokio::test]
 async fn untrusted_expired_and_invalid_jwts_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
