@@ -34,17 +34,21 @@ fn archive_loss(local: &LocalStream) -> Option<ArchiveLoss> {
     })
 }
 
+/// Whether a problem ends by itself. A broker that is not ready yet is still opening its replicas.
+fn is_catching_up(problem: &ReplicaProblem, is_ready: bool) -> bool {
+    use ReplicaProblem::{CatchingUp, Lagging, Missing};
+    matches!(problem, CatchingUp | Lagging(_)) || *problem == Missing && !is_ready
+}
+
 pub(super) fn fill(engine: &Engine, only: Option<&str>, report: &mut Report) {
+    let is_ready = engine.is_ready();
     let problems = engine.replica_problems().into_iter();
     let problems = problems.filter(|((account, _), _)| only.is_none_or(|only| only == account));
     let replicas = problems.map(|((account, stream), problem)| Replica {
         account,
         stream,
         has_leader: problem != ReplicaProblem::NoLeader,
-        is_catching_up: matches!(
-            problem,
-            ReplicaProblem::CatchingUp | ReplicaProblem::Lagging(_)
-        ),
+        is_catching_up: is_catching_up(&problem, is_ready),
         is_elsewhere: false,
         problem: problem.to_string(),
     });
@@ -156,4 +160,18 @@ fn consumer(engine: &Engine, local: &LocalStream, numbers: &ConsumerNumbers) -> 
         oldest_deliveries: numbers.oldest_deliveries,
         abandoned_age: numbers.abandoned_age.map(|age| age.as_secs_f64()),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_excuses_an_unopened_replica_but_not_a_failed_one() {
+        assert!(is_catching_up(&ReplicaProblem::Missing, false));
+        assert!(!is_catching_up(&ReplicaProblem::Missing, true));
+        for failure in [ReplicaProblem::Offline, ReplicaProblem::Failed] {
+            assert!(!is_catching_up(&failure("I/O error".into()), false));
+        }
+    }
 }
