@@ -13,9 +13,11 @@ use crate::world::World;
 
 const OBJECT_BYTES: usize = 300_000;
 const TAG: &str = "tier:archive";
-/// Of a volume in the pool: its log alone takes half of it.
+/// The size of a volume in the pool.
 const SIZE: &str = "300Mi";
 const LARGER: &str = "600Mi";
+/// The default limit would refuse messages before the volume is full.
+const FILE_STORE: &str = "900Mi";
 const ADVICE: &str = "a pool must be empty before it is removed: set its replicas to 0";
 
 pub async fn with_objects(world: &mut World) -> anyhow::Result<Outcome> {
@@ -23,7 +25,9 @@ pub async fn with_objects(world: &mut World) -> anyhow::Result<Outcome> {
     // Where sizes of volumes are enforced, one can be filled.
     let class = world.can_switch_nodes().then_some("memory");
     let pool = |replicas, size| pool(replicas, size, class);
-    lab.change(json!({"pools": [pool(2, SIZE)]})).await?;
+    let jetstream = json!({"fileStore": FILE_STORE});
+    lab.change(json!({"pools": [pool(2, SIZE)], "jetstream": jetstream}))
+        .await?;
     lab.has_brokers(3).await;
     lab.ready().await;
     for (claim, size) in [("data-bench-0", "1Gi"), ("data-bench-archive-0", SIZE)] {
