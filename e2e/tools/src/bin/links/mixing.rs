@@ -46,7 +46,13 @@ async fn two_systems(lab: &Lab) {
         until(&format!("{own} has a meta leader"), async || {
             let jsz = lab.monitor(own, "jsz").await;
             let leader = jsz["meta_cluster"]["leader"].as_str().unwrap_or_default();
-            (!leader.is_empty()).then_some(()).ok_or(jsz)
+            // nats-server's followers name a leader before it has taken over, and it drops requests until then.
+            let leads = !leader.is_empty()
+                && (own == "east1"
+                    || lab
+                        .log(leader)
+                        .contains("Self is new JetStream cluster metadata leader"));
+            leads.then_some(()).ok_or(jsz)
         })
         .await;
         until(&format!("{name} is created"), async || {
