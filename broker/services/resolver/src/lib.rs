@@ -176,13 +176,18 @@ impl Resolver {
             return Ok(());
         };
         let _files = self.files.lock();
+        // A cache's file is older than the active JWT if the update could not be written.
+        let policy = match backend.is_cache {
+            true => Replace::UnlessOlder,
+            false => Replace::Always,
+        };
         let jwts = store.lock().read()?;
         for (file, jwt) in jwts {
             match self.verify(&jwt) {
                 Ok(claims) => {
                     let (account, expires_at_s) = (&claims.subject, claims.expires_at_s);
                     store.lock().register(account, expires_at_s, now_s());
-                    self.activate(&jwt, &claims, Replace::Always);
+                    self.activate(&jwt, &claims, policy);
                 }
                 Err(error) => {
                     tracing::warn!(file = %file.display(), "ignoring account JWT: {error:#}");
@@ -495,10 +500,13 @@ impl Resolver {
             };
             // A cache stores only the accounts that its own clients use, and activates a JWT even if that fails.
             let merged = self.verify(jwt).and_then(|claims| {
-                let mut saved = Ok(claims.clone());
-                if cache.is_none_or(|store| store.lock().contains(&claims.subject)) {
-                    saved = self.save_verified(jwt, claims.clone(), Replace::UnlessOlder);
+                let files = self.files.lock();
+                if cache.is_some_and(|store| !store.lock().contains(&claims.subject)) {
+                    self.activate(jwt, &claims, Replace::UnlessOlder);
+                    return Ok(claims);
                 }
+                drop(files);
+                let saved = self.save_verified(jwt, claims.clone(), Replace::UnlessOlder);
                 if cache.is_some() {
                     self.activate(jwt, &claims, Replace::UnlessOlder);
                 }
@@ -528,11 +536,16 @@ impl AccountLookup for Resolver {
         if let Some(store) = backend.store.as_ref().filter(|_| backend.is_cache) {
             let mut store = store.lock();
             // Other servers also send accounts that are unused here, so a cache stores on first
-            // use.
+            // use. During a change it leaves that to the next use, because `jwt` may be outdated.
             let expires_at_s = jwt.claims.expires_at_s;
+            let is_current =
+                || (self.jwts.read().get(public_key)).is_some_and(|it| it.text == jwt.text);
             if store.contains(public_key) {
                 store.touch(public_key, now_s());
-            } else if let Err(error) = store.write(public_key, &jwt.text, expires_at_s, now_s()) {
+            } else if let Some(_files) = self.files.try_lock()
+                && is_current()
+                && let Err(error) = store.write(public_key, &jwt.text, expires_at_s, now_s())
+            {
                 tracing::warn!(account = public_key, "cannot store account JWT: {error:#}");
             }
         }

@@ -142,6 +142,31 @@ async fn a_reload_keeps_the_updates_from_other_servers() {
 }
 
 #[tokio::test]
+async fn a_cache_never_returns_to_an_outdated_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let configured = directory(&dir, DirectoryKind::Cache);
+    let resolver = open(configured.clone()).await.unwrap();
+    let settings = settings(configured);
+    for seed in 10..30 {
+        let [old, new] =
+            [1, 2].map(|limit| jwt(seed, 10 - limit, |it| it.body.limits.conn = limit));
+        let key = account(seed);
+        resolver.merge(&format!("{key}|{old}"));
+        std::thread::scope(|scope| {
+            scope.spawn(|| resolver.merge(&format!("{key}|{new}")));
+            scope.spawn(|| limit_of(&resolver, seed));
+        });
+        assert_eq!(limit_of(&resolver, seed), Some(2));
+        let file = dir.path().join(format!("{key}.jwt"));
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), new);
+        // The file that a failed write would have left.
+        std::fs::write(file, old).unwrap();
+    }
+    resolver.reload(&settings, None).unwrap();
+    assert!((10..30).all(|seed| limit_of(&resolver, seed) == Some(2)));
+}
+
+#[tokio::test]
 async fn untrusted_expired_and_invalid_jwts_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
