@@ -299,21 +299,26 @@ impl Site<'_> {
 
     /// The Cluster is ready, every broker has every message, and the consumer is where it was.
     async fn verify(&self) -> anyhow::Result<()> {
-        for number in 0..3 {
-            let broker = format!("{BROKERS}-{number}");
-            wait(LATER, &format!("{broker} has every message"), async || {
+        // Any three, because a replica moves if its broker returns in the zone of another.
+        wait(LATER, "three brokers have every message", async || {
+            let mut holders = Vec::new();
+            for pod in self.world.brokers_of(self.namespace, BROKERS).await? {
+                let broker = name_of(&pod);
                 let page = self
                     .world
-                    .page(self.namespace, &broker, 8222, "quorumz?streams=10")
+                    .page(self.namespace, broker, 8222, "quorumz?streams=10")
                     .await?;
                 let report: Value = serde_json::from_str(&page)?;
+                ensure!(report["under_replicated"] == 0, "{broker}: {report}");
                 let mut held = report["held"].as_array().into_iter().flatten();
-                let has_all = held.any(|stream| stream["last_seq"] == MESSAGES + 1);
-                ensure!(has_all && report["under_replicated"] == 0, "{report}");
-                Ok(())
-            })
-            .await;
-        }
+                if held.any(|stream| stream["last_seq"] == MESSAGES + 1) {
+                    holders.push(broker.to_owned());
+                }
+            }
+            ensure!(holders.len() == 3, "{holders:?} have them");
+            Ok(())
+        })
+        .await;
         let clusters = self.objects(CLUSTER);
         clusters.ready(LATER, BROKERS).await;
         clusters.says(LATER, BROKERS, "SafeToRestart", "Safe").await;
