@@ -188,7 +188,7 @@ def full_memory_quota(rig: Rig) -> Course:
 
     def add_subjects(client: Client) -> None:
         for _ in range(20):
-            client.call(f"orders.{os.urandom(100).hex()}", b"order")
+            client.call(f"orders.{os.urandom(1000).hex()}", b"order")
 
     rig.run(add_subjects)
     yield
