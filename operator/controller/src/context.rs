@@ -193,7 +193,12 @@ impl Context {
             action: format!("Reconcile-{}", crate::difference::hash(&note)),
             secondary,
         };
-        if let Err(error) = self.recorder.publish(&event, about).await {
+        // `kubectl events --for` selects Events by the API server's preferred version.
+        let mut about = about.clone();
+        if about.api_version.as_deref() == Some(api::STORED_API_VERSION) {
+            about.api_version = Some(api::API_VERSION.to_owned());
+        }
+        if let Err(error) = self.recorder.publish(&event, &about).await {
             tracing::warn!(error = chain(&error), %reason, note, "cannot record Event");
         }
     }
