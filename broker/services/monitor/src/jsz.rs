@@ -19,7 +19,7 @@ use crate::{Sources, text};
 
 pub use account::{AccountDetail, RaftGroupDetail, StreamDetail};
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Default, Serialize)]
 pub struct JsInfo {
     #[serde(flatten)]
     pub stats: JetStreamStats,

@@ -1,20 +1,21 @@
 //! The part of `jsz` about one account, its streams and their consumers.
 
+use std::sync::Arc;
+
 use engine::{Engine, LocalStream};
 use jetstream::StreamConfig;
 use jetstream::api::ClusterInfo;
 use jetstream::api::source::SourceInfo;
 use jetstream::api::stream::StreamState;
-use jetstream::consumer::ConsumerInfo;
 use jetstream::level::forget_server;
 use jetstream::timestamp::Timestamp;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::{ApiStats, JetStreamStats};
 use crate::Sources;
 use crate::options::JszOptions;
 
-#[derive(Debug, Serialize)]
+#[derive(Serialize)]
 pub struct AccountDetail {
     /// The account's display name.
     pub name: String,
@@ -26,18 +27,17 @@ pub struct AccountDetail {
 }
 
 #[serde_with::apply(Vec => #[serde(skip_serializing_if = "Vec::is_empty")])]
-#[derive(Debug, Serialize)]
+#[serde_with::skip_serializing_none]
+#[derive(Serialize)]
 pub struct StreamDetail {
     pub name: String,
     pub created: Timestamp,
     pub cluster: ClusterInfo,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub config: Option<StreamConfig>,
     pub state: StreamState,
-    pub consumer_detail: Vec<ConsumerInfo<ClusterInfo>>,
+    pub consumer_detail: Option<Consumers>,
     /// The consumers through which other streams copy this one.
-    pub direct_consumer_detail: Vec<ConsumerInfo<ClusterInfo>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub direct_consumer_detail: Option<Consumers>,
     pub mirror: Option<SourceInfo>,
     pub sources: Vec<SourceInfo>,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -94,7 +94,7 @@ pub(super) fn detail(
     }
 }
 
-fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamDetail {
+fn stream(engine: &Engine, asset: &Arc<LocalStream>, options: &JszOptions) -> StreamDetail {
     let mut info = engine.stream_info(asset);
     // This page shows the stored metadata, without the keys that the server adds to API responses.
     forget_server(&mut info.config.metadata);
@@ -103,19 +103,31 @@ fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamD
         ..ClusterInfo::default()
     };
     let cluster = info.cluster.unwrap_or_else(alone);
-    let (consumer_detail, direct_consumer_detail) = match options.consumer {
-        true => consumers(engine, asset, options),
-        false => Default::default(),
+    let consumers = |is_direct: bool| {
+        let is_requested = options.consumer && (options.direct_consumer || !is_direct);
+        let names: Vec<String> = asset.replica.read(|machine| {
+            let all = is_requested.then(|| machine.consumers().iter())?;
+            let selected = all.filter(|(_, consumer)| consumer.config.direct == is_direct);
+            Some(selected.map(|(name, _)| name.clone()).collect())
+        })?;
+        (!names.is_empty()).then(|| Consumers {
+            engine: engine.clone(),
+            stream: asset.clone(),
+            names,
+            with_config: options.config,
+        })
     };
+    let (consumer_detail, direct_consumer_detail) = (consumers(false), consumers(true));
     let group = match options.raft {
         true => cluster.raft_group.clone(),
         false => String::new(),
     };
     // Consumers live in the group of their stream.
     let in_group = consumer_detail.iter().filter(|_| !group.is_empty());
-    let consumer_raft_groups = in_group.map(|consumer| RaftGroupDetail {
-        name: consumer.name.clone(),
-        raft_group: format!("{group}.{}", consumer.name),
+    let names = in_group.flat_map(|consumers| &consumers.names);
+    let consumer_raft_groups = names.map(|name| RaftGroupDetail {
+        name: name.clone(),
+        raft_group: format!("{group}.{name}"),
     });
     let consumer_raft_groups = consumer_raft_groups.collect();
     StreamDetail {
@@ -133,27 +145,23 @@ fn stream(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> StreamD
     }
 }
 
-type Consumers = Vec<ConsumerInfo<ClusterInfo>>;
+/// Each consumer is described only while it is encoded, because all descriptions together may not fit into memory.
+pub struct Consumers {
+    engine: Engine,
+    stream: Arc<LocalStream>,
+    names: Vec<String>,
+    with_config: bool,
+}
 
-/// The consumers that users created, and, if requested, the direct consumers of other streams.
-fn consumers(engine: &Engine, asset: &LocalStream, options: &JszOptions) -> (Consumers, Consumers) {
-    let names: Vec<String> = asset
-        .replica
-        .read(|machine| machine.consumers().keys().cloned().collect());
-    let infos = names
-        .iter()
-        .filter_map(|name| engine.consumer_info(asset, name));
-    let is_direct =
-        |info: &ConsumerInfo<ClusterInfo>| info.config.as_ref().is_some_and(|config| config.direct);
-    let (mut direct, mut own): (Consumers, Consumers) = infos.partition(is_direct);
-    if !options.direct_consumer {
-        direct.clear();
+impl Serialize for Consumers {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.names.iter().filter_map(|name| {
+            let mut info = self.engine.consumer_info(&self.stream, name)?;
+            match &mut info.config {
+                Some(config) if self.with_config => forget_server(&mut config.metadata),
+                config => *config = None,
+            }
+            Some(info)
+        }))
     }
-    for info in own.iter_mut().chain(&mut direct) {
-        match &mut info.config {
-            Some(config) if options.config => forget_server(&mut config.metadata),
-            config => *config = None,
-        }
-    }
-    (own, direct)
 }
