@@ -69,8 +69,7 @@ use expiry::Ttls;
 use fast::Batches;
 use schedules::Schedules;
 
-/// The estimated memory of a consumer with its delivery, and of a per-message TTL.
-const CONSUMER_BYTES: u64 = 3072;
+/// The estimated memory of a per-message TTL.
 const TTL_BYTES: u64 = 64;
 
 /// Why a command could not be applied.
@@ -326,7 +325,6 @@ impl StreamMachine {
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
             + self.config_bytes
-            + self.consumers.len() as u64 * CONSUMER_BYTES
             + self.consumers.config_bytes()
             + self.consumers.state_bytes()
     }

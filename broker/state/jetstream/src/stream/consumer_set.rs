@@ -113,7 +113,7 @@ impl ConsumerSet {
         self.all.is_empty()
     }
 
-    /// An estimate of the memory that unusually large configurations take.
+    /// An estimate of the memory that the consumers take besides their states.
     pub fn config_bytes(&self) -> u64 {
         self.config_bytes
     }
@@ -261,7 +261,7 @@ impl ConsumerSet {
             .for_each(|filter| self.by_filter.insert(filter, id));
         self.copying.extend(config.is_copying().then_some(id));
         self.direct += usize::from(config.direct);
-        self.config_bytes += super::config_memory::of(config);
+        self.config_bytes += super::config_memory::of_consumer(config);
         self.by_replicas
             .entry(replica_class(config))
             .or_default()
@@ -279,7 +279,7 @@ impl ConsumerSet {
         self.state_bytes -= consumer.state.memory_bytes();
         self.copying.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
-        self.config_bytes -= super::config_memory::of(&consumer.config);
+        self.config_bytes -= super::config_memory::of_consumer(&consumer.config);
         self.by_replicas
             .entry(replica_class(&consumer.config))
             .or_default()
