@@ -15,14 +15,14 @@ pub struct Layer {
 /// Lowest first.
 pub const LAYERS: &[Layer] = &[
     layer("broker/base", &[], Some(2_495)),
-    layer("broker/protocol", &["base"], Some(8_950)),
+    layer("broker/protocol", &["base"], Some(8_945)),
     layer("broker/settings", &["protocol"], Some(9_300)),
-    layer("broker/store", &["base"], Some(9_910)),
+    layer("broker/store", &["base"], Some(9_905)),
     layer("broker/auth", &["settings", "store"], Some(8_185)),
-    layer("broker/state", &["protocol", "store"], Some(54_250)),
+    layer("broker/state", &["protocol", "store"], Some(54_255)),
     layer("broker/core", &["auth", "state"], Some(27_655)),
     layer("broker/streams", &["state"], Some(54_655)),
-    layer("broker/services", &["core", "streams"], Some(11_020)),
+    layer("broker/services", &["core", "streams"], Some(11_025)),
     layer("broker/server", &["services"], Some(9_725)),
     layer("operator", &["auth", "state"], None),
     layer("operator/weir", &["server", "operator"], None),
