@@ -11,6 +11,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -160,14 +161,15 @@ def short_connections() -> None:
         until("all are listed", lambda: listed() == CLOSED_CLIENTS_DEFAULT)
 
 
-def listings() -> None:
-    def get(path: str) -> bytes:
-        try:
-            with urllib.request.urlopen(f"http://{HOST}:{broker.http_port}/{path}") as page:
-                return bytes(page.read())
-        except urllib.error.HTTPError as error:
-            return error.read()
+def get(broker: Broker, path: str) -> bytes:
+    try:
+        with urllib.request.urlopen(f"http://{HOST}:{broker.http_port}/{path}") as page:
+            return bytes(page.read())
+    except urllib.error.HTTPError as error:
+        return error.read()
 
+
+def listings() -> None:
     def request(limit: int) -> bytes:
         options = json.dumps({"subscriptions_detail": True, "limit": limit}).encode()
         return connect(broker).request("$SYS.REQ.ACCOUNT.PING.CONNZ", options).payload
@@ -179,14 +181,67 @@ def listings() -> None:
             client.send("".join(f"SUB orders.region.{number}.customer.{sid} {sid}\r\n" for sid in range(1000)).encode())
             client.flush()
         fill(broker)
-        for refused in get("connz?subs=detail"), get("subsz?subs=1&limit=300000"), request(300):
+        for refused in get(broker, "connz?subs=detail"), get(broker, "subsz?subs=1&limit=300000"), request(300):
             assert b"does not fit" in refused, refused[:200]
-        for served in get("connz?subs=detail&limit=50"), request(50):
+        for served in get(broker, "connz?subs=detail&limit=50"), request(50):
             assert served.count(b"orders.region") == 50_000, served[:200]
+
+
+def is_created(client: Client, subject: str, body: object) -> bool:
+    error = json.loads(client.request(subject, json.dumps(body).encode()).payload).get("error")
+    assert not error or error["err_code"] == INSUFFICIENT_MEMORY, error
+    return not error
+
+
+def check_pages(broker: Broker, streams: int) -> None:
+    """The pages for a rebalance, `weir doctor` and Prometheus are served. One with all consumers may be refused."""
+    page = json.loads(get(broker, "jsz?streams=true&config=true&limit=65536"))
+    assert sum(len(it["stream_detail"]) for it in page["account_details"] if it["name"] == "A") == streams
+    for path in "diagz?metrics=true", "metrics":
+        assert b"weir_stream_consumers" in get(broker, path), path
+    listing = get(broker, "jsz?consumers=true&config=true")
+    assert b"does not fit" in listing or listing.count(b'"durable_name"') == page["consumers"], listing[:200]
+    print(f"{page['streams']} streams, {page['consumers']} consumers")
+
+
+def most_streams() -> None:
+    with running("most-streams") as broker:
+        client, count = connect(broker), 0
+        while is_created(client, f"$JS.API.STREAM.CREATE.S{count}", {"name": f"S{count}", "subjects": [f"orders.customer.{count}.>"]}):
+            count += 1
+        fill(broker)
+        check_pages(broker, count)
+
+
+def most_consumers() -> None:
+    def add_until_refused(settings: dict[str, object], stream: str) -> None:
+        client = connect(broker)
+        for number in itertools.count():
+            name = f"shipping-of-customer-{number}"
+            config = {"durable_name": name, "filter_subject": f"{stream}.a", "ack_policy": "explicit", **settings}
+            if not is_created(client, f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config}):
+                return
+
+    def consume(stream: str) -> None:
+        """Last, because a consumer grows with its first delivery, when it can no longer be refused."""
+        client = connect(broker)
+        for name in client.call(f"$JS.API.CONSUMER.NAMES.{stream}")["consumers"]:
+            client.publish(client.request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}").reply, b"+ACK")
+
+    variants: list[tuple[dict[str, object], int]] = [({}, 20_000), ({"description": "x" * 1200}, 8000)]
+    for settings, admitted_min in variants:
+        with running("most-consumers") as broker:
+            streams = create(broker, 64)
+            for_each(streams, lambda stream: connect(broker).call(f"{stream}.a", b"order"))
+            for_each(streams, partial(add_until_refused, settings))
+            assert json.loads(get(broker, "jsz"))["consumers"] >= admitted_min
+            fill(broker)
+            for_each(streams, consume)
+            check_pages(broker, len(streams))
 
 
 if __name__ == "__main__":
     prepare_machine()
-    cases = {case.__name__: case for case in (archived_reads, compaction, short_connections, listings)}
+    cases = {case.__name__: case for case in (archived_reads, compaction, short_connections, listings, most_streams, most_consumers)}
     for name in sys.argv[1:] or cases:
         cases[name]()
