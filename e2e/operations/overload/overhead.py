@@ -214,16 +214,18 @@ def most_streams() -> None:
 
 
 def most_consumers() -> None:
+    def put(client: Client, stream: str, number: int, settings: dict[str, object]) -> bool:
+        name = f"shipping-of-customer-{number}"
+        config = {"durable_name": name, "filter_subject": f"{stream}.a", "ack_policy": "explicit", **settings}
+        return is_created(client, f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+
     def add_until_refused(settings: dict[str, object], stream: str) -> None:
-        client = connect(broker)
-        for number in itertools.count():
-            name = f"shipping-of-customer-{number}"
-            config = {"durable_name": name, "filter_subject": f"{stream}.a", "ack_policy": "explicit", **settings}
-            if not is_created(client, f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config}):
-                return
+        client, number = connect(broker), 0
+        while put(client, stream, number, settings):
+            number += 1
 
     def consume(stream: str) -> None:
-        """Last, because a consumer grows with its first delivery, when it can no longer be refused."""
+        """A consumer grows with its first delivery, when it can no longer be refused."""
         client = connect(broker)
         for name in client.call(f"$JS.API.CONSUMER.NAMES.{stream}")["consumers"]:
             client.publish(client.request(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}").reply, b"+ACK")
@@ -238,6 +240,9 @@ def most_consumers() -> None:
             fill(broker)
             for_each(streams, consume)
             check_pages(broker, len(streams))
+            # This enlarges the existing consumers. An update that does not is still admitted.
+            for_each(streams, partial(add_until_refused, {"description": "x" * 1300}))
+            assert put(connect(broker), streams[0], 0, {"max_deliver": 5})
 
 
 if __name__ == "__main__":

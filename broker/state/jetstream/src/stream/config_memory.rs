@@ -18,7 +18,7 @@ pub fn of(config: &impl Serialize) -> u64 {
 }
 
 /// The memory of a consumer, besides its state.
-pub(super) fn of_consumer(config: &impl Serialize) -> u64 {
+pub fn of_consumer(config: &impl Serialize) -> u64 {
     total(config).max(CONSUMER_BYTES_MIN)
 }
 

@@ -14,6 +14,7 @@ use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, re
 use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::dead_letter::refusal;
+use jetstream::stream::config_memory;
 use jetstream::{ApiError, level};
 use replicas::bus::Outgoing;
 use replicas::env::Env;
@@ -286,8 +287,10 @@ fn prepare(
             admitted.map_err(|limit| replica.refusal(limit, 1))?;
             return Ok(Prepared::Create(Box::new(config)));
         };
-        if !config_fits(replica.memory_share(), &config, Some(&existing.config)) {
-            return Err(replica.refusal(replica.memory_share().state_limit(), 1));
+        let (share, old) = (replica.memory_share(), &existing.config);
+        let grows = || config_memory::of_consumer(&config) > config_memory::of_consumer(old);
+        if !config_fits(share, &config, Some(old)) || (share.has_overrun_pool() && grows()) {
+            return Err(replica.refusal(share.state_limit(), 1));
         }
         // Only a pause request changes a pause.
         config.pause_until = existing.config.pause_until;
