@@ -11,8 +11,6 @@
 mod consumer;
 mod restoring;
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use messages::{ReadLimits, StoredMessage};
 use serde::{Deserialize, Serialize};
@@ -81,47 +79,53 @@ fn position_keys(config: &StreamConfig) -> Vec<String> {
         .collect()
 }
 
-/// The first entries of a backup, captured at one moment, and the sequence at which its messages continue.
+/// The moment at which a backup begins. Its entries go to `write` one at a time, because together they can be larger than
+/// the stream's memory.
 pub struct Contents {
     /// The stream's state at the start of the backup.
     pub state: StreamState,
-    /// The first sequence to send after the entries in `files`.
+    /// The first sequence to send after the entries that were written.
     pub next_seq: u64,
-    /// Entries that are not written yet.
-    files: VecDeque<Entry>,
 }
 
 impl Contents {
-    /// Captures the stream's current state and, if `with_consumers`, its consumers.
-    pub fn of(stream: &StreamMachine, with_consumers: bool, now_ns: i64) -> Contents {
+    /// Writes the stream's current state and, if `with_consumers`, its consumers.
+    pub fn of(
+        stream: &StreamMachine,
+        with_consumers: bool,
+        now_ns: i64,
+        mut write: impl FnMut(Entry),
+    ) -> Contents {
         let (_, mut state) = stream.info_state(&InfoRequest::default());
-        let last_seq = state.last_seq;
-        let consumers = stream.public_consumers().filter(|_| with_consumers);
-        let consumers = consumers.map(|(name, consumer)| {
-            let state = consumer.state.shifted(stream.timeline().offset_ns());
-            let config = consumer.config.clone().with_replicas_of(stream.config());
-            let file = ConsumerFile::of(&config, &state, last_seq);
-            text_entry(format!("{CONSUMERS}{name}"), now_ns, &file)
-        });
-        let mut files: VecDeque<Entry> = consumers.collect();
-        state.consumer_count = files.len();
+        let consumers = || stream.public_consumers().filter(|_| with_consumers);
+        state.consumer_count = consumers().count();
         let file = StateFile {
             state: &state,
             weir_positions: SourcePosition::all(stream, position_keys(stream.config())),
             weir_lineage: SourcePosition::all(stream, history_keys(stream.config())),
         };
-        files.push_front(text_entry(STATE_FILE.to_owned(), now_ns, &file));
+        write(text_entry(STATE_FILE.to_owned(), now_ns, &file));
+        for (name, consumer) in consumers() {
+            let delivered = consumer.state.shifted(stream.timeline().offset_ns());
+            let config = consumer.config.clone().with_replicas_of(stream.config());
+            let file = ConsumerFile::of(&config, &delivered, state.last_seq);
+            write(text_entry(format!("{CONSUMERS}{name}"), now_ns, &file));
+        }
         state.consumer_count = stream.consumers().public_len();
         Contents {
             next_seq: state.first_seq,
             state,
-            files,
         }
     }
 
     /// Lists the messages up to `after_seq` instead of sending them. The last of them is still sent, so that the client
     /// can check by its timestamp that it has the same history.
-    pub fn skip_through(&mut self, stream: &StreamMachine, after_seq: u64) {
+    pub fn skip_through(
+        &mut self,
+        stream: &StreamMachine,
+        after_seq: u64,
+        mut write: impl FnMut(Entry),
+    ) {
         let store = stream.store();
         let end = after_seq.min(self.state.last_seq);
         let mut start = self.state.first_seq.max(1);
@@ -143,7 +147,7 @@ impl Contents {
             retained.push(first..=last - 1);
             self.next_seq = last;
         }
-        self.files.push_back(Entry {
+        write(Entry {
             name: Bytes::from_static(RETAINED_ENTRY.as_bytes()),
             payload: retained.to_bytes().into(),
             ..Entry::default()
@@ -155,13 +159,8 @@ impl Contents {
             .unwrap_or_default()
         {
             self.next_seq = message.seq + 1;
-            self.files.push_back(message_entry(message));
+            write(message_entry(message));
         }
-    }
-
-    /// The next entry that was read together with the state.
-    pub fn next_file(&mut self) -> Option<Entry> {
-        self.files.pop_front()
     }
 }
 

@@ -36,8 +36,8 @@ impl Stream {
     }
 
     fn backup(&self) -> Vec<Entry> {
-        let mut contents = Contents::of(&self.machine, true, NOW_NS);
-        let mut entries: Vec<Entry> = std::iter::from_fn(|| contents.next_file()).collect();
+        let mut entries = Vec::new();
+        Contents::of(&self.machine, true, NOW_NS, |it| entries.push(it));
         let limits = ReadLimits {
             messages_max: 100,
             bytes_max: 1 << 20,

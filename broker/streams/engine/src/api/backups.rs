@@ -12,6 +12,7 @@ use jetstream::{ApiError, level};
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, MetaCommand, Ownership};
 use replicas::replica::advisory::Transfer;
+use stream_snapshot::BackupWriter;
 
 use super::changes::StreamChanges;
 use super::import::Inherited;
@@ -32,13 +33,17 @@ pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> H
         return Err(ApiError::stream_snapshot(text).into());
     };
     let now_ns = api.cluster.env.now_ns();
-    let (config, contents) = local.replica.query(|machine| {
-        let mut contents = Contents::of(machine, !request.no_consumers, now_ns);
+    let (config, contents, writer) = local.replica.query(|machine| {
+        let mut writer = BackupWriter::default();
+        let mut write = |entry| writer.add(&entry);
+        let mut contents = Contents::of(machine, !request.no_consumers, now_ns, &mut write);
         if let Some(after_seq) = request.weir_after_seq {
-            contents.skip_through(machine, after_seq);
+            contents.skip_through(machine, after_seq, write);
         }
-        (machine.config().clone(), contents)
+        (machine.config().clone(), contents, writer)
     });
+    let (bytes, pool) = (writer.ready_bytes() as u64, &api.cluster.env.memory.pool);
+    let extra_slots = api.backups.take_extra(&job.account, bytes, pool.free());
     let response = SnapshotResponse {
         config,
         state: contents.state.clone(),
@@ -46,8 +51,8 @@ pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> H
     let transfer = Transfer::new(now_ns, job.client.clone());
     let (env, replica) = (api.cluster.env.clone(), local.replica.clone());
     let work = async move {
-        backup::send::send(env, replica, request, contents, transfer).await;
-        drop(slot);
+        backup::send::send(env, replica, request, contents, writer, transfer).await;
+        drop((slot, extra_slots));
     };
     Ok(Outcome::Begun {
         response: respond(Verb::StreamSnapshot.response_name(), &response),

@@ -19,19 +19,17 @@ pub(crate) struct Pages {
     replica: Arc<Replica>,
     contents: Contents,
     writer: BackupWriter,
-    next_seq: u64,
     is_complete: bool,
     /// The number of messages that were left out because they are lost.
     pub lost: u64,
 }
 
 impl Pages {
-    pub(crate) fn new(replica: Arc<Replica>, contents: Contents) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, contents: Contents, writer: BackupWriter) -> Self {
         Pages {
-            next_seq: contents.next_seq,
             replica,
             contents,
-            writer: BackupWriter::default(),
+            writer,
             is_complete: false,
             lost: 0,
         }
@@ -41,10 +39,7 @@ impl Pages {
     /// are left out.
     pub(crate) async fn next(&mut self, bytes: usize) -> Result<Bytes, messages::Error> {
         while self.writer.ready_bytes() < bytes && !self.is_complete {
-            match self.contents.next_file() {
-                Some(file) => self.writer.add(&file),
-                None => self.add_messages().await?,
-            }
+            self.add_messages().await?;
         }
         Ok(self.writer.take(bytes))
     }
@@ -52,12 +47,12 @@ impl Pages {
     /// Continues after the messages that are lost together with the next one, which is `seq`.
     pub(crate) fn skip_lost(&mut self, seq: u64) {
         let (last_seq, count) = lost::extent(&self.replica, seq);
-        self.next_seq = last_seq + 1;
+        self.contents.next_seq = last_seq + 1;
         self.lost += count;
     }
 
     async fn add_messages(&mut self) -> Result<(), messages::Error> {
-        let from_seq = self.next_seq;
+        let from_seq = self.contents.next_seq;
         let batch = self
             .replica
             .read_messages(|machine| machine.store().read_batch(from_seq, BATCH))
@@ -66,7 +61,7 @@ impl Pages {
         let is_last = batch.last().is_none_or(|message| message.seq >= last_seq);
         for message in batch {
             if message.seq <= last_seq {
-                self.next_seq = message.seq + 1;
+                self.contents.next_seq = message.seq + 1;
                 self.writer.add(&message_entry(message));
             }
         }

@@ -12,6 +12,7 @@ use replicas::env::Env;
 use replicas::listening::Listening;
 use replicas::replica::Replica;
 use replicas::replica::advisory::{self, Transfer};
+use stream_snapshot::BackupWriter;
 use tokio::sync::Semaphore;
 use wire::headers::Builder;
 
@@ -83,11 +84,12 @@ pub(crate) async fn send(
     replica: Arc<Replica>,
     request: SnapshotRequest,
     contents: Contents,
+    writer: BackupWriter,
     transfer: Transfer,
 ) {
     advisory::snapshot_begun(&replica, &contents.state, &transfer);
     let deliver = Bytes::from(request.deliver_subject.clone());
-    let mut pages = Pages::new(replica.clone(), contents);
+    let mut pages = Pages::new(replica.clone(), contents, writer);
     let outcome = stream_out(&env, &replica, &request, &mut pages).await;
     let headers = match &outcome {
         Ok(()) if pages.lost > 0 => {

@@ -201,16 +201,15 @@ impl Rig {
     }
 
     pub(super) fn backup(&self) -> Vec<stream_snapshot::Entry> {
-        let mut contents = Contents::of(&self.machine, true, self.now_ns);
+        let mut entries = Vec::new();
+        Contents::of(&self.machine, true, self.now_ns, |it| entries.push(it));
         let limits = ReadLimits {
             messages_max: 1 << 20,
             bytes_max: 1 << 30,
         };
         let messages = self.machine.store().read_batch(0, limits).unwrap();
-        let files = std::iter::from_fn(|| contents.next_file());
-        files
-            .chain(messages.into_iter().map(message_entry))
-            .collect()
+        entries.extend(messages.into_iter().map(message_entry));
+        entries
     }
 
     pub(super) fn restore(&mut self, backup: Vec<stream_snapshot::Entry>) {
