@@ -5,6 +5,7 @@
 //! everything is zero ends the archive.
 
 use std::collections::VecDeque;
+use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 use primitives::varint;
@@ -50,15 +51,34 @@ impl BackupWriter {
     }
 
     pub fn add(&mut self, entry: &Entry) {
+        self.begin(entry, entry.payload.len());
+        self.out.write(&entry.payload);
+    }
+
+    /// Adds a file without holding it in memory. `write` is called twice, first for the length, and must write the same bytes.
+    pub fn add_file(&mut self, name: String, time_ns: i64, write: impl Fn(&mut dyn io::Write)) {
+        let mut length = 0;
+        write(&mut Sink(|bytes: &[u8]| length += bytes.len()));
+        let entry = Entry {
+            name: name.into(),
+            time_ns,
+            ..Entry::default()
+        };
+        self.begin(&entry, length);
+        write(&mut Sink(|bytes: &[u8]| self.out.write(bytes)));
+    }
+
+    /// Writes all of an entry but its payload.
+    fn begin(&mut self, entry: &Entry, payload_bytes: usize) {
         let mut head = [0; 5 * varint::BYTES_MAX];
         let mut free = &mut head[..];
         varint::put(&mut free, entry.name.len() as u64);
         varint::put(&mut free, zigzag(entry.time_ns));
         varint::put(&mut free, entry.seq);
         varint::put(&mut free, entry.headers.len() as u64);
-        varint::put(&mut free, entry.payload.len() as u64);
+        varint::put(&mut free, payload_bytes as u64);
         let length = 5 * varint::BYTES_MAX - free.len();
-        for part in [&head[..length], &entry.name, &entry.headers, &entry.payload] {
+        for part in [&head[..length], &entry.name, &entry.headers] {
             self.out.write(part);
         }
     }
@@ -77,6 +97,19 @@ impl BackupWriter {
     /// Takes at most `bytes_max` bytes of the backup; none if nothing is ready.
     pub fn take(&mut self, bytes_max: usize) -> Bytes {
         self.out.take(bytes_max)
+    }
+}
+
+struct Sink<F>(F);
+
+impl<F: FnMut(&[u8])> io::Write for Sink<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (self.0)(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -14,7 +14,7 @@ mod restoring;
 use bytes::Bytes;
 use messages::{ReadLimits, StoredMessage};
 use serde::{Deserialize, Serialize};
-use stream_snapshot::{Entry, RETAINED_ENTRY, SequenceSet};
+use stream_snapshot::{BackupWriter, Entry, RETAINED_ENTRY, SequenceSet};
 
 use crate::api::stream::{InfoRequest, StreamState};
 use crate::config::StreamConfig;
@@ -23,7 +23,7 @@ use crate::stream::{Position, StreamMachine};
 
 pub use restoring::{RestoreError, Restoring};
 
-use consumer::ConsumerFile;
+use consumer::{ConsumerFile, LiveState};
 
 const STATE_FILE: &str = "state.json";
 const CONSUMERS: &str = "consumers/";
@@ -79,8 +79,8 @@ fn position_keys(config: &StreamConfig) -> Vec<String> {
         .collect()
 }
 
-/// The moment at which a backup begins. Its entries go to `write` one at a time, because together they can be larger than
-/// the stream's memory.
+/// The moment at which a backup begins. Its first entries are compressed as they are encoded, because their JSON can be
+/// larger than the free memory.
 pub struct Contents {
     /// The stream's state at the start of the backup.
     pub state: StreamState,
@@ -94,7 +94,7 @@ impl Contents {
         stream: &StreamMachine,
         with_consumers: bool,
         now_ns: i64,
-        mut write: impl FnMut(Entry),
+        out: &mut BackupWriter,
     ) -> Contents {
         let (_, mut state) = stream.info_state(&InfoRequest::default());
         let consumers = || stream.public_consumers().filter(|_| with_consumers);
@@ -104,12 +104,17 @@ impl Contents {
             weir_positions: SourcePosition::all(stream, position_keys(stream.config())),
             weir_lineage: SourcePosition::all(stream, history_keys(stream.config())),
         };
-        write(text_entry(STATE_FILE.to_owned(), now_ns, &file));
+        add_json(out, STATE_FILE.to_owned(), now_ns, &file);
         for (name, consumer) in consumers() {
-            let delivered = consumer.state.shifted(stream.timeline().offset_ns());
+            let state = LiveState {
+                state: &consumer.state,
+                last_seq: state.last_seq,
+                offset_ns: stream.timeline().offset_ns(),
+                is_exact: false,
+            };
             let config = consumer.config.clone().with_replicas_of(stream.config());
-            let file = ConsumerFile::of(&config, &delivered, state.last_seq);
-            write(text_entry(format!("{CONSUMERS}{name}"), now_ns, &file));
+            let file = ConsumerFile { config, state };
+            add_json(out, format!("{CONSUMERS}{name}"), now_ns, &file);
         }
         state.consumer_count = stream.consumers().public_len();
         Contents {
@@ -120,12 +125,7 @@ impl Contents {
 
     /// Lists the messages up to `after_seq` instead of sending them. The last of them is still sent, so that the client
     /// can check by its timestamp that it has the same history.
-    pub fn skip_through(
-        &mut self,
-        stream: &StreamMachine,
-        after_seq: u64,
-        mut write: impl FnMut(Entry),
-    ) {
+    pub fn skip_through(&mut self, stream: &StreamMachine, after_seq: u64, out: &mut BackupWriter) {
         let store = stream.store();
         let end = after_seq.min(self.state.last_seq);
         let mut start = self.state.first_seq.max(1);
@@ -147,7 +147,7 @@ impl Contents {
             retained.push(first..=last - 1);
             self.next_seq = last;
         }
-        write(Entry {
+        out.add(&Entry {
             name: Bytes::from_static(RETAINED_ENTRY.as_bytes()),
             payload: retained.to_bytes().into(),
             ..Entry::default()
@@ -159,7 +159,7 @@ impl Contents {
             .unwrap_or_default()
         {
             self.next_seq = message.seq + 1;
-            write(message_entry(message));
+            out.add(&message_entry(message));
         }
     }
 }
@@ -175,14 +175,10 @@ pub fn message_entry(message: StoredMessage) -> Entry {
     }
 }
 
-fn text_entry(name: String, now_ns: i64, content: &impl Serialize) -> Entry {
-    Entry {
-        name: name.into(),
-        time_ns: now_ns,
-        payload: Bytes::from(crate::json::to_vec(content)),
-        ..Entry::default()
-    }
+fn add_json(out: &mut BackupWriter, name: String, now_ns: i64, content: &impl Serialize) {
+    // Neither these types nor the writer can fail.
+    out.add_file(name, now_ns, |to| drop(serde_json::to_writer(to, content)));
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

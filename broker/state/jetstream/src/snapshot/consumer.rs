@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeMap;
+use serde::{Deserialize, Serialize, Serializer};
 use stream_snapshot::legacy::{ConsumerState, Sequences};
 
 use crate::codec::{Reader, Writer};
@@ -12,41 +13,31 @@ use crate::consumer::{ConsumerConfig, SequencePair, State, state};
 
 /// The file of one consumer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ConsumerFile {
+pub(super) struct ConsumerFile<S = Delivered> {
     pub(super) config: ConsumerConfig,
-    pub(super) state: Delivered,
+    pub(super) state: S,
 }
 
-/// A consumer's delivery state in a backup.
-#[derive(Debug, Default, Serialize, Deserialize)]
+/// A consumer's delivery state in a backup. [`LiveState`] writes it.
+#[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Delivered {
     delivered: SequencePair,
     ack_floor: SequencePair,
     /// Messages that are not acknowledged, by sequence.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_null"
-    )]
+    #[serde(deserialize_with = "or_null")]
     pending: BTreeMap<u64, Pending>,
     /// The redelivery count of each message. A message that is listed here but is not pending has reached `max_deliver`.
-    #[serde(
-        skip_serializing_if = "BTreeMap::is_empty",
-        deserialize_with = "or_null"
-    )]
+    #[serde(deserialize_with = "or_null")]
     redelivered: BTreeMap<u64, u64>,
     /// Up to this stream sequence, only the newest message of each subject is delivered. Only Weir writes this.
-    #[serde(skip_serializing_if = "crate::json::is_default")]
     last_per_subject_until: u64,
     /// The exact state of a consumer with lanes. The other fields then end before the first undelivered message, so a
     /// server that ignores this field redelivers messages but loses none.
-    #[serde(skip_serializing_if = "Option::is_none")]
     weir_scheduled: Option<Box<Delivered>>,
     /// Replaces `weir_scheduled` if the consumer has backlogs, whose messages a release before 0.4.0 would skip.
-    #[serde(skip_serializing_if = "Option::is_none")]
     weir_backlogged: Option<Box<Delivered>>,
     /// Within the exact state: the binary form of the lanes and of any backlogs, in base64.
-    #[serde(skip_serializing_if = "Option::is_none")]
     lanes: Option<String>,
 }
 
@@ -59,72 +50,88 @@ struct Pending {
     timestamp: i64,
 }
 
-impl ConsumerFile {
-    /// The backup file of a consumer, with its state limited to the messages up to `last_seq`.
-    pub(super) fn of(config: &ConsumerConfig, state: &State, last_seq: u64) -> ConsumerFile {
-        let mut exact = state.lanes().map(|lanes| {
-            let mut out = Writer::default();
-            lanes.encode(&mut out);
-            if let Some(backlogs) = state.backlogs() {
-                backlogs.encode(&mut out);
-            }
-            Box::new(Delivered {
-                lanes: Some(STANDARD.encode(out.finish())),
-                ..Delivered::of(state, last_seq)
-            })
-        });
-        let complete_seq = state.lanes().and_then(state::Lanes::oldest_head);
-        let complete_seq = complete_seq.map_or(last_seq, |head| last_seq.min(head - 1));
-        ConsumerFile {
-            config: config.clone(),
-            state: Delivered {
-                weir_backlogged: exact.take_if(|_| state.backlogs().is_some()),
-                weir_scheduled: exact,
-                ..Delivered::of(state, complete_seq)
-            },
-        }
-    }
+/// Serializes a consumer's state as [`Delivered`]. It does not copy the pending messages, which may fill the memory.
+#[derive(Clone, Copy)]
+pub(super) struct LiveState<'a> {
+    pub(super) state: &'a State,
+    /// Later messages are left out.
+    pub(super) last_seq: u64,
+    /// Converts the stream's time to wall-clock time.
+    pub(super) offset_ns: i64,
+    /// Whether this is the nested, exact state of a consumer with lanes.
+    pub(super) is_exact: bool,
 }
 
-impl Delivered {
-    fn of(state: &State, last_seq: u64) -> Delivered {
+impl Serialize for LiveState<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (state, lanes) = (self.state, self.state.lanes());
+        let undelivered = lanes
+            .filter(|_| !self.is_exact)
+            .and_then(state::Lanes::oldest_head);
+        let last_seq = undelivered.map_or(self.last_seq, |seq| self.last_seq.min(seq - 1));
         let pair = |pair: SequencePair, stream_seq: u64| SequencePair {
             consumer_seq: pair.consumer_seq,
             stream_seq: stream_seq.min(last_seq),
         };
-        let delivered_seq = state.next_seq() - 1;
+        let (mut out, floor) = (serializer.serialize_map(None)?, state.ack_floor());
+        out.serialize_entry("delivered", &pair(state.delivered(), state.next_seq() - 1))?;
+        out.serialize_entry("ack_floor", &pair(floor, floor.stream_seq))?;
         let pending = state.pending().range(..=last_seq);
-        let again = pending
-            .clone()
-            .map(|(seq, pending)| (seq, pending.deliveries));
-        let again = again.chain(
-            state
-                .exhausted()
-                .range(..=last_seq)
-                .map(|(seq, deliveries)| (seq, *deliveries)),
-        );
-        let is_exhausted = |seq: &u64| state.exhausted().contains_key(seq);
-        Delivered {
-            delivered: pair(state.delivered(), delivered_seq),
-            ack_floor: pair(state.ack_floor(), state.ack_floor().stream_seq),
-            redelivered: again
-                .filter(|(seq, deliveries)| *deliveries > 1 || is_exhausted(seq))
-                .map(|(seq, deliveries)| (*seq, u64::from(deliveries) - 1))
-                .collect(),
-            pending: pending
-                .map(|(seq, pending)| {
-                    let pending = Pending {
-                        sequence: pending.consumer_seq,
-                        timestamp: pending.time_ns,
-                    };
-                    (*seq, pending)
-                })
-                .collect(),
-            last_per_subject_until: state.last_per_subject_until().min(last_seq),
-            ..Delivered::default()
+        let deliveries = pending.clone().map(|(seq, it)| {
+            let pending = Pending {
+                sequence: it.consumer_seq,
+                timestamp: it.time_ns.saturating_add(self.offset_ns),
+            };
+            (seq, pending)
+        });
+        Entries(deliveries).add_unless_empty("pending", &mut out)?;
+        let redelivered = pending
+            .map(|(seq, it)| (seq, &it.deliveries))
+            .filter(|(_, deliveries)| **deliveries > 1)
+            .chain(state.exhausted().range(..=last_seq))
+            .map(|(seq, deliveries)| (seq, u64::from(*deliveries) - 1));
+        Entries(redelivered).add_unless_empty("redelivered", &mut out)?;
+        if let until @ 1.. = state.last_per_subject_until().min(last_seq) {
+            out.serialize_entry("last_per_subject_until", &until)?;
         }
+        let exact = LiveState {
+            is_exact: true,
+            ..*self
+        };
+        match (lanes, state.backlogs()) {
+            (None, _) => {}
+            (Some(lanes), backlogs) if self.is_exact => {
+                let mut binary = Writer::default();
+                lanes.encode(&mut binary);
+                if let Some(backlogs) = backlogs {
+                    backlogs.encode(&mut binary);
+                }
+                out.serialize_entry("lanes", &STANDARD.encode(binary.finish()))?;
+            }
+            (Some(_), None) => out.serialize_entry("weir_scheduled", &exact)?,
+            (Some(_), Some(_)) => out.serialize_entry("weir_backlogged", &exact)?,
+        }
+        out.end()
     }
+}
 
+/// Serializes an iterator as a map.
+struct Entries<I>(I);
+
+impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)> + Clone> Entries<I> {
+    fn add_unless_empty<M: SerializeMap>(&self, name: &str, out: &mut M) -> Result<(), M::Error> {
+        let first = self.0.clone().next();
+        first.map_or(Ok(()), |_| out.serialize_entry(name, self))
+    }
+}
+
+impl<K: Serialize, V: Serialize, I: Iterator<Item = (K, V)> + Clone> Serialize for Entries<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.clone())
+    }
+}
+
+impl Delivered {
     /// Converts a consumer from a legacy backup. Such a backup captures consumers after the messages, so their
     /// sequences can exceed `last_seq` and are clamped.
     pub(super) fn of_legacy(state: ConsumerState, last_seq: u64) -> Delivered {

@@ -36,8 +36,7 @@ impl Stream {
     }
 
     fn backup(&self) -> Vec<Entry> {
-        let mut entries = Vec::new();
-        Contents::of(&self.machine, true, NOW_NS, |it| entries.push(it));
+        let mut entries = files(&self.machine, NOW_NS);
         let limits = ReadLimits {
             messages_max: 100,
             bytes_max: 1 << 20,
@@ -118,6 +117,20 @@ fn restore(entries: Vec<Entry>) -> Result<Stream, RestoreError> {
     }
     stream.apply(Action::Restore(restoring.end()?));
     Ok(stream)
+}
+
+/// The entries of a backup that precede its messages.
+pub(crate) fn files(machine: &StreamMachine, now_ns: i64) -> Vec<Entry> {
+    let (mut writer, mut reader) = (BackupWriter::default(), BackupReader::new(u64::MAX));
+    Contents::of(machine, true, now_ns, &mut writer);
+    writer.finish();
+    reader.push(&writer.take(usize::MAX));
+    Vec::from_iter(std::iter::from_fn(|| {
+        match reader.next_item().unwrap()? {
+            stream_snapshot::Item::Entry(entry) => Some(entry),
+            other => panic!("{other:?}"),
+        }
+    }))
 }
 
 #[test]

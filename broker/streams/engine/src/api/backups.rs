@@ -35,10 +35,9 @@ pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> H
     let now_ns = api.cluster.env.now_ns();
     let (config, contents, writer) = local.replica.query(|machine| {
         let mut writer = BackupWriter::default();
-        let mut write = |entry| writer.add(&entry);
-        let mut contents = Contents::of(machine, !request.no_consumers, now_ns, &mut write);
+        let mut contents = Contents::of(machine, !request.no_consumers, now_ns, &mut writer);
         if let Some(after_seq) = request.weir_after_seq {
-            contents.skip_through(machine, after_seq, write);
+            contents.skip_through(machine, after_seq, &mut writer);
         }
         (machine.config().clone(), contents, writer)
     });

@@ -14,7 +14,7 @@ use crate::consumer::{
     AckPolicy, AckToken, Action, ConsumerConfig, CreateLimits, Delivery, End, LaneMemory, Progress,
     SchedulingInfo, Setup, Step,
 };
-use crate::snapshot::{Contents, Restoring, message_entry};
+use crate::snapshot::{Restoring, message_entry};
 use crate::stream::Consumer;
 use crate::{Effect, StreamMachine};
 
@@ -201,8 +201,7 @@ impl Rig {
     }
 
     pub(super) fn backup(&self) -> Vec<stream_snapshot::Entry> {
-        let mut entries = Vec::new();
-        Contents::of(&self.machine, true, self.now_ns, |it| entries.push(it));
+        let mut entries = crate::snapshot::tests::files(&self.machine, self.now_ns);
         let limits = ReadLimits {
             messages_max: 1 << 20,
             bytes_max: 1 << 30,
