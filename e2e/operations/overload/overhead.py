@@ -10,7 +10,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,7 @@ SEED = int(os.environ.get("WEIR_SEED") or 1)
 SEGMENT_BYTES = 8 * MIB
 INSUFFICIENT_MEMORY = 10028
 CLOSED_CLIENTS_DEFAULT = 10_000
+CONCURRENT_REQUESTS = 12
 # Up to four workers, the main thread, the watchdog, three threads of the WAL, and three that wait for the disk.
 QUIET_THREADS_MAX = 12
 ACCOUNTS = """accounts {
@@ -245,8 +246,98 @@ def most_consumers() -> None:
             assert put(connect(broker), streams[0], 0, {"max_deliver": 5})
 
 
+def back_up(broker: Broker, stream: str) -> tuple[dict[str, Any], list[bytes]]:
+    """One backup completes, although a client requests more while it waits."""
+
+    def begin(client: Client) -> tuple[int, dict[str, Any]]:
+        sid, inbox = client.inbox()
+        body = json.dumps({"deliver_subject": inbox, "window_size": 1}).encode()
+        return sid, json.loads(connect(broker).request(f"$JS.API.STREAM.SNAPSHOT.{stream}", body).payload)
+
+    client, idle, chunks = connect(broker), connect(broker), []
+    sid, response = begin(client)
+    assert "error" not in response, response
+    with ThreadPoolExecutor(CONCURRENT_REQUESTS) as threads:
+        others = threads.map(begin, [idle] * CONCURRENT_REQUESTS)
+        while (chunk := client.receive(sid)).payload:
+            chunks.append(chunk.payload)
+            if chunk.reply:
+                client.publish(chunk.reply)
+        assert chunk.headers.startswith(b"NATS/1.0 204"), chunk
+        for _, other in others:
+            assert "error" not in other or "too many concurrent backups" in other["error"]["description"], other
+    return response, chunks
+
+
+def restore(broker: Broker, stream: str, description: dict[str, Any], chunks: list[bytes]) -> bytes:
+    """Returns the last response."""
+    client = connect(broker)
+    subject = client.call(f"$JS.API.STREAM.RESTORE.{stream}", {key: description[key] for key in ("config", "state")})["deliver_subject"]
+    return next(filter(None, (client.request(subject, chunk).payload for chunk in [*chunks, b""])))
+
+
+def unacknowledged() -> None:
+    """The most that a stream's default limits admit, and one consumer without a limit."""
+    batch = 1000
+    for consumers, pending in (1000, batch), (1, 700 * batch):
+        with running("unacknowledged") as broker:
+            (stream,), client = create(broker, 1), connect(broker)
+            for _ in range(pending // batch):
+                client.send(f"PUB {stream}.a 5\r\norder\r\n".encode() * (batch - 1))
+                client.call(f"{stream}.a", b"order")
+            sid, inbox = client.inbox()
+            for name in map("C{}".format, range(consumers)):
+                config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": pending, "ack_wait": 3600 * 10**9}
+                client.call(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+                for _ in range(pending // batch):
+                    client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", b"%d" % batch, reply=inbox)
+                    assert all(client.receive(sid).payload == b"order" for _ in range(batch))
+            fill(broker)
+            backup = back_up(broker, stream)
+            client.call(f"$JS.API.STREAM.DELETE.{stream}")
+            print("restore beside a full account:", json.loads(restore(broker, stream, *backup)).get("error", "admitted"))
+        with running("unacknowledged-restored") as broker:
+            response = restore(broker, stream, *backup)
+            assert b'"error"' not in response, response
+            assert connect(broker).call(f"$JS.API.CONSUMER.INFO.{stream}.{name}")["num_ack_pending"] == pending
+
+
+def request_lists(broker: Broker, subject: str) -> None:
+    """The broker closes a connection whose response does not fit, and serves the next one."""
+
+    def request(subject: str) -> None:
+        with suppress(ConnectionError):
+            connect(broker).call(subject)
+
+    for_each([subject] * CONCURRENT_REQUESTS, request)
+    assert connect(broker).call(subject.replace("LIST", "NAMES"))["total"] > 0
+
+
+def large_configurations() -> None:
+    def config(name: str) -> dict[str, object]:
+        return {"name": name, "metadata": {"schema": generator.randbytes(generator.randrange(60_000)).hex()}}
+
+    generator = random.Random(SEED)
+    with running("large-streams") as broker:
+        client, count = connect(broker), 0
+        while is_created(client, f"$JS.API.STREAM.CREATE.S{count}", config(f"S{count}")):
+            count += 1
+        fill(broker)
+        request_lists(broker, "$JS.API.STREAM.LIST")
+    with running("large-consumers") as broker:
+        (stream,), client = create(broker, 1), connect(broker)
+        for count in itertools.count():
+            body = {"stream_name": stream, "config": config(f"C{count}") | {"durable_name": f"C{count}"}}
+            if not is_created(client, f"$JS.API.CONSUMER.CREATE.{stream}.C{count}", body):
+                break
+        fill(broker)
+        back_up(broker, stream)
+        request_lists(broker, f"$JS.API.CONSUMER.LIST.{stream}")
+
+
 if __name__ == "__main__":
     prepare_machine()
-    cases = {case.__name__: case for case in (archived_reads, compaction, short_connections, listings, most_streams, most_consumers)}
+    functions = archived_reads, compaction, short_connections, listings, most_streams, most_consumers, unacknowledged, large_configurations
+    cases = {case.__name__: case for case in functions}
     for name in sys.argv[1:] or cases:
         cases[name]()
