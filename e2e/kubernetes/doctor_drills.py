@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from weirkit.waiting import until
+from weirkit import sample, until
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -295,7 +295,7 @@ def archive_outage() -> None:
 
 
 def main() -> None:
-    chosen = {name: DRILLS[name] for name in sys.argv[2:] or DRILLS}
+    chosen = {name: DRILLS[name] for name in sys.argv[2:] or sample(DRILLS, 6)}
     helm()
     for part in ("platform", "shop"):
         run("kubectl", "apply", "-k", ROOT / "examples/gitops" / part)

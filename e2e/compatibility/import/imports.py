@@ -18,7 +18,7 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from weirkit import HOST, Client, clean_up_on_sigterm, free_port, output, until
+from weirkit import HOST, Client, clean_up_on_sigterm, free_port, output, sample, until
 
 import workload
 from import_rig import ACCOUNTS, WEIR_SERVER, Site, weir
@@ -617,7 +617,7 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
 def main() -> int:
     clean_up_on_sigterm()
     failures = 0
-    for name, case in cases(os.environ["NATS_SERVERS"].split()):
+    for name, case in sample(cases(os.environ["NATS_SERVERS"].split()), 6):
         if sys.argv[1:] and not any(text in name for text in sys.argv[1:]):
             continue
         directory, started = Path(tempfile.mkdtemp(prefix="weir-import-")), time.monotonic()

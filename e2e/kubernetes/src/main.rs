@@ -27,6 +27,7 @@ mod scenarios;
 mod tenant;
 mod world;
 
+use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -66,6 +67,12 @@ pub struct Options {
     /// Which list of scenarios to run.
     #[arg(long, value_enum, default_value = "operation")]
     suite: Suite,
+    /// Divides the suite into so many parts. Only the scenarios of `recovery` are independent enough for that.
+    #[arg(long, value_name = "COUNT", default_value = "1")]
+    parts: NonZeroUsize,
+    /// Which part to run, modulo their count. Each includes the scenarios that all others need.
+    #[arg(long, value_name = "NUMBER", default_value = "0")]
+    part: usize,
     /// Only the scenarios with these words in their names, and those all others need.
     #[arg(value_name = "WORD")]
     only: Vec<String>,
@@ -100,8 +107,10 @@ async fn main() -> ExitCode {
 /// Shows what is wanted; how many scenarios failed.
 async fn show_all(options: &Options, world: &mut World) -> Result<usize, &'static str> {
     let (mut passed, mut failed) = (0, 0);
-    for scenario in options.suite.scenarios() {
-        if !scenario.is_wanted(&options.only) {
+    for (index, scenario) in options.suite.scenarios().iter().enumerate() {
+        let is_in_part =
+            scenario.is_needed || index % options.parts == options.part % options.parts;
+        if !is_in_part || !scenario.is_wanted(&options.only) {
             continue;
         }
         match show(scenario, world).await {

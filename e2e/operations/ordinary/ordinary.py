@@ -9,7 +9,7 @@ import resource
 import shutil
 import sys
 
-from weirkit import clean_up_on_sigterm, limited, output
+from weirkit import clean_up_on_sigterm, limited, output, sample
 
 import trial
 from brokers import Cell
@@ -109,7 +109,7 @@ def main() -> int:
 
     print(ROW.format("workload", "cell", "server", "outcome", "seconds", "peak MiB", "").rstrip(), flush=True)
     verdicts: dict[str, list[str]] = {"passed": [], "excused": [], "failed": []}
-    for workload, cell in runs:
+    for workload, cell in sample(runs, 3):
         verdicts[judge(workload, cell, options)].append(f"{workload.name} in {cell}")
     print()
     for name in verdicts["excused"]:

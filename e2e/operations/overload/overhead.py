@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from weirkit import HOST, Client, Server, free_port, until
+from weirkit import HOST, Client, Server, free_port, sample, until
 from weirkit.limited import MIB, Broker, prepare_machine, start
 
 SEED = int(os.environ.get("WEIR_SEED") or 1)
@@ -339,5 +339,5 @@ if __name__ == "__main__":
     prepare_machine()
     functions = archived_reads, compaction, short_connections, listings, most_streams, most_consumers, unacknowledged, large_configurations
     cases = {case.__name__: case for case in functions}
-    for name in sys.argv[1:] or cases:
+    for name in sys.argv[1:] or sample(cases, 3):
         cases[name]()

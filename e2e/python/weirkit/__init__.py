@@ -5,6 +5,7 @@ from weirkit.client import Client, Message
 from weirkit.ports import HOST, free_port
 from weirkit.process import Process, clean_up_on_sigterm, output
 from weirkit.proxy import Proxy
+from weirkit.sampling import sample
 from weirkit.server import Cluster, Server
 from weirkit.waiting import DEADLINE, until
 
@@ -21,5 +22,6 @@ __all__ = [
     "clean_up_on_sigterm",
     "free_port",
     "output",
+    "sample",
     "until",
 ]

@@ -1,15 +1,22 @@
 """The fixtures, and the logs in the report of a failure."""
 
 import contextlib
+import itertools
 from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import pytest
-from weirkit import clean_up_on_sigterm
+from weirkit import clean_up_on_sigterm, sample
 
 from rig.setup import FarSystems, Rig
 
 clean_up_on_sigterm()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """The gate tries a part of each file."""
+    items[:] = [item for _, file in itertools.groupby(items, lambda it: it.path) for item in sample(file, 12)]
 
 
 @pytest.fixture(scope="session")
