@@ -617,9 +617,8 @@ def cases(programs: list[str]) -> Iterator[tuple[str, Callable[[Path], None]]]:
 def main() -> int:
     clean_up_on_sigterm()
     failures = 0
-    for name, case in sample(cases(os.environ["NATS_SERVERS"].split()), 6):
-        if sys.argv[1:] and not any(text in name for text in sys.argv[1:]):
-            continue
+    known = cases(os.environ["NATS_SERVERS"].split())
+    for name, case in [it for it in known if any(text in it[0] for text in sys.argv[1:])] if sys.argv[1:] else sample(known, 6):
         directory, started = Path(tempfile.mkdtemp(prefix="weir-import-")), time.monotonic()
         try:
             case(directory)

@@ -15,8 +15,9 @@ clean_up_on_sigterm()
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The gate tries a part of each file."""
-    items[:] = [item for _, file in itertools.groupby(items, lambda it: it.path) for item in sample(file, 12)]
+    """The gate tries a part of each file. Tests of nats-server count separately, so that they cannot displace those of Weir."""
+    groups = itertools.groupby(items, lambda it: (it.path, it.name.startswith("test_nats_server")))
+    items[:] = [item for _, group in groups for item in sample(group, 12)]
 
 
 @pytest.fixture(scope="session")
