@@ -129,9 +129,8 @@ async fn assert_readable(cluster: &Cluster, seqs: impl Iterator<Item = u64> + Cl
                     .read(|it| Some(it.store().last_seq()) >= seqs.clone().max())
         };
         until("the log is applied", || has_applied().then_some(())).await;
-        let mut from = 0;
         until("all is downloaded", || {
-            observer::is_here(&local.replica, &mut from).then_some(())
+            observer::is_here(&local.replica, &mut 0).then_some(())
         })
         .await;
         local.replica.read(|machine| {
