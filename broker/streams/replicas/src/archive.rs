@@ -51,6 +51,8 @@ pub struct Archive {
     pub(crate) last_space: tokio::sync::Mutex<()>,
     /// Held exclusively by a write that borrows from the reserve, and shared by the checkpoints that must not.
     pub(crate) reserve: RwLock<()>,
+    /// The size to which the reserve is refilled after a loan.
+    pub(crate) reserve_bytes: AtomicU64,
     /// The groups that must free space before their next snapshot, and when the last one did not fit.
     pub(crate) failed_snapshots: Mutex<BTreeMap<u64, tokio::time::Instant>>,
     counts: Counts,
@@ -142,6 +144,7 @@ impl Archive {
             caching: tokio::sync::Mutex::default(),
             last_space: tokio::sync::Mutex::default(),
             reserve: RwLock::default(),
+            reserve_bytes: AtomicU64::default(),
             failed_snapshots: Mutex::default(),
             counts: Counts::default(),
             needed: Mutex::default(),

@@ -303,6 +303,17 @@ fn a_full_volume_is_emptied_although_few_manifests_fit() {
 }
 
 #[test]
+fn a_full_volume_is_emptied_although_a_manifest_exceeds_a_segment() {
+    for (brokers, consumers) in [(1, 1), (1, 2), (1, 3), (3, 3)] {
+        let plan = Plan { brokers, ..plan() };
+        play_with_full_volumes(plan, 1, consumers, 0, async |cluster| {
+            exhaust_during_outage(cluster, 1, Fault::Refused(5)).await;
+            cluster.world.archive.set_fault(None);
+        });
+    }
+}
+
+#[test]
 fn a_purge_frees_a_full_volume_while_the_archive_is_down() {
     for fault in [Fault::Refused(5), Fault::Hang] {
         with_full_volumes(1, 2, 0, async |cluster| {
@@ -333,7 +344,7 @@ fn a_full_volume_is_emptied_although_its_key_changes() {
             is_encrypted: true,
             ..plan()
         };
-        play_with_full_volumes(plan, streams, 0, async |cluster| {
+        play_with_full_volumes(plan, streams, 0, 0, async |cluster| {
             // Move the indexes out of the manifests, which would otherwise be too large for the reserve.
             for broker in cluster.brokers.values() {
                 broker
@@ -511,12 +522,14 @@ fn with_full_volumes(
     free_bytes: u64,
     scenario: impl AsyncFnOnce(&mut Cluster),
 ) {
-    play_with_full_volumes(Plan { brokers, ..plan() }, streams, free_bytes, scenario);
+    play_with_full_volumes(Plan { brokers, ..plan() }, streams, 0, free_bytes, scenario);
 }
 
+/// Each consumer adds half a segment to the state of its stream. With any, the volumes fill in two steps.
 fn play_with_full_volumes(
     plan: Plan,
     streams: usize,
+    consumers: usize,
     free_bytes: u64,
     scenario: impl AsyncFnOnce(&mut Cluster),
 ) {
@@ -536,6 +549,12 @@ fn play_with_full_volumes(
         for name in &names {
             let config = named_config(name, brokers, "24h");
             request(cluster, &format!("STREAM.CREATE.{name}"), config).await;
+            for consumer in (0..consumers).map(|it| format!("C{it}")) {
+                let config =
+                    json!({"durable_name": consumer, "metadata": {"a": "x".repeat(32 << 10)}});
+                let body = json!({"stream_name": name, "config": config});
+                request(cluster, &format!("CONSUMER.CREATE.{name}.{consumer}"), body).await;
+            }
             for seq in 0..260 {
                 let message = Outgoing::new(format!("{name}.{:x<500}", seq % 30), "x".repeat(2000));
                 store(&mut publisher, message).await;
@@ -555,6 +574,14 @@ fn play_with_full_volumes(
             .world
             .archive
             .set_latency(Duration::from_millis(100));
+        if consumers > 0 {
+            fill_volumes(cluster, VOLUME_BYTES * 2 / 5);
+            until("the reserves have grown", || {
+                let has_grown = |node: &NodeId| cluster.used_bytes(*node) > VOLUME_BYTES * 5 / 8;
+                cluster.nodes().iter().all(has_grown).then_some(())
+            })
+            .await;
+        }
         fill_volumes(cluster, free_bytes);
         scenario(cluster).await;
         let locals = Vec::from_iter(cluster.engines_at(0).flat_map(|engine| {

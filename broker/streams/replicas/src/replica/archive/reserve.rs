@@ -3,15 +3,21 @@
 //! Free space cannot serve that purpose, because the WAL and other checkpoints take it while the archive is unavailable.
 
 use std::io;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use storage::fs::OpenMode;
 
 use crate::archive::RESERVE_FILE;
 use crate::env::StorageEnv;
 
-/// The reserve has the size of this many segments, but at most the volume's size divided by `VOLUME_PER_RESERVE`.
-const SEGMENTS: u64 = 4;
+/// The reserve's initial and full size in segments. Neither exceeds the volume's size divided by `VOLUME_PER_RESERVE`.
+const INITIAL_SEGMENTS: u64 = 3;
+const FULL_SEGMENTS: u64 = 32;
 const VOLUME_PER_RESERVE: u64 = 16;
+/// The free space at which the reserve grows, in multiples of its full size: the volume is filling, but can still spare it.
+const GROWTH_RANGE: Range<u64> = 2..8;
+const NEARLY_FULL_SEGMENTS: u64 = 4;
 const WRITE_BYTES: u64 = 64 << 10;
 
 fn segment_bytes(env: &StorageEnv) -> u64 {
@@ -19,7 +25,7 @@ fn segment_bytes(env: &StorageEnv) -> u64 {
 }
 
 pub(super) fn is_nearly_full(env: &StorageEnv) -> bool {
-    env.free_bytes() < SEGMENTS * segment_bytes(env)
+    env.free_bytes() < NEARLY_FULL_SEGMENTS * segment_bytes(env)
 }
 
 /// Creates or completes the reserve, unless that would take the last space. Blocks on disk I/O.
@@ -57,25 +63,42 @@ pub(in crate::replica) fn with_reserve<T>(
     if missing_bytes > 0 {
         tracing::info!(missing_bytes, "volume is full; using the archive's reserve");
     }
-    let path = env.options.store_dir.join(RESERVE_FILE);
-    let file = env.fs.open(&path, OpenMode::Write);
     // The file system logs its errors, and the write may fit without the loan.
-    file.and_then(|it| it.set_len(it.len()?.saturating_sub(missing_bytes)))
-        .ok();
+    lend(env, missing_bytes).ok();
     let written = write();
     refill(env).ok();
     written
 }
 
+fn lend(env: &StorageEnv, bytes: u64) -> io::Result<()> {
+    let path = env.options.store_dir.join(RESERVE_FILE);
+    let file = env.fs.open(&path, OpenMode::Write)?;
+    let len = file.len()?;
+    file.set_len(len.min(target_bytes(env, len)?).saturating_sub(bytes))
+}
+
+/// The size of the complete reserve. It keeps the largest size that it had, which after a restart is the file's `len`.
+fn target_bytes(env: &StorageEnv, len: u64) -> io::Result<u64> {
+    let space = env.fs.space(&env.options.store_dir)?;
+    let full = (FULL_SEGMENTS * segment_bytes(env)).min(space.total / VOLUME_PER_RESERVE);
+    let size = match GROWTH_RANGE.contains(&(space.free / full.max(1))) {
+        true => full,
+        false => len.max(INITIAL_SEGMENTS * segment_bytes(env)),
+    };
+    let archive = env.archive.as_ref();
+    let before = archive.map_or(0, |it| it.reserve_bytes.fetch_max(size, Ordering::Relaxed));
+    Ok(size.max(before).min(full))
+}
+
 /// Grows the reserve until it is complete or the volume is full. Unlike `fallocate`, writes take whatever is left.
 fn refill(env: &StorageEnv) -> io::Result<()> {
     let dir = &env.options.store_dir;
-    let size = (SEGMENTS * segment_bytes(env)).min(env.fs.space(dir)?.total / VOLUME_PER_RESERVE);
     let file = env.fs.open(&dir.join(RESERVE_FILE), OpenMode::Write)?;
     let (len, step) = (
         file.len()?,
         WRITE_BYTES.min(segment_bytes(env).div_ceil(16)),
     );
+    let size = target_bytes(env, len)?;
     if len == size {
         return Ok(());
     }
