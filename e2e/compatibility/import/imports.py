@@ -22,7 +22,7 @@ from weirkit import HOST, Client, clean_up_on_sigterm, free_port, output, sample
 
 import workload
 from import_rig import ACCOUNTS, WEIR_SERVER, Site, weir
-from workload import Dump, Workload, differences, dump, publish, wait_for_copies
+from workload import Dump, Workload, create_stream, differences, dump, publish, wait_for_copies
 
 STEPS = 700
 
@@ -72,8 +72,8 @@ def random_workload(directory: Path, program: str, servers: int, end: str, ciphe
     with Site(directory, program, servers, cipher) as site, Site(directory / "target", WEIR_SERVER, servers) as target:
         site.start(program)
         work, client = Workload(seed, servers), site.client()
-        until("the streams are created", lambda: work.create(client) or True, (AssertionError, TimeoutError))  # type: ignore[func-returns-value]
-        site.client("b").call("$JS.API.STREAM.CREATE.PLAIN", {"name": "PLAIN", "subjects": ["b"]})
+        work.create(client)
+        create_stream(site.client("b"), {"name": "PLAIN", "subjects": ["b"]})
         site.client("b").call("b", b"of another account")
         work.run(client, STEPS)
         if seed % 2:
@@ -129,7 +129,7 @@ def killed_under_load(directory: Path, program: str) -> None:
         site.start(program)
         client, acknowledged = site.client(), {}
         config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "subject_transform": {"src": "s.*", "dest": "t.{{wildcard(1)}}"}}
-        until("the stream is created", lambda: client.call("$JS.API.STREAM.CREATE.S", config), (AssertionError, TimeoutError))
+        create_stream(client, config)
 
         def load() -> None:
             sid = client.subscribe("ack.*")
@@ -163,7 +163,7 @@ def stale_server(directory: Path, program: str) -> None:
 
         for name in ("KEPT", "DELETED", "RENEWED", "MEMORY"):
             storage = "memory" if name == "MEMORY" else "file"
-            call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name], "storage": storage, **replicated})
+            create_stream(client, {"name": name, "subjects": [name], "storage": storage, **replicated})
             for _ in range(20):
                 client.call(name, b"old")
         for name in ("kept", "deleted"):
@@ -179,7 +179,7 @@ def stale_server(directory: Path, program: str) -> None:
         for subject in ("CONSUMER.DELETE.KEPT.deleted", "STREAM.DELETE.DELETED", "STREAM.DELETE.RENEWED"):
             client.publish(f"$JS.API.{subject}", reply="ignored")
         until("the streams are deleted", lambda: len(client.call("$JS.API.STREAM.NAMES")["streams"]) == 2, (TimeoutError,))
-        call("$JS.API.STREAM.CREATE.RENEWED", {"name": "RENEWED", "subjects": ["RENEWED"]})
+        create_stream(client, {"name": "RENEWED", "subjects": ["RENEWED"]})
         client.call("RENEWED", b"new")
         before = dump(client)
         before["MEMORY"] |= {"last_seq": 0, "messages": {}}
@@ -377,7 +377,7 @@ def expiry(directory: Path, program: str) -> None:
         streams: dict[str, dict[str, int]] = {"AGED": {"max_age": 3 * 10**9}, "MARKED": {"max_age": 3 * 10**9, "subject_delete_marker_ttl": 10**9}, "TTL": {}}
         for name, settings in streams.items():
             config = {"name": name, "subjects": [f"{name}.*"], "num_replicas": 3, "allow_msg_ttl": True, **settings}
-            until("the stream is created", functools.partial(client.call, f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
+            create_stream(client, config)
             create_consumer(client, name, "c")
         for name in streams:
             for number, ttl in enumerate(("3s", "1h", "never")):
@@ -426,7 +426,7 @@ def one_server_with_streams(directory: Path, program: str) -> None:
     with Site(directory, program, 3) as site:
         site.start(program)
         client = site.client()
-        until("the stream is created", lambda: client.call("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]}), (AssertionError, TimeoutError))
+        create_stream(client, {"name": "S", "subjects": ["s"]})
         for last_seq, text, flags in ((1, "such as A/S", []), (2, "two stores", ["--import"])):
             site.start(program)
             dump(client := site.client())
@@ -490,7 +490,7 @@ def interrupted(directory: Path, program: str, servers: int) -> None:
         client = site.client()
         for name, count in (("SMALL", 1), ("LARGE", 300)):
             config = {"name": name, "subjects": [name], "num_replicas": servers}
-            until("the stream is created", functools.partial(client.call, f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
+            create_stream(client, config)
             for _ in range(count):
                 client.call(name, os.urandom(200_000))
         before = dump(client)
@@ -514,8 +514,8 @@ def replaced_member(directory: Path, program: str) -> None:
         client, counts = site.client(), {f"S{number}": 2 * number + 1 for number in range(9)}
         for name, count in counts.items():
             config = {"name": name, "num_replicas": 2}
-            until("the stream is created", functools.partial(client.call, f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
-            until("its subject reaches the client's server", functools.partial(client.call, name, b"first"), (AssertionError,))
+            create_stream(client, config)
+            client.call(name, b"first")
             for _ in range(count):
                 client.call(name, bytes(700_000))
         before = dump(client)

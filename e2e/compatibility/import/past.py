@@ -13,7 +13,7 @@ from typing import Any
 from weirkit import HOST, Client, Server, free_port, until
 
 from import_rig import ACCOUNTS, Site
-from workload import HOUR_NS, STREAMS, Workload, fetch, messages, publish
+from workload import HOUR_NS, STREAMS, Workload, create_stream, fetch, messages, publish
 
 STEPS = 120
 JOB_STREAMS = [f"JOBS{number}" for number in range(8)]
@@ -55,7 +55,8 @@ class Past:
             return until(subject, lambda: client.call(subject, body), UNAVAILABLE)
 
     def create(self, name: str, **settings: object) -> None:
-        self.call(f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [f"{name}.*"], "num_replicas": self.work.replicas, **settings})
+        with contextlib.closing((client := self.site.client()).socket):
+            create_stream(client, {"name": name, "subjects": [f"{name}.*"], "num_replicas": self.work.replicas, **settings})
 
     def create_consumer(self, stream: str, name: str, **settings: object) -> None:
         config = {"durable_name": name, "ack_policy": "explicit", "ack_wait": HOUR_NS, **settings}

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from weirkit import Client, output, until
 
-from workload import Dump, Workload, differences, dump, messages, publish, wait_for_copies
+from workload import Dump, Workload, create_stream, differences, dump, messages, publish, wait_for_copies
 
 ARGUMENTS = ["--config", "/etc/nats-config/nats.conf"]
 TIMEOUT = "--timeout=240s"
@@ -70,7 +70,7 @@ def main() -> None:
     work.create_copies(client)
     work.run(client, 1500)
     wait_for_copies(client)
-    client.call("$JS.API.STREAM.CREATE.APP", {"name": "APP", "subjects": ["app"], "num_replicas": 3, "duplicate_window": 3600 * 10**9})
+    create_stream(client, {"name": "APP", "subjects": ["app"], "num_replicas": 3, "duplicate_window": 3600 * 10**9})
     application.start()
     application.wait_for_progress()
     before = served()

@@ -54,6 +54,18 @@ def fetch(client: Client, stream: str, consumer: str, count: int) -> list[str]:
     return replies
 
 
+def create_stream(client: Client, config: dict[str, Any]) -> None:
+    """Waits until a new nats-server cluster has the peers for the stream, and then until the client's server has a route to its leader."""
+    name = config["name"]
+    until(f"{name} is created", lambda: client.call(f"$JS.API.STREAM.CREATE.{name}", config), (AssertionError, TimeoutError))
+
+    def has_responder(subject: str) -> bool:
+        return "expected stream" in str(publish(client, subject, b"", ("Nats-Expected-Stream", f"not-{name}"))["error"])
+
+    subjects = config.get("subjects", [] if "mirror" in config or "sources" in config else [name])
+    until(f"{name} receives messages", lambda: all(has_responder(subject.replace("*", "0")) for subject in subjects), (TimeoutError,))
+
+
 class Workload:
     def __init__(self, seed: int, replicas: int) -> None:
         self.random, self.replicas = random.Random(seed), replicas
@@ -66,7 +78,7 @@ class Workload:
 
     def create(self, client: Client) -> None:
         for name in STREAMS:
-            client.call(f"$JS.API.STREAM.CREATE.{name}", self.config(name))
+            create_stream(client, self.config(name))
         # nats-server 2.10 empties a stream at a restart while it has the message at its `first_seq`.
         client.call("$JS.API.STREAM.MSG.DELETE.LATE", {"seq": client.call("LATE.0", b"first")["seq"]})
         for name in STREAMS:
@@ -76,7 +88,7 @@ class Workload:
 
     def create_copies(self, client: Client) -> None:
         for name in ["ORIGIN", *COPIES]:
-            client.call(f"$JS.API.STREAM.CREATE.{name}", self.config(name))
+            create_stream(client, self.config(name))
         # On nats-server, a source that connects after another has stored a message skips the older ones.
         until("both sources are connected", lambda: all(it["active"] >= 0 for it in client.call("$JS.API.STREAM.INFO.SOURCED")["sources"]))
         self.has_origin = True
