@@ -50,7 +50,7 @@ def test_documented_acls_suffice(rig: Rig, side: str) -> None:
     flow = new_flow(rig, side)
     bridge = rig.bridge(*ends(rig, flow, SCRAM))
     flow.send(100)
-    assert "authoriz" in bridge.fails_with("Retrying", flow.far_unavailable).lower()
+    until("Kafka denies access", lambda: "authoriz" in bridge.fails_with("Retrying", flow.far_unavailable).lower())
     grant_as_documented(rig, flow, side)
     for end in [bridge.kill, bridge.stop]:
         flow.finish()
