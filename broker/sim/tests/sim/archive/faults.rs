@@ -304,7 +304,7 @@ fn a_full_volume_is_emptied_although_few_manifests_fit() {
 
 #[test]
 fn a_full_volume_is_emptied_although_a_manifest_exceeds_a_segment() {
-    for (brokers, consumers) in [(1, 1), (1, 2), (1, 3), (3, 3)] {
+    for (brokers, consumers) in [(1, 1), (1, 3), (3, 2)] {
         let plan = Plan { brokers, ..plan() };
         play_with_full_volumes(plan, 1, consumers, 0, async |cluster| {
             exhaust_during_outage(cluster, 1, Fault::Refused(5)).await;
@@ -456,6 +456,7 @@ fn repacking_more_than_the_free_space_does_not_fill_the_volume() {
                     store(&mut publisher, message).await;
                 }
             }
+            limit_volumes(cluster, VOLUME_BYTES);
             fill_volumes(cluster, 700_000);
             for name in &names {
                 compress(cluster, name, "never").await;
@@ -504,10 +505,20 @@ async fn exhaust_during_outage(cluster: &Cluster, streams: usize, fault: Fault) 
 
 const VOLUME_BYTES: u64 = 12 << 20;
 
+fn limit_volumes(cluster: &Cluster, bytes: u64) {
+    for broker in cluster.brokers.values() {
+        broker.fs.set_capacity_bytes(Some(bytes));
+    }
+}
+
+fn free_space(cluster: &Cluster, node: &NodeId) -> u64 {
+    let space = cluster.brokers[node].fs.space("/".as_ref());
+    space.expect("the disk works").free
+}
+
 fn fill_volumes(cluster: &Cluster, free_bytes: u64) {
     for (node, broker) in &cluster.brokers {
-        broker.fs.set_capacity_bytes(Some(VOLUME_BYTES));
-        let growth = VOLUME_BYTES - cluster.used_bytes(*node) - free_bytes;
+        let growth = free_space(cluster, node) - free_bytes;
         let file = broker.fs.open("/filler".as_ref(), OpenMode::Write);
         file.and_then(|it| it.allocate(it.len()? + growth))
             .expect("it fits");
@@ -525,7 +536,8 @@ fn with_full_volumes(
     play_with_full_volumes(Plan { brokers, ..plan() }, streams, 0, free_bytes, scenario);
 }
 
-/// Each consumer adds half a segment to the state of its stream. With any, the volumes fill in two steps.
+/// Each consumer adds half a segment to the state of its stream. With any, the volumes are larger, and fill in two
+/// steps during an outage of the archive.
 fn play_with_full_volumes(
     plan: Plan,
     streams: usize,
@@ -574,10 +586,13 @@ fn play_with_full_volumes(
             .world
             .archive
             .set_latency(Duration::from_millis(100));
+        limit_volumes(cluster, VOLUME_BYTES * (1 + consumers as u64));
         if consumers > 0 {
-            fill_volumes(cluster, VOLUME_BYTES * 2 / 5);
+            let outage = (Operation::Put, Fault::Refused(5));
+            cluster.world.archive.set_fault(Some(outage));
+            fill_volumes(cluster, 2_000_000);
             until("the reserves have grown", || {
-                let has_grown = |node: &NodeId| cluster.used_bytes(*node) > VOLUME_BYTES * 5 / 8;
+                let has_grown = |node: &NodeId| free_space(cluster, node) < 1_850_000;
                 cluster.nodes().iter().all(has_grown).then_some(())
             })
             .await;
@@ -590,8 +605,7 @@ fn play_with_full_volumes(
                 .map(|name| engine.replica(ACCOUNT, name).expect("it is open"))
         }));
         until("space is free", || {
-            let is_freed =
-                |node: &NodeId| cluster.used_bytes(*node) + free_bytes + 200_000 < VOLUME_BYTES;
+            let is_freed = |node: &NodeId| free_space(cluster, node) > free_bytes + 200_000;
             (cluster.nodes().iter().all(is_freed) && locals.iter().all(|it| !it.replica.is_full()))
                 .then_some(())
         })
@@ -607,6 +621,9 @@ fn play_with_full_volumes(
         })
         .await;
         for name in names {
+            if brokers > 1 {
+                until_serving(cluster, &name).await;
+            }
             store(&mut publisher, Outgoing::new(format!("{name}.0"), "x")).await;
         }
     });

@@ -11,13 +11,16 @@ use storage::fs::OpenMode;
 use crate::archive::RESERVE_FILE;
 use crate::env::StorageEnv;
 
-/// The reserve's initial and full size in segments. Neither exceeds the volume's size divided by `VOLUME_PER_RESERVE`.
+/// The reserve's size in segments while the volume has plenty of space.
 const INITIAL_SEGMENTS: u64 = 3;
-const FULL_SEGMENTS: u64 = 32;
+/// Its full size is this fraction of the volume, which fits beside the WAL and a `max_file_store` of 90%.
+const VOLUME_PER_FULL_RESERVE: u64 = 64;
+const FULL_SEGMENTS_MIN: u64 = 4;
+const FULL_SEGMENTS_MAX: u64 = 32;
+/// It never exceeds the volume's size divided by this.
 const VOLUME_PER_RESERVE: u64 = 16;
 /// The free space at which the reserve grows, in multiples of its full size: the volume is filling, but can still spare it.
 const GROWTH_RANGE: Range<u64> = 2..8;
-const NEARLY_FULL_SEGMENTS: u64 = 4;
 const WRITE_BYTES: u64 = 64 << 10;
 
 fn segment_bytes(env: &StorageEnv) -> u64 {
@@ -25,7 +28,7 @@ fn segment_bytes(env: &StorageEnv) -> u64 {
 }
 
 pub(super) fn is_nearly_full(env: &StorageEnv) -> bool {
-    env.free_bytes() < NEARLY_FULL_SEGMENTS * segment_bytes(env)
+    env.free_bytes() < FULL_SEGMENTS_MIN * segment_bytes(env)
 }
 
 /// Creates or completes the reserve, unless that would take the last space. Blocks on disk I/O.
@@ -80,10 +83,13 @@ fn lend(env: &StorageEnv, bytes: u64) -> io::Result<()> {
 /// The size of the complete reserve. It keeps the largest size that it had, which after a restart is the file's `len`.
 fn target_bytes(env: &StorageEnv, len: u64) -> io::Result<u64> {
     let space = env.fs.space(&env.options.store_dir)?;
-    let full = (FULL_SEGMENTS * segment_bytes(env)).min(space.total / VOLUME_PER_RESERVE);
+    let segment = segment_bytes(env);
+    let full = (space.total / VOLUME_PER_FULL_RESERVE)
+        .clamp(FULL_SEGMENTS_MIN * segment, FULL_SEGMENTS_MAX * segment)
+        .min(space.total / VOLUME_PER_RESERVE);
     let size = match GROWTH_RANGE.contains(&(space.free / full.max(1))) {
         true => full,
-        false => len.max(INITIAL_SEGMENTS * segment_bytes(env)),
+        false => len.max(INITIAL_SEGMENTS * segment),
     };
     let archive = env.archive.as_ref();
     let before = archive.map_or(0, |it| it.reserve_bytes.fetch_max(size, Ordering::Relaxed));
