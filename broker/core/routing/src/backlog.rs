@@ -128,12 +128,15 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
     })
 }
 
-/// What a publisher waits for if a route or gateway is short of memory. Evicting the link instead would lose the messages
-/// of other accounts.
+/// What a publisher waits for if a route or gateway is short of memory, or has half of its `max_pending`. Closing the link
+/// instead would lose the messages of other accounts.
 pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Ticket> {
-    let pending = out.pending() as u64;
-    (out.writer == Writer::Blocked && link.is_shared() && holds_scarce_memory(out))
-        .then(|| Ticket::new(link.clone(), out.offset() - pending / 8 * 7, pending, true))
+    let (pending, limit) = (out.pending() as u64, link.max_pending as u64 / 2);
+    let is_full = pending > limit || out.writer == Writer::Blocked && holds_scarce_memory(out);
+    (is_full && link.is_shared()).then(|| {
+        let position = out.offset() - limit.min(pending / 8 * 7);
+        Ticket::new(link.clone(), position, pending, true)
+    })
 }
 
 impl Drain for Connection {

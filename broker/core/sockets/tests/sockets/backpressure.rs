@@ -137,6 +137,55 @@ async fn a_publisher_on_a_leafnode_waits_for_a_queue_behind_its_hub() {
     only_the_publisher_waits(&near, &far).await;
 }
 
+/// Counts the messages that arrive.
+#[derive(Default)]
+struct Counter(AtomicUsize);
+
+impl Handler for Counter {
+    fn deliver(&self, _: &Delivery<'_>) {
+        self.0.fetch_add(1, Relaxed);
+    }
+}
+
+/// Memory is plentiful, and the publishers together are faster than the link and send twice its limit.
+async fn many_publishers_wait_for_the_link(near: &Server, far: &Server, queue: Option<&str>) {
+    const PUBLISHERS: usize = 256;
+    const COUNT: usize = 32;
+    let received = Arc::new(Counter::default());
+    (far.hub.router).subscribe("$G", "full.*", queue, received.clone());
+    near.learns("full.a").await;
+    let mut clients = Vec::new();
+    for _ in 0..PUBLISHERS {
+        clients.push(near.modern().await);
+    }
+    let publishers = clients.into_iter().map(|it| publish(it, COUNT, 64 * KIB));
+    for publisher in Vec::from_iter(publishers) {
+        publisher.await.unwrap();
+    }
+    let closed = near.hub.totals().slow_consumers;
+    assert_eq!((closed.routes, closed.gateways), (0, 0));
+    eventually("everything has arrived", || {
+        received.0.load(Relaxed) == PUBLISHERS * COUNT
+    })
+    .await;
+    assert!(!share(near, "$G").paused().is_zero());
+}
+
+#[tokio::test]
+async fn many_publishers_do_not_overflow_a_route() {
+    let far = Server::member("NFAR", &[]).await;
+    let near = Server::member("NNEAR", &[&far]).await;
+    many_publishers_wait_for_the_link(&near, &far, None).await;
+}
+
+#[tokio::test]
+async fn many_publishers_to_a_queue_group_do_not_overflow_a_gateway() {
+    let far = gateway::region("A", "a", &[], |_| {}).await;
+    let near = gateway::region("B", "b", &[&far], |_| {}).await;
+    gateway::connected(&[&near], 2).await;
+    many_publishers_wait_for_the_link(&near, &far, Some("workers")).await;
+}
+
 #[tokio::test]
 async fn a_large_broadcast_takes_its_own_size_and_not_that_of_its_audience() {
     const SIZE: usize = 1_000_000;
