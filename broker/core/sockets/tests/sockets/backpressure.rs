@@ -149,8 +149,8 @@ impl Handler for Counter {
 
 /// Memory is plentiful, and the publishers together are faster than the link and send twice its limit.
 async fn many_publishers_wait_for_the_link(near: &Server, far: &Server, queue: Option<&str>) {
-    const PUBLISHERS: usize = 256;
-    const COUNT: usize = 32;
+    const PUBLISHERS: usize = 128;
+    const COUNT: usize = 64;
     let received = Arc::new(Counter::default());
     (far.hub.router).subscribe("$G", "full.*", queue, received.clone());
     near.learns("full.a").await;
