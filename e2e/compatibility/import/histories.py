@@ -217,7 +217,11 @@ def main() -> int:
     clean_up_on_sigterm()
     count, first = (int(text) for text in [*sys.argv[1:], *("16", os.environ.get("IMPORT_SEED", "1"))[len(sys.argv) - 1 :]])
     failures, abandoned, stops = 0, 0, collections.Counter[str]()
-    for seed in range(first, first + count):
+    # A history that nats-server does not survive tests nothing, so the next seed takes its place.
+    abandoned_max = max(2, count // 4)
+    for seed in range(first, first + count + abandoned_max):
+        if seed - first - abandoned == count:
+            break
         directory, started = Path(tempfile.mkdtemp(prefix="weir-history-")), time.monotonic()
         history = History(directory, seed, os.environ["NATS_SERVERS"].split())
         try:
@@ -235,7 +239,7 @@ def main() -> int:
     print(f"{count} histories: {failures} failed, {abandoned} failed on nats-server before the switch, and {stops.total()} stopped before they were imported")
     for cause, times in stops.most_common():
         print(f"  {times} because {cause}")
-    return int(failures > 0 or abandoned > count / 4)
+    return int(failures > 0 or abandoned > abandoned_max)
 
 
 if __name__ == "__main__":
