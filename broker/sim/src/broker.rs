@@ -365,11 +365,15 @@ impl Broker {
         crate::rot::flip_bit(&self.fs, Path::new(STORE), dice).ok()?
     }
 
-    /// The rest of a crash: the processes are gone.
+    /// The rest of a crash: the processes are gone. If this is cancelled, the broker stays broken.
     pub async fn end(&mut self) {
-        if let Some(up) = self.up.take() {
+        if let Some(up) = &self.up {
+            up.is_broken.store(true, Ordering::Relaxed);
             self.first_votes.remember(&up.wal);
-            up.engine.halt().await;
+            // Halting waits for work on files, but a real crash waits for no disk.
+            self.pace.finish_despite_hang(up.engine.halt()).await;
+        }
+        if let Some(up) = self.up.take() {
             drop(up.wal);
             up.writer.abort();
             // It ended by the abort, and there is nothing else to learn from it.

@@ -37,6 +37,10 @@ impl Pace {
     /// Also ends a hang.
     pub fn set_longest(&self, longest: Duration) {
         self.delays.lock().1 = longest;
+        self.end_hang();
+    }
+
+    fn end_hang(&self) {
         self.is_hung.send_replace(false);
         self.is_work_hung.store(false, Ordering::Relaxed);
     }
@@ -45,6 +49,19 @@ impl Pace {
     pub fn hang(&self) {
         self.is_hung.send_replace(true);
         self.is_work_hung.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits for `work`, and ends a hang that blocks it.
+    pub(crate) async fn finish_despite_hang(&self, work: impl Future<Output = ()>) {
+        const BLOCKED_AFTER: Duration = Duration::from_secs(1);
+        let mut work = std::pin::pin!(work);
+        if tokio::time::timeout(BLOCKED_AFTER, &mut work)
+            .await
+            .is_err()
+        {
+            self.end_hang();
+            work.await;
+        }
     }
 
     async fn wait_for_sync(&self) {

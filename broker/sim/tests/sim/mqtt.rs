@@ -361,7 +361,9 @@ fn faults() -> Vec<(fault::Fault, u64)> {
 fn qos_2_is_delivered_exactly_once_whatever_fails() {
     let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
     let first: u64 = number("SIM_FIRST").unwrap_or(1);
-    for seed in first..first + number("SIM_SEEDS").unwrap_or(50).div_ceil(5) {
+    const CRASH_WITH_HUNG_DISK: u64 = 194_158_475;
+    let seeds = first..first + number("SIM_SEEDS").unwrap_or(50).div_ceil(5);
+    for seed in seeds.chain([CRASH_WITH_HUNG_DISK]) {
         eprintln!("seed {seed}");
         play_plan(&Plan::new(seed), async |cluster| {
             cluster.heal().await;
