@@ -28,6 +28,8 @@ const CHECK_STEP_BYTES: usize = 16 * 1024;
 const BEHIND_SHARE: usize = 32;
 /// A publisher is slowed down heavily when a target's backlog exceeds this fraction of `max_pending`.
 const CRITICAL_SHARE: (usize, usize) = (3, 4);
+/// A route or gateway pauses its publishers when its backlog exceeds `max_pending` divided by this.
+const LINK_PAUSE_SHARE: usize = 2;
 
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -115,7 +117,9 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
         target.set_full(target.has_trait(traits::DROPS_WHEN_SLOW));
     }
     backpressure::note_lag(lag);
-    if pending > target.max_pending {
+    out.paused_bytes =
+        (out.paused_bytes).min(pending.saturating_sub(target.max_pending / LINK_PAUSE_SHARE));
+    if pending - out.paused_bytes > target.max_pending {
         out.clear();
         target.close(CloseReason::SlowConsumerPendingBytes);
         return Some(false);
@@ -131,7 +135,10 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
 /// What a publisher waits for if a route or gateway is short of memory, or has half of its `max_pending`. Closing the link
 /// instead would lose the messages of other accounts.
 pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Ticket> {
-    let (pending, limit) = (out.pending() as u64, link.max_pending as u64 / 2);
+    let (pending, limit) = (
+        out.pending() as u64,
+        (link.max_pending / LINK_PAUSE_SHARE) as u64,
+    );
     let is_full = pending > limit || out.writer == Writer::Blocked && holds_scarce_memory(out);
     (is_full && link.is_shared()).then(|| {
         let position = out.offset() - limit.min(pending / 8 * 7);

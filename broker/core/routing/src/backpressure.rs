@@ -106,28 +106,38 @@ pub(crate) fn note_lag(lag: Lag) {
 /// Makes the publisher of a message wait, because the queue that `sub` leads to is full.
 #[cold]
 pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
-    // A sender does not choose who imports its messages or calls its service, so those accounts must not stop it. They may
-    // stop a consumer that delivers to a subject of their own.
+    if !is_foreign(message) {
+        pause_publisher(message, Some(sub), ticket);
+    } else if must_pause(message, &ticket) && message.account.share().is_congested() {
+        // Before it has to drop messages, such a queue causes the same stall that the account's subscribers could.
+        note_lag(Lag::Critical);
+    }
+}
+
+/// A sender does not choose who imports its messages or calls its service, so the queues of those accounts must not stop it.
+/// They may stop a consumer that delivers to a subject of their own.
+fn is_foreign(message: &Message<'_>) -> bool {
     let is_delivery =
         |exported: &Sub| message.is_from_consumer() && subject::is_literal(exported.subject());
-    let is_foreign = message
-        .export
-        .is_some_and(|(_, exported)| !is_delivery(exported))
-        || import_chain::includes(message.chain, Crossing::Response);
-    if message.origin.kind == OriginKind::System || !IS_WATCHED.get() || ticket.is_ready() {
-        return;
-    }
-    if is_foreign {
-        // Before it has to drop messages, such a queue causes the same stall that the account's subscribers could.
-        if message.account.share().is_congested() {
-            note_lag(Lag::Critical);
-        }
-        return;
+    (message.export).is_some_and(|(_, exported)| !is_delivery(exported))
+        || import_chain::includes(message.chain, Crossing::Response)
+}
+
+fn must_pause(message: &Message<'_>, ticket: &Ticket) -> bool {
+    message.origin.kind != OriginKind::System && IS_WATCHED.get() && !ticket.is_ready()
+}
+
+/// Makes the publisher of a message wait, whatever its account. One on another server is paused by a notice for `sub`.
+/// Returns whether the message's reader has a ticket now.
+#[cold]
+pub(crate) fn pause_publisher(message: &Message<'_>, sub: Option<&Sub>, ticket: Ticket) -> bool {
+    if !must_pause(message, &ticket) {
+        return false;
     }
     FEEDBACK.with_borrow_mut(|feedback| {
-        let (account, sub) = message.export.unwrap_or((message.account, sub));
         let notices = &mut feedback.notices;
-        if message.relayed.is_some()
+        if let Some((account, sub)) = message.export.or(sub.map(|sub| (message.account, sub)))
+            && message.relayed.is_some()
             && notices.len() < NOTICES_MAX
             && notices.iter().all(|notice| notice.sub != *sub)
         {
@@ -139,12 +149,13 @@ pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
         }
         // A consumer has its own flow control, whose requests and responses must not wait on a paused link.
         if message.is_from_consumer() && !message.account.share().is_congested() {
-            return;
+            return false;
         }
         let rank = |ticket: &Ticket| (ticket.is_urgent, ticket.backlog);
         if feedback.ticket.as_ref().map(rank) <= Some(rank(&ticket)) {
             IS_URGENT.set(ticket.is_urgent);
             feedback.ticket = Some(ticket);
         }
-    });
+        true
+    })
 }

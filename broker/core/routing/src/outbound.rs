@@ -95,6 +95,8 @@ pub struct Outbound {
     deliveries: Holding,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
+    /// The part of a route's or gateway's backlog whose publishers are paused. It does not count against `max_pending`.
+    pub(crate) paused_bytes: usize,
     /// The connection was closed for its account's memory rather than for `max_pending`.
     pub lacked_memory: bool,
     /// The memory in the buffers of the connection's transport and protocol.
@@ -133,6 +135,7 @@ impl Outbound {
             pending: 0,
             sent: 0,
             writer: Writer::Idle,
+            paused_bytes: 0,
             blocked_since: None,
             chunk_since: None,
             messages: 0,

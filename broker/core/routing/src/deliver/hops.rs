@@ -16,8 +16,8 @@ use crate::{
     },
     link_codec::{encode, reply_prefix, warn_oversized},
     model::{
-        connection::traits, imports::StreamLink, link::Link, message::Message, subscription::Sub,
-        trace,
+        connection::traits, delivery::OriginKind, imports::StreamLink, link::Link,
+        message::Message, subscription::Sub, trace,
     },
     policy::LinkKind,
     reserved,
@@ -193,8 +193,13 @@ fn send_on<F: MaybeTrace>(
     let must_flush = settle(&mut out, connection);
     let ticket = link_ticket(&out, connection);
     drop(out);
-    if let (Some(sub), Some(ticket)) = (hop.sub, ticket) {
-        backpressure::hold_back(message, sub, ticket);
+    // Exporters and services wait too, because an overflow would lose the messages of every account.
+    if let Some(ticket) = ticket
+        && backpressure::pause_publisher(message, hop.sub, ticket)
+        && message.origin.kind == OriginKind::Client
+    {
+        // A pause delays only the next message, so enough clients would exceed any limit with one message each.
+        connection.out.lock().paused_bytes += size + message.body.len();
     }
     if let Some(trace) = traced.trace() {
         trace.forwarded(connection);

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use budget::{Pool, Purpose, Queue, Reason, Share, Ticket};
-use sockets::{Delivery, Handler, ShareKind};
+use sockets::{Delivery, Handler, Publish, ShareKind};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use crate::support::{Client, Server, Users, eventually, options};
+use crate::support::{Client, Server, Users, cluster, eventually, options};
 use crate::{gateway, sharing};
 
 const KIB: usize = 1024;
@@ -147,43 +147,153 @@ impl Handler for Counter {
     }
 }
 
-/// Memory is plentiful, and the publishers together are faster than the link and send twice its limit.
-async fn many_publishers_wait_for_the_link(near: &Server, far: &Server, queue: Option<&str>) {
-    const PUBLISHERS: usize = 128;
-    const COUNT: usize = 64;
+/// Publishers that together are faster than a link, and send more than its limit.
+struct Flood {
+    publishers: usize,
+    count: usize,
+    size: usize,
+}
+
+const STEADY: Flood = Flood {
+    publishers: 64,
+    count: 48,
+    size: 128 * KIB,
+};
+/// The first messages alone exceed the link's limit, so no pause can prevent that.
+const SIMULTANEOUS: Flood = Flood {
+    publishers: 48,
+    count: 1,
+    size: 8192 * KIB,
+};
+
+impl Flood {
+    /// Memory is plentiful, so the publishers of `account` wait for the link, and nothing is lost.
+    async fn crosses(&self, near: &Server, account: &str, received: &Counter) {
+        let mut clients = Vec::new();
+        for _ in 0..self.publishers {
+            clients.push(sharing::login(near, &account.to_lowercase()).await);
+        }
+        let publishers = clients
+            .into_iter()
+            .map(|it| publish(it, self.count, self.size));
+        for publisher in Vec::from_iter(publishers) {
+            publisher.await.unwrap();
+        }
+        let closed = near.hub.totals().slow_consumers;
+        assert_eq!((closed.routes, closed.gateways), (0, 0));
+        eventually("everything has arrived", || {
+            received.0.load(Relaxed) == self.publishers * self.count
+        })
+        .await;
+        assert!(!share(near, account).paused().is_zero());
+    }
+}
+
+async fn count_on(far: &Server, near: &Server, account: &str, queue: Option<&str>) -> Arc<Counter> {
     let received = Arc::new(Counter::default());
-    (far.hub.router).subscribe("$G", "full.*", queue, received.clone());
-    near.learns("full.a").await;
-    let mut clients = Vec::new();
-    for _ in 0..PUBLISHERS {
-        clients.push(near.modern().await);
-    }
-    let publishers = clients.into_iter().map(|it| publish(it, COUNT, 64 * KIB));
-    for publisher in Vec::from_iter(publishers) {
-        publisher.await.unwrap();
-    }
-    let closed = near.hub.totals().slow_consumers;
-    assert_eq!((closed.routes, closed.gateways), (0, 0));
-    eventually("everything has arrived", || {
-        received.0.load(Relaxed) == PUBLISHERS * COUNT
+    (far.hub.router).subscribe(account, "full.*", queue, received.clone());
+    let router = &near.hub.router;
+    eventually("the interest is known", || {
+        router.has_interest(&router.account(account), "full.a")
     })
     .await;
-    assert!(!share(near, "$G").paused().is_zero());
+    received
+}
+
+async fn routed_pair() -> (Server, Server) {
+    let member = |id| {
+        let mut options = options(id);
+        options.cluster = Some(cluster());
+        options.limits.configured.max_payload = SIMULTANEOUS.size;
+        Server::with(options, sharing::users())
+    };
+    let (near, far) = (member("NNEAR").await, member("NFAR").await);
+    near.join(&[&far]);
+    (near, far)
+}
+
+async fn gateway_pair() -> (Server, Server) {
+    let far = gateway::region("A", "a", &[], |_| {}).await;
+    let near = gateway::region("B", "b", &[&far], |_| {}).await;
+    gateway::connected(&[&near, &far], 2).await;
+    (near, far)
+}
+
+#[tokio::test]
+async fn simultaneous_large_messages_do_not_overflow_a_route() {
+    let (near, far) = routed_pair().await;
+    let received = count_on(&far, &near, "A", None).await;
+    SIMULTANEOUS.crosses(&near, "A", &received).await;
+}
+
+#[tokio::test]
+async fn senders_that_cannot_be_paused_still_have_a_limit() {
+    let (near, far) = routed_pair().await;
+    let received = count_on(&far, &near, "A", None).await;
+    SIMULTANEOUS.crosses(&near, "A", &received).await;
+    let (router, payload) = (&near.hub.router, vec![0; SIMULTANEOUS.size]);
+    let publish = Publish {
+        subject: b"full.a",
+        payload: &payload,
+        ..Publish::default()
+    };
+    // Both servers run on this thread, so the other one reads nothing meanwhile.
+    for _ in 0..SIMULTANEOUS.publishers {
+        router.publish(&router.account("A"), &publish);
+    }
+    eventually("the route is closed", || {
+        near.hub.totals().slow_consumers.routes == 1
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn many_publishers_do_not_overflow_a_route() {
-    let far = Server::member("NFAR", &[]).await;
-    let near = Server::member("NNEAR", &[&far]).await;
-    many_publishers_wait_for_the_link(&near, &far, None).await;
+    let (near, far) = routed_pair().await;
+    let received = count_on(&far, &near, "A", None).await;
+    STEADY.crosses(&near, "A", &received).await;
+}
+
+#[tokio::test]
+async fn many_exporters_do_not_overflow_a_route() {
+    let (near, far) = routed_pair().await;
+    for server in [&near, &far] {
+        let export = sharing::export(ShareKind::Stream, "full.*");
+        sharing::share(
+            server,
+            export,
+            sharing::import(ShareKind::Stream, "full.*", None),
+        );
+    }
+    let received = count_on(&far, &near, "A", None).await;
+    let router = &near.hub.router;
+    eventually("the import is known", || {
+        router.has_interest(&router.account("B"), "full.a")
+    })
+    .await;
+    STEADY.crosses(&near, "B", &received).await;
 }
 
 #[tokio::test]
 async fn many_publishers_to_a_queue_group_do_not_overflow_a_gateway() {
-    let far = gateway::region("A", "a", &[], |_| {}).await;
-    let near = gateway::region("B", "b", &[&far], |_| {}).await;
-    gateway::connected(&[&near], 2).await;
-    many_publishers_wait_for_the_link(&near, &far, Some("workers")).await;
+    let (near, far) = gateway_pair().await;
+    let received = count_on(&far, &near, "$G", Some("workers")).await;
+    STEADY.crosses(&near, "$G", &received).await;
+}
+
+#[tokio::test]
+async fn many_replies_do_not_overflow_a_gateway() {
+    let (near, far) = gateway_pair().await;
+    let mut service = near.modern().await;
+    service.send("SUB service 1\r\n").await;
+    service.sync().await;
+    far.learns("service").await;
+    let mut requester = far.modern().await;
+    // Replies to a new subscription follow their request's prefix.
+    let received = count_on(&far, &near, "$G", None).await;
+    requester.send("PUB service full.a 0\r\n\r\n").await;
+    service.expect("MSG service 1 full.a 0\r\n\r\n").await;
+    STEADY.crosses(&near, "$G", &received).await;
 }
 
 #[tokio::test]
