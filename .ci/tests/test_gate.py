@@ -8,7 +8,7 @@ from scratch_checkout import Checkout
 
 FULL = """
 case $1 in
---list) echo one two ;;
+--locks) cat target/locks ;;
 --build) echo build >>target/calls && mkdir "$2" && echo program >"$2/weir" && chmod +x "$2/weir" ;;
 *) echo "$1" >>target/calls && if [ -e "target/$1" ]; then . "target/$1"; fi ;;
 esac"""
@@ -21,6 +21,7 @@ CHANGES = ["touch untracked", "git commit --allow-empty -m next", "echo other >t
 def checkout(tmp_path: Path) -> Checkout:
     checkout = Checkout(tmp_path, ".ci/gate", "release/publish")
     checkout.script(".ci/full", FULL)
+    checkout.write("target/locks", "one cargo\ntwo cargo")
     checkout.run("git add . && git commit -m first")
     return checkout
 
@@ -86,6 +87,30 @@ def test_a_disturbed_suite_stays_unfinished(checkout: Checkout, event: str) -> N
 def test_a_suite_that_hangs_fails(checkout: Checkout) -> None:
     checkout.write("target/one", "exec sleep 600")
     assert "stopped after" in checkout.run(".ci/gate run one --timeout 0.001", 1)
+
+
+@pytest.mark.parametrize("locks", ["one -\ntwo -", "one cargo\ntwo cluster"])
+def test_suites_without_a_common_lock_overlap(checkout: Checkout, locks: str) -> None:
+    checkout.write("target/locks", locks)
+    checkout.write("target/one", "cat target/pipe")
+    checkout.write("target/two", "echo >target/pipe")
+    checkout.run("mkfifo target/pipe && .ci/gate run --timeout 1")
+
+
+@pytest.mark.parametrize(("locks", "jobs"), [("one a b\ntwo b", 2), ("one machine\ntwo -", 2), ("one -\ntwo machine", 2), ("one\ntwo", 1)])
+def test_other_suites_wait(checkout: Checkout, locks: str, jobs: int) -> None:
+    checkout.write("target/locks", locks)
+    output = checkout.run(f".ci/gate run one two --jobs {jobs}")
+    assert output.index("one: passed") < output.index("two: running")
+
+
+def test_an_interruption_stops_every_running_suite(checkout: Checkout) -> None:
+    checkout.write("target/locks", "one -\ntwo -")
+    checkout.write("target/one", "echo $$ >target/pipe; exec sleep 600")
+    checkout.write("target/two", "cat target/pipe >target/pid; touch untracked")
+    assert "differs from its commit" in checkout.run("mkfifo target/pipe && .ci/gate run", 1)
+    assert "No such process" in checkout.run('kill -0 "$(cat target/pid)"', 1)
+    assert results(checkout, "one") + results(checkout, "two") == ["unfinished", "unfinished"]
 
 
 def test_a_second_run_is_kept_out(checkout: Checkout) -> None:

@@ -65,7 +65,7 @@ fn no_released_name_has_disappeared() {
 }
 
 #[test]
-#[ignore = "needs weir-bridge: .ci/full bridges"]
+#[ignore = "needs weir-bridge: .ci/full bridges-upgrade"]
 fn weir_bridge_keeps_its_flags() {
     let present = surface::bridge_flags(&bridges::program());
     assert_names_remain(&present, |name| name.starts_with(BRIDGE_FLAG));

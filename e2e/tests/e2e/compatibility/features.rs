@@ -192,7 +192,7 @@ async fn streams_and_consumers_of_bridges() {
 }
 
 #[tokio::test]
-#[ignore = "needs weir-bridge and Valkey: .ci/full bridges"]
+#[ignore = "needs weir-bridge and Valkey: .ci/full bridges-upgrade"]
 async fn weir_bridge_resumes_at_its_positions() {
     for (_, dir) in of_each_release("bridges") {
         let cluster = open(fixture::setups("bridges", dir.path()), &dir).await;

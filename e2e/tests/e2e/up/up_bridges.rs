@@ -119,7 +119,7 @@ fn processes(directory: &Path) -> Vec<Pid> {
 }
 
 #[tokio::test]
-#[ignore = "needs weir-bridge: .ci/full bridges"]
+#[ignore = "needs weir-bridge: .ci/full bridges-resource"]
 async fn bridges_follow_the_manifests_and_end_with_weir_up() {
     let program = PathBuf::from(std::env::var_os("WEIR_BRIDGE").expect("WEIR_BRIDGE is set"));
     let dir = tempfile::tempdir().expect("temporary directories can be made");
