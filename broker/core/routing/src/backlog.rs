@@ -30,6 +30,8 @@ const BEHIND_SHARE: usize = 32;
 const CRITICAL_SHARE: (usize, usize) = (3, 4);
 /// A route or gateway pauses its publishers when its backlog exceeds `max_pending` divided by this.
 const LINK_PAUSE_SHARE: usize = 2;
+/// How far paused clients may exceed a link's `max_pending`. Clients that reconnect evade their pause.
+const PAUSED_BYTES_MAX: usize = 768 << 20;
 
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -117,8 +119,8 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
         target.set_full(target.has_trait(traits::DROPS_WHEN_SLOW));
     }
     backpressure::note_lag(lag);
-    out.paused_bytes =
-        (out.paused_bytes).min(pending.saturating_sub(target.max_pending / LINK_PAUSE_SHARE));
+    let excess = pending.saturating_sub(target.max_pending / LINK_PAUSE_SHARE);
+    out.paused_bytes = out.paused_bytes.min(excess).min(PAUSED_BYTES_MAX);
     if pending - out.paused_bytes > target.max_pending {
         out.clear();
         target.close(CloseReason::SlowConsumerPendingBytes);
