@@ -7,7 +7,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from weirkit import HOST, Server
+from weirkit import HOST, Server, clean_up_on_sigterm
 from weirkit.cgroup import MemoryCgroup
 
 # Small limits, so that memory runs out before the descriptors do.
@@ -48,6 +48,7 @@ def fill(limit_mib: int, password_bytes: int, clients_per_mib_min: int) -> None:
 
 
 if __name__ == "__main__":
+    clean_up_on_sigterm()
     _, descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
     for case in CASES:

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from weirkit import HOST, Client, Server, free_port, sample, until
+from weirkit import HOST, Client, Server, clean_up_on_sigterm, free_port, sample, until
 from weirkit.limited import MIB, Broker, prepare_machine, start
 
 SEED = int(os.environ.get("WEIR_SEED") or 1)
@@ -336,6 +336,7 @@ def large_configurations() -> None:
 
 
 if __name__ == "__main__":
+    clean_up_on_sigterm()
     prepare_machine()
     functions = archived_reads, compaction, short_connections, listings, most_streams, most_consumers, unacknowledged, large_configurations
     cases = {case.__name__: case for case in functions}
