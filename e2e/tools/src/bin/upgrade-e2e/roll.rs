@@ -164,6 +164,9 @@ impl Roll<'_> {
             std::fs::remove_dir_all(&store_dir).expect("the store can be removed");
         }
         self.cluster.restart(number).await;
+        if (version, store, self.release.level) == (Version::Old, Store::Wiped, 1) {
+            self.restart_if_replaced(number).await;
+        }
         self.verify(number).await;
         if store == Store::Wiped {
             // A broker that never stopped has these files only from snapshots.
@@ -171,6 +174,27 @@ impl Roll<'_> {
             let snapshots = files(&store_dir, "/current").len();
             assert!(snapshots >= STREAMS.len(), "{snapshots} stream snapshots");
             println!("    installed the meta snapshot and {snapshots} stream snapshots");
+        }
+    }
+
+    /// The release of level 1 turns JetStream off if it reads the meta snapshot before its admission, because its name still
+    /// belongs to its former store there. The release notes say to restart it.
+    async fn restart_if_replaced(&mut self, number: usize) {
+        until("it has installed the streams' snapshots", async || {
+            let log = self.cluster.broker(number).log();
+            let count = log.matches("snapshot installed").count();
+            (count > STREAMS.len()).then_some(()).ok_or(count)
+        })
+        .await;
+        if self
+            .cluster
+            .broker(number)
+            .log()
+            .contains("another server took this one's name")
+        {
+            println!("    it turned JetStream off, and is restarted");
+            self.cluster.kill(number).await;
+            self.cluster.restart(number).await;
         }
     }
 
