@@ -113,6 +113,13 @@ def test_an_interruption_stops_every_running_suite(checkout: Checkout) -> None:
     assert results(checkout, "one") + results(checkout, "two") == ["unfinished", "unfinished"]
 
 
+def test_a_failed_build_leaves_no_process_and_no_report(checkout: Checkout) -> None:
+    checkout.script(".ci/full", '[ "$1" != --build ] || { exec >target/held 2>&1; flock 1; sleep 600 & exit 3; }')
+    assert "the build failed with exit status 3" in checkout.run("git commit -am next && .ci/gate run", 1)
+    checkout.run("flock --nonblock target/held true")
+    assert not (checkout.path / REPORT).exists()
+
+
 def test_a_second_run_is_kept_out(checkout: Checkout) -> None:
     assert "another run" in checkout.run("flock target/gate.lock .ci/gate run", 1)
 
