@@ -40,6 +40,7 @@ def test_continues_after_a_failure_and_resumes_without_hiding_it(checkout: Check
     report = checkout.run("rm target/one && .ci/gate run")
     assert calls(checkout) == "build one two one"
     assert results(checkout, "one") == ["failed", "passed"]
+    assert "Attempted more than once: one." in report
     assert checkout.run("git rev-parse HEAD").strip() in report
     assert checkout.run("cd target/gate/programs && sha256sum weir") in report
 
