@@ -72,6 +72,9 @@ def test_linters_find_new_files_and_leave_out_exceptions(checkout: Checkout) -> 
     checkout.write(".ci/lint-exceptions", "# Older.\n\nnew/old")
     assert [name for name in checkout.run(".ci/sources shell").split() if name.startswith(("new", "target"))] == ["new/run"]
     assert checkout.run(".ci/sources python").split() == ["new/module.py", "new/tool"]
+    checkout.write("new/module.js", "export {};")
+    checkout.write("new/serve", "#!/usr/bin/env node")
+    assert checkout.run(".ci/sources javascript").split() == ["new/module.js", "new/serve"]
     assert "does not exist" in checkout.run("rm new/old; .ci/sources shell", 1)
 
 
