@@ -67,6 +67,9 @@ pub struct Options {
     /// Which list of scenarios to run.
     #[arg(long, value_enum, default_value = "operation")]
     suite: Suite,
+    /// Leaves out the scenario of this name.
+    #[arg(long)]
+    except: Option<String>,
     /// Divides the suite into so many parts. Only the scenarios of `recovery` are independent enough for that.
     #[arg(long, value_name = "COUNT", default_value = "1")]
     parts: NonZeroUsize,
@@ -110,7 +113,8 @@ async fn show_all(options: &Options, world: &mut World) -> Result<usize, &'stati
     for (index, scenario) in options.suite.scenarios().iter().enumerate() {
         let is_in_part =
             scenario.is_needed || index % options.parts == options.part % options.parts;
-        if !is_in_part || !scenario.is_wanted(&options.only) {
+        let is_excepted = options.except.as_deref() == Some(scenario.name);
+        if !is_in_part || is_excepted || !scenario.is_wanted(&options.only) {
             continue;
         }
         match show(scenario, world).await {
