@@ -15,6 +15,8 @@ const (
 	pollInterval = 10 * time.Millisecond
 	// A wait fails after this long without progress.
 	stallLimit = 20 * time.Second
+	// A replica's lag stays the same while it receives a snapshot, so this limits the whole copy.
+	catchUpLimit = 3 * time.Minute
 	// The default timeout of the CLI and of JetStream requests in nats.go.
 	defaultRequestTimeout = 5 * time.Second
 	maxCallers            = 3
@@ -64,8 +66,10 @@ func expectEqual[T comparable](what string, actual, expected T) {
 }
 
 // until polls a probe until it returns no error.
-func until(what string, probe func() error) {
-	deadline := time.Now().Add(timeout(stallLimit))
+func until(what string, probe func() error) { within(stallLimit, what, probe) }
+
+func within(limit time.Duration, what string, probe func() error) {
+	deadline := time.Now().Add(timeout(limit))
 	for err := probe(); err != nil; err = probe() {
 		if time.Now().After(deadline) {
 			fail("timed out waiting until %s: %v", what, err)

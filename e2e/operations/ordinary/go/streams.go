@@ -194,7 +194,7 @@ func (c client) awaitReplicas(stream string) {
 	if len(urls) == 1 {
 		return
 	}
-	until("the replicas of "+stream+" are current", func() error {
+	within(catchUpLimit, "the replicas of "+stream+" are current", func() error {
 		for _, replica := range must(c.js.Stream(ctx, stream)).CachedInfo().Cluster.Replicas {
 			if !replica.Current || replica.Lag > 0 {
 				return fmt.Errorf("%s lags by %d", replica.Name, replica.Lag)
