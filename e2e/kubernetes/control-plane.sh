@@ -60,7 +60,8 @@ start_part() {
   (
     cd "$RUN"
     join_cpu_group "$CONTROL_NETNS"
-    exec nsenter --net="/run/netns/$CONTROL_NETNS" "$@" >>"$RUN/$name.log" 2>&1
+    # In its own session, so that an interrupted suite still has an API server while it cleans up. `down` stops it.
+    exec setsid nsenter --net="/run/netns/$CONTROL_NETNS" "$@" >>"$RUN/$name.log" 2>&1
   ) &
   echo $! >"$RUN/$name.pid"
 }
