@@ -73,6 +73,7 @@ def test_linters_find_new_files_and_leave_out_exceptions(checkout: Checkout) -> 
     assert [name for name in checkout.run(".ci/sources shell").split() if name.startswith(("new", "target"))] == ["new/run"]
     assert checkout.run(".ci/sources python").split() == ["new/module.py", "new/tool"]
     checkout.write("new/module.js", "export {};")
+    assert checkout.run(".ci/sources javascript").split() == ["new/module.js"]
     checkout.write("new/serve", "#!/usr/bin/env node")
     assert checkout.run(".ci/sources javascript").split() == ["new/module.js", "new/serve"]
     assert "does not exist" in checkout.run("rm new/old; .ci/sources shell", 1)
