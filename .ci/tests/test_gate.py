@@ -114,6 +114,16 @@ def test_an_interruption_stops_every_running_suite(checkout: Checkout) -> None:
     assert results(checkout, "one") + results(checkout, "two") == ["unfinished", "unfinished"]
 
 
+@pytest.mark.parametrize("cause", ["touch untracked", "kill $PPID; exec sleep 600"])
+def test_a_signal_does_not_cut_the_cleanup_short(checkout: Checkout, cause: str) -> None:
+    checkout.write("target/locks", "one -\ntwo -\nthree -")
+    checkout.write("target/one", "trap 'kill $PPID; exit' TERM; sleep 600 & echo >target/first; wait")
+    checkout.write("target/two", "echo $$ >target/second; exec sleep 600")
+    checkout.write("target/three", f"cat target/first; cat target/second >target/pid; {cause}")
+    checkout.run("mkfifo target/first target/second && .ci/gate run --jobs 3", 1)
+    assert "No such process" in checkout.run('kill "$(cat target/pid)"', 1)
+
+
 def test_a_failed_build_leaves_no_process_and_no_report(checkout: Checkout) -> None:
     checkout.script(".ci/full", '[ "$1" != --build ] || { exec >target/held 2>&1; flock 1; sleep 600 & exit 3; }')
     assert "the build failed with exit status 3" in checkout.run("git commit -am next && .ci/gate run", 1)
