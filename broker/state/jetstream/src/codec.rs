@@ -8,6 +8,10 @@ use std::borrow::Cow;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use primitives::varint;
 
+/// The limit for a field that only memory limits when it is written. A lower one would make intact data unreadable. The
+/// length of the input still bounds the field.
+pub const UNLIMITED: usize = usize::MAX;
+
 /// Input that cannot have been written by this version of the crate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("encoded {what} {cause} at byte {offset}")]

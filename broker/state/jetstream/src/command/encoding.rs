@@ -288,7 +288,7 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
             keep: input.u64("purge keep")?,
         }),
         SET_ASSIGNMENT_VERSION => Action::SetAssignmentVersion(input.u64("assignment version")?),
-        UPDATE_CONFIG => Action::UpdateConfig(Box::new(read_json(input)?)),
+        UPDATE_CONFIG => Action::UpdateConfig(Box::new(read_json(input, MAX_CONFIG_BYTES)?)),
         CREATE_CONSUMER => {
             let (name, config) = read_consumer(input)?;
             Action::CreateConsumer { name, config }
@@ -589,8 +589,11 @@ pub(crate) fn write_json(out: &mut Writer, value: &impl Serialize) {
 }
 
 /// Reads what [`write_json`] wrote.
-pub(crate) fn read_json<T: DeserializeOwned>(input: &mut Reader) -> Result<T, Damaged> {
-    let text = input.bytes(MAX_CONFIG_BYTES, "configuration")?;
+pub(crate) fn read_json<T: DeserializeOwned>(
+    input: &mut Reader,
+    limit: usize,
+) -> Result<T, Damaged> {
+    let text = input.bytes(limit, "configuration")?;
     serde_json::from_slice(&text).map_err(|_| input.damaged("configuration"))
 }
 

@@ -13,7 +13,7 @@ use super::fast::Batches;
 use super::restore::Restoration;
 use super::schedules::Schedules;
 use crate::archive::ObjectTable;
-use crate::codec::{Damaged, Reader, Writer};
+use crate::codec::{Damaged, Reader, UNLIMITED, Writer};
 use crate::command::encoding::{read_consumer, read_json, write_json};
 use crate::consumer::State;
 use crate::timeline::Timeline;
@@ -38,8 +38,6 @@ const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
 /// Needs feature level 4.
 const TAG_ARCHIVE: u8 = 3;
-/// Largest tagged field, bytes.
-const MAX_TAGGED_BYTES: usize = 1024 * 1024 * 1024;
 /// The first version, which had no source positions.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version without schedules.
@@ -50,10 +48,6 @@ const VERSION_WITHOUT_RESTORATION: u8 = 3;
 const VERSION_WITHOUT_BATCHES: u8 = 4;
 /// The last version without `begins_at_one`.
 const VERSION_WITHOUT_BEGINNING: u8 = 5;
-/// Most consumers in an encoded state.
-const MAX_CONSUMERS: usize = 1024 * 1024;
-/// Largest encoded state of one consumer, bytes.
-const MAX_CONSUMER_BYTES: usize = 1024 * 1024 * 1024;
 /// Longest message id, bytes.
 const MAX_NAME_BYTES: usize = 64 * 1024;
 
@@ -135,7 +129,7 @@ impl StreamMachine {
 
     fn read_tagged_field(&mut self, input: &mut Reader) -> Result<(), Damaged> {
         let tag = input.u8("field tag")?;
-        let mut field = Reader::new(input.bytes(MAX_TAGGED_BYTES, "tagged field")?);
+        let mut field = Reader::new(input.bytes(UNLIMITED, "tagged field")?);
         match tag {
             TAG_ASSIGNMENT_VERSION => self.assignment_version = field.u64("assignment version")?,
             TAG_ARCHIVE => self.archive = ObjectTable::decode(&mut field)?,
@@ -174,7 +168,7 @@ impl StreamMachine {
         if !is_known || (is_paged && pages.is_none()) {
             return Err(input.newer("stream state"));
         }
-        let config: crate::StreamConfig = read_json(&mut input)?;
+        let config: crate::StreamConfig = read_json(&mut input, UNLIMITED)?;
         let mut machine = StreamMachine {
             config_bytes: super::config_memory::of(&config),
             config,
@@ -228,10 +222,10 @@ impl StreamMachine {
 
 fn read_consumers(input: &mut Reader) -> Result<ConsumerSet, Damaged> {
     let mut consumers = ConsumerSet::default();
-    for _ in 0..input.count(MAX_CONSUMERS, "consumer count")? {
+    for _ in 0..input.count(UNLIMITED, "consumer count")? {
         let (name, config) = read_consumer(input)?;
         let created_ns = input.i64("consumer creation time")?;
-        let state = State::decode(input.bytes(MAX_CONSUMER_BYTES, "consumer state")?)?;
+        let state = State::decode(input.bytes(UNLIMITED, "consumer state")?)?;
         consumers.insert(name, Consumer::new(*config, created_ns, state));
     }
     Ok(consumers)

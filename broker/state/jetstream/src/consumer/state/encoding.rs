@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::codec::{Damaged, Reader, Writer};
+use crate::codec::{Damaged, Reader, UNLIMITED, Writer};
 
 use super::super::progress::{deliveries, sequence};
 use super::{Backlogs, DeadLetters, Lanes, Leases, MAX_EXHAUSTED, Pending, SequencePair, State};
-
-/// Most pending messages in an encoded state.
-const MAX_PENDING: usize = 16 * 1024 * 1024;
 
 impl State {
     pub fn encode(&self) -> Bytes {
@@ -111,7 +108,7 @@ fn decode_pair(input: &mut Reader) -> Result<SequencePair, Damaged> {
 
 fn decode_pending(input: &mut Reader) -> Result<BTreeMap<u64, Pending>, Damaged> {
     let mut all = BTreeMap::new();
-    for _ in 0..input.count(MAX_PENDING, "pending count")? {
+    for _ in 0..input.count(UNLIMITED, "pending count")? {
         let stream_seq = sequence(input)?;
         let pending = Pending {
             consumer_seq: sequence(input)?,
