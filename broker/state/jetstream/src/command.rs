@@ -7,11 +7,13 @@ pub(crate) mod encoding;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::archive;
 use crate::config::StreamConfig;
-use crate::consumer::{ConsumerConfig, Progress, State};
+use crate::consumer::{ConsumerConfig, Pending, Progress, State};
 use crate::lineage::Lineage;
 
 /// Most messages in one publish command.
@@ -27,6 +29,9 @@ pub const MAX_HEADER_BYTES: usize = u16::MAX as usize;
 
 /// Most message ids in one command.
 pub const MAX_BATCH_IDS: usize = 16_384;
+
+/// Most pending messages of a consumer in one command of a restore.
+pub const MAX_BATCH_PENDING: usize = 2048;
 
 /// Identifies a proposal, so that the proposing server can respond to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -244,6 +249,31 @@ pub enum Restore {
     /// Sets the next firing times of schedules. Earlier parts have restored the schedules' messages. Needs feature
     /// level 4.
     Schedules(Vec<DueSchedule>),
+    /// Adds pending messages, by stream sequence, to a consumer that an earlier part restored. Needs feature level 5.
+    Pending {
+        consumer: String,
+        messages: BTreeMap<u64, Pending>,
+    },
+}
+
+impl Restore {
+    /// Whether this is a consumer with too many pending messages for one command.
+    pub fn is_oversized(&self) -> bool {
+        matches!(self, Restore::Consumer { state, .. } if state.pending().len() > MAX_BATCH_PENDING)
+    }
+
+    /// Moves the excess pending messages of a consumer into the returned parts, which must follow it.
+    pub fn split_off_pending(&mut self) -> Vec<Restore> {
+        let Restore::Consumer { name, state, .. } = self else {
+            return Vec::new();
+        };
+        let parts = state.split_off_pending(MAX_BATCH_PENDING).into_iter();
+        let parts = parts.map(|messages| Restore::Pending {
+            consumer: name.clone(),
+            messages,
+        });
+        parts.collect()
+    }
 }
 
 /// The next firing of a schedule.

@@ -126,6 +126,8 @@ features! {
         SlowDisks,
         /// The log entry that counts an object's chunks before it replaces another.
         CompleteObjects,
+        /// `Restore::Pending`.
+        PendingInParts,
     }
 }
 

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::archive::Change;
 use crate::codec::{Damaged, Reader, Writer};
+use crate::consumer::state::{decode_pending, encode_pending};
 use crate::consumer::{ConsumerConfig, Progress, State};
 use crate::level;
 use crate::lineage::Lineage;
@@ -67,6 +68,7 @@ const RESTORE_FREEZE: u8 = 8;
 const RESTORE_THAW: u8 = 9;
 const RESTORE_LANES: u8 = 10;
 const RESTORE_SCHEDULES: u8 = 11;
+const RESTORE_PENDING: u8 = 12;
 
 impl Command {
     /// The binary form for the stream's log.
@@ -517,6 +519,11 @@ fn write_restore(out: &mut Writer, part: &Restore) {
                 out.i64(schedule.due_ns);
             });
         }
+        Restore::Pending { consumer, messages } => {
+            out.u8(RESTORE_PENDING);
+            out.str(consumer);
+            encode_pending(out, messages);
+        }
         Restore::End { last_seq } => {
             out.u8(RESTORE_END);
             out.u64(*last_seq);
@@ -564,6 +571,10 @@ fn read_restore(input: &mut Reader) -> Result<Restore, Damaged> {
                 })
             })?)
         }
+        RESTORE_PENDING => Restore::Pending {
+            consumer: read_name(input)?,
+            messages: decode_pending(input)?,
+        },
         _ => return Err(input.damaged("part of a backup")),
     })
 }

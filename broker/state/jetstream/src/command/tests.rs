@@ -114,6 +114,17 @@ fn every_command_is_read_back() {
             consumer: "C".to_owned(),
             progress: Progress::default(),
         })),
+        Action::Restore(Restore::Pending {
+            consumer: "C".to_owned(),
+            messages: BTreeMap::from([(
+                7,
+                Pending {
+                    consumer_seq: 3,
+                    time_ns: -1,
+                    deliveries: 2,
+                },
+            )]),
+        }),
         Action::Restore(Restore::Abandon),
         Action::Restore(Restore::End { last_seq: 7 }),
         Action::Tick,

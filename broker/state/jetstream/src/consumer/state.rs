@@ -17,6 +17,7 @@ use invariants::Positions;
 
 pub use backlogs::Backlogs;
 pub use dead_letters::{DeadLetter, DeadLetters};
+pub(crate) use encoding::{decode_pending, encode_pending};
 pub use lanes::Lanes;
 pub use leases::Leases;
 
@@ -253,6 +254,36 @@ impl State {
     pub fn memory_bytes(&self) -> u64 {
         let lanes = self.lanes().map_or(0, Lanes::memory_bytes);
         self.pending.len() as u64 * State::PENDING_BYTES + lanes
+    }
+
+    /// Removes the pending messages beyond the first `count`, and returns them in parts of that many. Dead letters and
+    /// held messages stay, because the rest of the state refers to them.
+    pub(crate) fn split_off_pending(&mut self, count: usize) -> Vec<BTreeMap<u64, Pending>> {
+        let Some(&first) = self.pending.keys().nth(count) else {
+            return Vec::new();
+        };
+        let mut rest = self.pending.split_off(&first);
+        let kept = rest.extract_if(.., |seq, _| self.is_dead(*seq) || self.hold(*seq).is_some());
+        let kept = Vec::from_iter(kept);
+        self.pending.extend(kept);
+        self.repeated = count_repeated(&self.pending);
+        let mut rest = rest.into_iter();
+        let parts = std::iter::repeat_with(|| BTreeMap::from_iter(rest.by_ref().take(count)));
+        parts.take_while(|part| !part.is_empty()).collect()
+    }
+
+    /// Adds a part from [`split_off_pending`](State::split_off_pending), with its times shifted by `by_ns`.
+    pub(crate) fn add_pending(&mut self, part: &BTreeMap<u64, Pending>, by_ns: i64) {
+        for (&stream_seq, pending) in part.range(..=self.delivered.stream_seq) {
+            let time_ns = pending.time_ns.saturating_add(by_ns);
+            let pending = Pending {
+                time_ns,
+                ..*pending
+            };
+            let replaced = self.pending.insert(stream_seq, pending);
+            self.repeated += usize::from(pending.deliveries > 1);
+            self.repeated -= usize::from(replaced.is_some_and(|it| it.deliveries > 1));
+        }
     }
 
     /// Removes the lanes, and returns the facts that restore them. A large state can then be sent in parts.

@@ -8,7 +8,7 @@ use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
-use crate::consumer::{ConsumerConfig, Fact, Progress, Scheduling, State};
+use crate::consumer::{ConsumerConfig, Fact, Pending, Progress, Scheduling, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
 
@@ -249,6 +249,15 @@ impl ConsumerSet {
                 .get_or_insert_with(|| violation.of_consumer(name));
         }
         self.state_bytes += consumer.state.memory_bytes();
+    }
+
+    /// [`State::add_pending`] for the consumer of this name, if there is one.
+    pub(super) fn add_pending(&mut self, name: &str, part: &BTreeMap<u64, Pending>, by_ns: i64) {
+        if let Some((_, consumer)) = self.all.id(name).and_then(|id| self.all.get_mut(id)) {
+            self.state_bytes -= consumer.state.memory_bytes();
+            consumer.state.add_pending(part, by_ns);
+            self.state_bytes += consumer.state.memory_bytes();
+        }
     }
 
     /// Adds a consumer, or replaces the one of this name.

@@ -80,6 +80,10 @@ impl StreamMachine {
                 config,
                 state,
             } => self.restore_consumer(name, config, state),
+            Restore::Pending { consumer, messages } => {
+                let by_ns = self.timeline.offset_ns().saturating_neg();
+                self.consumers.add_pending(consumer, messages, by_ns);
+            }
             Restore::Messages(messages) => {
                 for message in messages {
                     if let Err(error) = self.restore_message(message, changes)? {

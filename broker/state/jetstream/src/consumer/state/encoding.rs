@@ -18,13 +18,7 @@ impl State {
         }
         out.u64(self.passed);
         out.u64(self.last_per_subject_until);
-        out.u64(self.pending.len() as u64);
-        for (&stream_seq, pending) in &self.pending {
-            out.u64(stream_seq);
-            out.u64(pending.consumer_seq);
-            out.u64(u64::from(pending.deliveries));
-            out.i64(pending.time_ns);
-        }
+        encode_pending(&mut out, &self.pending);
         out.u64(self.exhausted.len() as u64);
         for (&stream_seq, &deliveries) in &self.exhausted {
             out.u64(stream_seq);
@@ -106,7 +100,17 @@ fn decode_pair(input: &mut Reader) -> Result<SequencePair, Damaged> {
     })
 }
 
-fn decode_pending(input: &mut Reader) -> Result<BTreeMap<u64, Pending>, Damaged> {
+pub(crate) fn encode_pending(out: &mut Writer, all: &BTreeMap<u64, Pending>) {
+    out.u64(all.len() as u64);
+    for (&stream_seq, pending) in all {
+        out.u64(stream_seq);
+        out.u64(pending.consumer_seq);
+        out.u64(u64::from(pending.deliveries));
+        out.i64(pending.time_ns);
+    }
+}
+
+pub(crate) fn decode_pending(input: &mut Reader) -> Result<BTreeMap<u64, Pending>, Damaged> {
     let mut all = BTreeMap::new();
     for _ in 0..input.count(UNLIMITED, "pending count")? {
         let stream_seq = sequence(input)?;

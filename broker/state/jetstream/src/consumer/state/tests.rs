@@ -273,3 +273,44 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn a_state_is_valid_after_each_of_its_parts_and_whole_after_all(
+        kinds in prop::collection::vec(0..5u8, 1..60),
+        count in 1..20usize,
+    ) {
+        let mut facts = vec![delivered(1, 1, kinds.len() as u64)];
+        facts.extend((1..).zip(&kinds).map(|(stream_seq, kind)| match kind {
+            0 => acked(stream_seq),
+            1 => Fact::Held { stream_seq, hold: Some(Hold::Delayed) },
+            2 => Fact::Died { stream_seq, number: stream_seq, termination: None },
+            3 => Fact::Redelivered { stream_seq, consumer_seq: 100, deliveries: 2, time_ns: 6 },
+            _ => Fact::Rescheduled { stream_seq, time_ns: 7 },
+        }));
+        let (whole, _) = apply(AckPolicy::Explicit, &facts);
+        let mut sent = whole.shifted(1000);
+        let parts = sent.split_off_pending(count);
+        let referenced = kinds.iter().filter(|kind| matches!(kind, 1 | 2)).count();
+        prop_assert!(sent.pending().len() <= count + referenced);
+        let mut received = sent.shifted(-1000);
+        // A move may repeat its parts.
+        for part in parts.iter().chain(&parts) {
+            prop_assert!(part.len() <= count);
+            prop_assert_eq!(&State::decode(received.encode()).unwrap(), &received);
+            received.add_pending(part, -1000);
+        }
+        prop_assert_eq!(received, whole);
+    }
+}
+
+/// Decoding that many would take a minute, so this only checks that it gets as far as the first.
+#[test]
+fn the_number_of_pending_messages_is_limited_only_by_the_input() {
+    let count = 100 << 20;
+    let mut out = crate::codec::Writer::default();
+    out.u64(count as u64);
+    out.bytes(&vec![0; count]);
+    let error = decode_pending(&mut crate::codec::Reader::new(out.finish())).unwrap_err();
+    assert_eq!(error.what, "deliveries");
+}
