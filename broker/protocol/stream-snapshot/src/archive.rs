@@ -9,6 +9,7 @@ use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
 use primitives::varint;
+use wire::route::s2::CONTENT_BYTES_MAX;
 
 use crate::entry::Entry;
 use crate::error::Error;
@@ -20,6 +21,8 @@ use crate::zigzag::{unzigzag, zigzag};
 const MARK: &[u8] = b"NATSARC1";
 /// Longest name of an entry, in bytes; longer than any subject.
 const NAME_BYTES_MAX: u64 = 64 * 1024;
+/// A longer entry gets a buffer of its own.
+const LARGE_ENTRY_BYTES: usize = 4 * 1024 * 1024;
 
 /// What is read from a backup. All items of one backup are of the same kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -304,7 +307,12 @@ impl BackupReader {
         head.check(self.entry_bytes_max)?;
         let [name, headers, payload] = head.lengths.map(|length| length as usize);
         let length = head.bytes + name + headers + payload;
+        let is_large = length > LARGE_ENTRY_BYTES;
         if self.waiting.len() < length {
+            if is_large {
+                // The buffer would otherwise be copied whenever it doubles. The last block may end after the entry.
+                (self.waiting).reserve(length - self.waiting.len() + CONTENT_BYTES_MAX);
+            }
             return Ok(None);
         }
         let is_end = length == head.bytes && head.seq == 0 && head.time_ns == 0;
@@ -312,6 +320,10 @@ impl BackupReader {
             retained.bytes += length;
         }
         let mut entry = self.waiting.split_to(length).freeze();
+        if is_large {
+            // The rest would keep the entry's memory allocated.
+            self.waiting = BytesMut::from(&self.waiting[..]);
+        }
         entry.advance(head.bytes);
         Ok(Some(Entry {
             name: entry.split_to(name),

@@ -77,6 +77,41 @@ async fn until_info(client: &mut Client, stream: &str, is_expected: impl Fn(&Val
     }
 }
 
+fn play_two_clusters(scenario: impl AsyncFnOnce(&mut Cluster)) {
+    let plan = Plan {
+        clusters: 2,
+        ..Plan::new(1)
+    };
+    play_plan(&plan, async |cluster| {
+        for node in cluster.nodes() {
+            cluster.start(node);
+        }
+        until_ready(cluster).await;
+        scenario(cluster).await;
+    });
+}
+
+async fn move_to_second_cluster(cluster: &Cluster, client: &mut Client, stream: &str) {
+    let mut config =
+        perform(client, &format!("STREAM.INFO.{stream}"), &Value::Null).await["config"].take();
+    config["placement"] = json!({"cluster": topology::cluster_name(1)});
+    perform(client, &format!("STREAM.UPDATE.{stream}"), &config).await;
+    let has_moved = || {
+        cluster
+            .leader_of(stream)
+            .filter(|leader| topology::site(*leader) == 1)
+    };
+    until("it has moved", has_moved).await;
+    until_info(client, stream, |info| {
+        info["cluster"]["name"] == topology::cluster_name(1)
+            && info["cluster"]["replicas"]
+                .as_array()
+                .is_none_or(Vec::is_empty)
+    })
+    .await;
+    until_serving(cluster, stream).await;
+}
+
 #[test]
 #[ignore = "slow: .ci/full test-sim"]
 fn any_state_is_restored_equal() {
@@ -116,43 +151,95 @@ fn any_state_is_restored_equal() {
 #[test]
 #[ignore = "slow: .ci/full test-sim"]
 fn any_state_moves_to_another_cluster_equal() {
-    let plan = Plan {
-        clusters: 2,
-        ..Plan::new(1)
-    };
-    play_plan(&plan, async |cluster| {
-        for node in cluster.nodes() {
-            cluster.start(node);
-        }
-        until_ready(cluster).await;
+    play_two_clusters(async |cluster| {
         let mut client = client(cluster, "one").at_site(0);
         for seed in 0..STATES / 2 {
             let stream = &format!("S{seed}");
             states::reach(&mut client, stream, 1, seed).await;
             let before = states::describe(&mut client, stream).await;
-            let mut config = before["config"].clone();
-            config["placement"] = json!({"cluster": topology::cluster_name(1)});
-            perform(&mut client, &format!("STREAM.UPDATE.{stream}"), &config).await;
-            let has_moved = || {
-                cluster
-                    .leader_of(stream)
-                    .filter(|leader| topology::site(*leader) == 1)
-            };
-            until("it has moved", has_moved).await;
-            until_info(&mut client, stream, |info| {
-                info["cluster"]["name"] == topology::cluster_name(1)
-                    && info["cluster"]["replicas"]
-                        .as_array()
-                        .is_none_or(Vec::is_empty)
-            })
-            .await;
-            until_serving(cluster, stream).await;
+            move_to_second_cluster(cluster, &mut client, stream).await;
             assert_eq!(
                 states::describe(&mut client, stream).await,
                 before,
                 "seed {seed}"
             );
         }
+    });
+}
+
+/// The pending messages of `S`, which take more than the simulation's largest command.
+const PENDING: usize = 6000;
+
+/// Creates `S` with a consumer that has acknowledged nothing, and returns the consumer's position.
+async fn fill_consumer(cluster: &Cluster, client: &mut Client, replicas: u64) -> Value {
+    const BATCH: usize = 500;
+    let config = json!({"name": "S", "subjects": ["s"], "num_replicas": replicas});
+    perform(client, "STREAM.CREATE.S", &config).await;
+    until_serving(cluster, "S").await;
+    let config = json!({
+        "durable_name": "C", "ack_policy": "explicit", "max_ack_pending": -1, "ack_wait": 3_600_000_000_000u64,
+    });
+    let create = json!({"stream_name": "S", "config": config});
+    perform(client, "CONSUMER.DURABLE.CREATE.S.C", &create).await;
+    let broker = cluster.leader_of("S").expect("it serves");
+    let mut inbox = client.inbox(broker);
+    let reply = Some(inbox.subject.clone().into());
+    for _ in 0..PENDING / BATCH {
+        let publishes = std::iter::repeat_n(Outgoing::new("s", "x"), BATCH);
+        let pull = Outgoing::new("$JS.API.CONSUMER.MSG.NEXT.S.C", BATCH.to_string());
+        for message in publishes.chain([Outgoing {
+            reply: reply.clone(),
+            ..pull
+        }]) {
+            client.publish(broker, &message);
+        }
+        for _ in 0..BATCH {
+            let delivery = inbox.next(Instant::now() + PATIENCE).await;
+            assert_eq!(delivery.expect("a delivery").payload, "x");
+        }
+    }
+    let position = position(client).await;
+    assert_eq!(position[0], PENDING);
+    position
+}
+
+async fn position(client: &mut Client) -> Value {
+    let info = perform(client, "CONSUMER.INFO.S.C", &Value::Null).await;
+    let fields = [
+        "/num_ack_pending",
+        "/num_pending",
+        "/delivered/consumer_seq",
+        "/ack_floor/stream_seq",
+    ];
+    json!(fields.map(|field| info.pointer(field)))
+}
+
+#[test]
+fn a_consumer_that_exceeds_one_command_is_restored() {
+    play(async |cluster| {
+        until_newest_level(cluster).await;
+        let mut client = client(cluster, "one");
+        let before = fill_consumer(cluster, &mut client, 3).await;
+        let backup = Backup::take(&mut client, "S").await.expect("a backup");
+        let request = stage(&mut client, "S", backup).await;
+        swap(cluster, &mut client, "S", &request).await;
+        assert_eq!(position(&mut client).await, before);
+        cluster
+            .crash(cluster.leader_of("S").expect("it serves"))
+            .await;
+        until_serving(cluster, "S").await;
+        assert_eq!(position(&mut client).await, before);
+    });
+}
+
+#[test]
+fn a_consumer_that_exceeds_one_command_moves_to_another_cluster() {
+    play_two_clusters(async |cluster| {
+        until_newest_level(cluster).await;
+        let mut client = client(cluster, "one").at_site(0);
+        let before = fill_consumer(cluster, &mut client, 1).await;
+        move_to_second_cluster(cluster, &mut client, "S").await;
+        assert_eq!(position(&mut client).await, before);
     });
 }
 

@@ -16,6 +16,8 @@ use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, Pending, Progress, State};
 use crate::lineage::Lineage;
 
+pub use encoding::MAX_CONFIG_BYTES;
+
 /// Most messages in one publish command.
 pub const MAX_BATCH_MESSAGES: usize = 512;
 /// Bytes after which a proposer stops adding messages to a publish command.

@@ -20,7 +20,7 @@ use crate::lineage::Lineage;
 /// Largest subject, header block or payload in a command: the broker's largest `max_payload`.
 pub const MAX_FIELD_BYTES: usize = 64 * 1024 * 1024;
 /// Largest configuration as JSON.
-const MAX_CONFIG_BYTES: usize = 8 * 1024 * 1024;
+pub const MAX_CONFIG_BYTES: usize = 8 * 1024 * 1024;
 /// Most consumers in one progress command.
 pub const MAX_PROGRESS_CONSUMERS: usize = 65_536;
 /// Longest consumer name in a command. It is as long as a subject, because a request may name a consumer that cannot

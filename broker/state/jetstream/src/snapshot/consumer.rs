@@ -6,16 +6,29 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
+use serde_json::value::RawValue;
 use stream_snapshot::legacy::{ConsumerState, Sequences};
 
 use crate::codec::{Reader, Writer};
+use crate::command::MAX_CONFIG_BYTES;
 use crate::consumer::{ConsumerConfig, SequencePair, State, state};
 
 /// The file of one consumer.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ConsumerFile<S = Delivered> {
-    pub(super) config: ConsumerConfig,
+pub(super) struct ConsumerFile<C = ConsumerConfig, S = Delivered> {
+    pub(super) config: C,
     pub(super) state: S,
+}
+
+impl ConsumerFile {
+    pub(super) fn parse(json: &[u8]) -> serde_json::Result<ConsumerFile> {
+        let ConsumerFile::<&RawValue> { config, state } = serde_json::from_slice(json)?;
+        if config.get().len() > MAX_CONFIG_BYTES {
+            return Err(serde::de::Error::custom("its configuration is too large"));
+        }
+        let config = serde_json::from_str(config.get())?;
+        Ok(ConsumerFile { config, state })
+    }
 }
 
 /// A consumer's delivery state in a backup. [`LiveState`] writes it.
@@ -173,24 +186,24 @@ impl Delivered {
         };
         let again = |seq: &u64| self.redelivered.get(seq).copied().unwrap_or(0);
         let deliveries = |again: u64| u32::try_from(again.saturating_add(1)).unwrap_or(u32::MAX);
-        let pending = self.pending.iter().map(|(seq, pending)| {
+        let exhausted = self.redelivered.iter();
+        let exhausted = exhausted.filter(|(seq, _)| !self.pending.contains_key(seq));
+        let exhausted = exhausted.map(|(seq, again)| (*seq, deliveries(*again)));
+        let exhausted = exhausted.collect();
+        let pending = self.pending.into_iter().map(|(seq, pending)| {
             let pending = state::Pending {
                 consumer_seq: pending.sequence,
                 time_ns: pending.timestamp,
-                deliveries: deliveries(again(seq)),
+                deliveries: deliveries(again(&seq)),
             };
-            (*seq, pending)
+            (seq, pending)
         });
-        let exhausted = self.redelivered.iter();
-        let exhausted = exhausted.filter(|(seq, _)| !self.pending.contains_key(seq));
         State::restored(state::Restored {
             delivered: self.delivered,
             ack_floor: self.ack_floor,
             last_per_subject_until: self.last_per_subject_until,
             pending: pending.collect(),
-            exhausted: exhausted
-                .map(|(seq, again)| (*seq, deliveries(*again)))
-                .collect(),
+            exhausted,
             lanes,
         })
     }

@@ -14,7 +14,8 @@ use wire::{Escaped, Field};
 use super::consumer::{ConsumerFile, Delivered};
 use super::{CONSUMERS, STATE_FILE, SourcePosition};
 use crate::ApiError;
-use crate::command::{CopiedMessage, DueSchedule, Publish, Restore};
+use crate::command::encoding::MAX_FIELD_BYTES;
+use crate::command::{CopiedMessage, DueSchedule, MAX_HEADER_BYTES, Publish, Restore};
 use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, CreateLimits, State, validate_restored};
 use crate::lineage::{Lineage, TEXT_BYTES_MAX};
@@ -23,6 +24,8 @@ use crate::stream::lineages::{OWN_KEY, history_keys, origin_key, start_time_key}
 
 /// The highest sequence that a restored stream may have. It is low enough that further sequences cannot overflow.
 const SEQ_MAX: u64 = i64::MAX as u64;
+/// A pending message is a sequence and a time in a consumer's file.
+const VALUES_PER_PENDING: u64 = 2;
 
 /// Why a backup cannot be restored.
 #[derive(Debug, thiserror::Error)]
@@ -94,6 +97,18 @@ impl Restoring {
         }
     }
 
+    /// Estimates the memory that [`item`](Restoring::item) needs to decode an item. It depends on the number of JSON
+    /// values in a file, whose length would tell little about a crafted one.
+    pub fn decoded_bytes(item: &Item) -> u64 {
+        match item {
+            Item::Entry(file) if file.seq == 0 => {
+                let values = file.payload.iter().filter(|byte| **byte == b',').count();
+                values as u64 * State::PENDING_BYTES / VALUES_PER_PENDING
+            }
+            _ => 0,
+        }
+    }
+
     /// Converts the backup's next item to a restore command; `None` if the item needs no command.
     pub fn item(&mut self, item: Item) -> Result<Option<Restore>, RestoreError> {
         let part = match item {
@@ -135,7 +150,7 @@ impl Restoring {
             return Ok(Restore::Begin { first_seq });
         };
         match held.consumer_count > self.consumers.len() as u64 {
-            true => self.consumer(&entry),
+            true => self.consumer(entry),
             false => self
                 .message(entry)
                 .map(|message| Restore::Messages(vec![message])),
@@ -204,13 +219,15 @@ impl Restoring {
         Ok(Restore::End { last_seq })
     }
 
-    fn consumer(&mut self, entry: &Entry) -> Result<Restore, RestoreError> {
+    fn consumer(&mut self, entry: Entry) -> Result<Restore, RestoreError> {
         let path = String::from_utf8_lossy(&entry.name).into_owned();
         let Some(name) = path.strip_prefix(CONSUMERS).filter(|_| entry.seq == 0) else {
             return Err(RestoreError::NoConsumer(path));
         };
         let name = name.to_owned();
-        let file = serde_json::from_slice::<ConsumerFile>(&entry.payload);
+        let file = ConsumerFile::parse(&entry.payload);
+        // It may be as large as the state that is built next.
+        drop(entry);
         let file = file.map_err(|error| RestoreError::Consumer {
             name: name.clone(),
             error,
@@ -264,7 +281,7 @@ impl Restoring {
         if seq <= self.last_seq || seq > SEQ_MAX {
             return Err(RestoreError::OutOfOrder(seq));
         }
-        if entry.headers.len() > crate::command::MAX_HEADER_BYTES {
+        if entry.headers.len() > MAX_HEADER_BYTES || entry.payload.len() > MAX_FIELD_BYTES {
             return Err(RestoreError::TooLarge(seq));
         }
         self.last_seq = seq;

@@ -63,8 +63,8 @@ impl StreamMachine {
     }
 
     /// The actions that complete a copy once it has all messages. Any prefix of them may be applied more than
-    /// once.
-    pub fn closing_actions(&self) -> Vec<Action> {
+    /// once. `splits_pending` needs feature level 5.
+    pub fn closing_actions(&self, splits_pending: bool) -> Vec<Action> {
         let state = self.store.state();
         let before_first = (state.first_seq > 1).then(|| 1..=state.first_seq - 1);
         let gaps = self.store.deleted();
@@ -74,11 +74,14 @@ impl StreamMachine {
         let consumers = self.consumers.iter().flat_map(|(name, one)| {
             let mut state = one.state.shifted(self.timeline.offset_ns());
             let mut lanes = state.split_off_lanes();
-            let mut parts = vec![Restore::Consumer {
+            let mut consumer = Restore::Consumer {
                 name: name.clone(),
                 config: Box::new(one.config.clone()),
                 state,
-            }];
+            };
+            let pending = splits_pending.then(|| consumer.split_off_pending());
+            let mut parts = vec![consumer];
+            parts.extend(pending.unwrap_or_default());
             while !lanes.is_empty() {
                 parts.push(Restore::Lanes(ConsumerProgress {
                     consumer: name.clone(),

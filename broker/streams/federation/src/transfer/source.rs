@@ -91,13 +91,14 @@ async fn complete(
         return Err(Failure::Fatal(BACKLOGS_LEVEL_TOO_LOW.into()));
     }
     let moves_schedules = session.progress.level.has(Feature::RestoredSchedules);
+    let splits_pending = session.progress.level.has(Feature::PendingInParts);
     let closing = || {
         replica.read(|machine| {
             let schedules = moves_schedules.then(|| machine.schedule_actions());
             schedules
                 .into_iter()
                 .flatten()
-                .chain(machine.closing_actions())
+                .chain(machine.closing_actions(splits_pending))
         })
     };
     let (mut commands, mut bytes) = (Vec::new(), 0);

@@ -19,9 +19,13 @@ use jetstream::ApiError;
 use jetstream::api::advisory::ActionKind;
 use jetstream::api::stream::{CreateResponse, RestoreResponse};
 use jetstream::api::{self, Verb};
-use jetstream::command::{Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, Restore};
+use jetstream::command::{
+    Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, MAX_BATCH_PENDING, Restore,
+};
+use jetstream::consumer::State;
 use jetstream::snapshot::{RestoreError, Restoring};
 use jetstream::stream::Restoration;
+use replicas::blocking;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
 use replicas::leader::LocalStream;
@@ -31,7 +35,7 @@ use replicas::meta::ReplyTo;
 use replicas::meta::allowance::replicas_of;
 use replicas::replica::Replica;
 use replicas::replica::advisory::{self, Transfer};
-use stream_snapshot::{BackupReader, Item};
+use stream_snapshot::{BackupReader, Error, Item};
 use tokio::sync::mpsc;
 
 use crate::api::{Api, consumer_limits, import};
@@ -40,12 +44,12 @@ use crate::api::{Api, consumer_limits, import};
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// The maximum number of queued chunks. A client sends the next chunk when the previous one is confirmed.
 const WAITING_CHUNKS: usize = 16;
-/// The maximum size of one entry: the largest message, or a consumer's delivery state.
-const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
-/// An entry up to this size is accepted even if memory is short.
+/// An entry up to this size is accepted even if memory is short. Only memory limits larger ones.
 const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
 /// The size of the messages that may be proposed and not yet applied. It lets reading overlap with fsync and replication.
 const IN_FLIGHT_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// The memory of one command's pending messages.
+const PENDING_PART_BYTES: usize = MAX_BATCH_PENDING * State::PENDING_BYTES as usize;
 /// Time between two reports to the meta leader that a restore was abandoned.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 /// How long a complete staged stream waits for its client to put it in the live stream's place.
@@ -268,6 +272,11 @@ enum Failure {
     Refused(#[from] ApiError),
     #[error("the restore is stalled: no data received from the client for {} seconds", SILENCE_MAX.as_secs())]
     Silence,
+    #[error(
+        "a consumer or message in the backup needs {needed} bytes of memory, but only {allowed} are available to it: \
+         raise the broker's memory limit"
+    )]
+    Memory { needed: u64, allowed: u64 },
     #[error("restore chunks require a reply subject")]
     NoReply,
     #[error("stream leader changed")]
@@ -297,7 +306,7 @@ struct Session<'a> {
     restoring: Restoring,
     messages: Vec<CopiedMessage>,
     message_bytes: usize,
-    /// The size and the outcome of each batch of messages that is proposed, oldest first.
+    /// The size and the outcome of each part that is proposed, oldest first.
     in_flight: VecDeque<(usize, BoxFuture<'static, Result<(), Failure>>)>,
 }
 
@@ -314,7 +323,7 @@ impl<'a> Session<'a> {
         Session {
             env: &api.cluster.env,
             local,
-            reader: BackupReader::new(ENTRY_BYTES_MAX),
+            reader: BackupReader::new(ENTRY_BYTES_MIN),
             memory: memory.holding(Purpose::Queues),
             restoring: Restoring::new(local.replica.config(), limits),
             messages: Vec::new(),
@@ -332,7 +341,8 @@ impl<'a> Session<'a> {
             {
                 return Err(Failure::Upgrading);
             }
-            match self.restoring.item(item)? {
+            let is_large = self.memory.amount() > ENTRY_BYTES_MIN;
+            match blocking::run(is_large, || self.restoring.item(item))? {
                 None => {}
                 Some(Restore::Messages(messages)) => {
                     for message in messages {
@@ -341,7 +351,7 @@ impl<'a> Session<'a> {
                 }
                 Some(part) => {
                     self.flush().await?;
-                    self.store(part).await?;
+                    self.store_in_parts(part).await?;
                 }
             }
         }
@@ -349,19 +359,31 @@ impl<'a> Session<'a> {
     }
 
     /// Reads the next item. A few compressed bytes can expand to a large entry, so an entry is refused at its header
-    /// unless there is memory for it.
+    /// unless there is memory for it. A file needs as much again to be decoded.
     fn next_item(&mut self) -> Result<Option<Item>, Failure> {
         let allowed = self.memory.ceiling().max(self.memory.amount());
-        self.reader
-            .limit_entries(allowed.clamp(ENTRY_BYTES_MIN, ENTRY_BYTES_MAX));
-        let item = self.reader.next_item().map_err(RestoreError::from)?;
-        let reserved = self.reader.reserved_bytes();
+        let allowed = allowed.max(ENTRY_BYTES_MIN);
+        self.reader.limit_entries(allowed);
+        let item = match self.reader.next_item() {
+            Err(Error::TooLarge { size_bytes, .. }) => return Err(self.refuse(size_bytes, allowed)),
+            item => item.map_err(RestoreError::from)?,
+        };
+        let decoded = item.as_ref().map_or(0, Restoring::decoded_bytes);
+        if decoded > allowed {
+            return Err(self.refuse(decoded, allowed));
+        }
+        let reserved = self.reader.reserved_bytes() + decoded;
         let has_grown = reserved > self.memory.amount().max(ENTRY_BYTES_MIN);
         self.memory.set(reserved);
         match has_grown && self.memory.share().is_flooded() {
             true => Err(self.local.replica.refusal(Reason::Memory, 1).into()),
             false => Ok(item),
         }
+    }
+
+    fn refuse(&self, needed: u64, allowed: u64) -> Failure {
+        self.memory.share().refuse(Reason::Memory, 1);
+        Failure::Memory { needed, allowed }
     }
 
     async fn end(&mut self) -> Result<(), Failure> {
@@ -406,17 +428,37 @@ impl<'a> Session<'a> {
         }
         let env = self.env;
         let schedules = self.restoring.schedules(&messages, env.now_ns());
-        let bytes_max = IN_FLIGHT_BYTES_MAX.min(env.consensus.limits().command_bytes_max);
-        self.settle(bytes_max.saturating_sub(bytes)).await?;
-        self.local.replica.pace_copying().await;
-        let outcome = propose(self.env, &self.local.replica, Restore::Messages(messages)).await?;
-        self.in_flight.push_back((bytes, outcome));
+        self.pipeline(Restore::Messages(messages), bytes).await?;
         match schedules {
             Some(schedules) if env.level.allows(Feature::RestoredSchedules).await => {
                 self.store(schedules).await
             }
             _ => Ok(()),
         }
+    }
+
+    /// Proposes a part of this size as soon as there is room for it, without waiting for its outcome.
+    async fn pipeline(&mut self, part: Restore, bytes: usize) -> Result<(), Failure> {
+        let bytes_max = IN_FLIGHT_BYTES_MAX.min(self.env.consensus.limits().command_bytes_max);
+        self.settle(bytes_max.saturating_sub(bytes)).await?;
+        self.local.replica.pace_copying().await;
+        let outcome = propose(self.env, &self.local.replica, part).await?;
+        self.in_flight.push_back((bytes, outcome));
+        Ok(())
+    }
+
+    /// Like [`store`](Session::store), but a large consumer's pending messages follow it in commands of their own.
+    async fn store_in_parts(&mut self, mut part: Restore) -> Result<(), Failure> {
+        let splits = part.is_oversized() && self.env.level.allows(Feature::PendingInParts).await;
+        let rest = splits.then(|| blocking::run(true, || part.split_off_pending()));
+        self.store(part).await?;
+        let mut rest = rest.unwrap_or_default().into_iter();
+        while let Some(part) = rest.next() {
+            // The stream is charged for the parts that it has applied.
+            self.memory.set((rest.len() * PENDING_PART_BYTES) as u64);
+            self.pipeline(part, PENDING_PART_BYTES).await?;
+        }
+        Ok(())
     }
 
     /// Applies a part after all earlier ones have succeeded.

@@ -226,7 +226,7 @@ impl Rig {
         let messages = self.machine.messages_after(0, 1 << 30).unwrap();
         let parts = [Restore::Begin { first_seq }, Restore::Messages(messages)];
         let parts = parts.map(Change::Restore).into_iter();
-        self.replace_stream(parts.chain(self.machine.closing_actions()).collect());
+        self.replace_stream(parts.chain(self.machine.closing_actions(true)).collect());
     }
 
     pub(super) fn apply(&mut self, action: Change) {
