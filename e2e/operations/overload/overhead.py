@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import random
+import subprocess
 import sys
 import tempfile
 import urllib.error
@@ -276,29 +277,57 @@ def restore(broker: Broker, stream: str, description: dict[str, Any], chunks: li
     return next(filter(None, (client.request(subject, chunk).payload for chunk in [*chunks, b""])))
 
 
+def leave_unacknowledged(broker: Broker, consumers: int, pending: int) -> tuple[str, str]:
+    """Returns the names of the stream and of its last consumer."""
+    batch = 1000
+    (stream,), client = create(broker, 1), connect(broker)
+    for _ in range(pending // batch):
+        client.send(f"PUB {stream}.a 5\r\norder\r\n".encode() * (batch - 1))
+        client.call(f"{stream}.a", b"order")
+    sid, inbox = client.inbox()
+    for name in map("C{}".format, range(consumers)):
+        config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": pending, "ack_wait": 3600 * 10**9}
+        client.call(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
+        for _ in range(pending // batch):
+            client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", b"%d" % batch, reply=inbox)
+            assert all(client.receive(sid).payload == b"order" for _ in range(batch))
+    return stream, name
+
+
 def unacknowledged() -> None:
     """The most that a stream's default limits admit, and one consumer without a limit."""
-    batch = 1000
-    for consumers, pending in (1000, batch), (1, 700 * batch):
+    for consumers, pending in (1000, 1000), (1, 700_000):
         with running("unacknowledged") as broker:
-            (stream,), client = create(broker, 1), connect(broker)
-            for _ in range(pending // batch):
-                client.send(f"PUB {stream}.a 5\r\norder\r\n".encode() * (batch - 1))
-                client.call(f"{stream}.a", b"order")
-            sid, inbox = client.inbox()
-            for name in map("C{}".format, range(consumers)):
-                config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": pending, "ack_wait": 3600 * 10**9}
-                client.call(f"$JS.API.CONSUMER.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
-                for _ in range(pending // batch):
-                    client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}", b"%d" % batch, reply=inbox)
-                    assert all(client.receive(sid).payload == b"order" for _ in range(batch))
+            stream, name = leave_unacknowledged(broker, consumers, pending)
             fill(broker)
             backup = back_up(broker, stream)
-            client.call(f"$JS.API.STREAM.DELETE.{stream}")
+            connect(broker).call(f"$JS.API.STREAM.DELETE.{stream}")
             print("restore beside a full account:", json.loads(restore(broker, stream, *backup)).get("error", "admitted"))
         with running("unacknowledged-restored") as broker:
             response = restore(broker, stream, *backup)
             assert b'"error"' not in response, response
+            assert connect(broker).call(f"$JS.API.CONSUMER.INFO.{stream}.{name}")["num_ack_pending"] == pending
+
+
+def most_unacknowledged() -> None:
+    """A consumer's file of 85 MB is refused by a broker that is too small for it, and restored by one that is not."""
+
+    def weir(*arguments: str, broker: Broker | None = None) -> None:
+        login = ["-s", f"nats://app:p@{HOST}:{broker.server.port}"] if broker else []
+        subprocess.run([os.environ["WEIR"], *arguments, *login], cwd=directory, check=True)
+
+    pending = 1_500_000
+    with tempfile.TemporaryDirectory() as directory:
+        with running("most-unacknowledged") as broker:
+            stream, name = leave_unacknowledged(broker, 1, pending)
+            backup = back_up(broker, stream)
+            weir("backup", "create", "repository", broker=broker)
+        weir("backup", "verify", "repository", "--restore", "--scratch-dir", ".")
+        with running("most-unacknowledged-refused", 128) as broker:
+            response = restore(broker, stream, *backup)
+            assert b"raise the broker's memory limit" in response, response
+        with running("most-unacknowledged-restored", 320) as broker:
+            weir("restore", "repository", broker=broker)
             assert connect(broker).call(f"$JS.API.CONSUMER.INFO.{stream}.{name}")["num_ack_pending"] == pending
 
 
@@ -339,6 +368,6 @@ if __name__ == "__main__":
     clean_up_on_sigterm()
     prepare_machine()
     functions = archived_reads, compaction, short_connections, listings, most_streams, most_consumers, unacknowledged, large_configurations
-    cases = {case.__name__: case for case in functions}
+    cases = {case.__name__: case for case in (*functions, most_unacknowledged)}
     for name in sys.argv[1:] or sample(cases, 3):
         cases[name]()

@@ -25,8 +25,8 @@ use stream_snapshot::SequenceSet;
 const VERSION: u64 = 1;
 /// The version of a manifest with [`Missing`] parts. A release that reads only version 1 would treat it as complete.
 const VERSION_INCOMPLETE: u64 = 2;
-/// The largest message, or the largest state of a consumer.
-pub(crate) const ENTRY_BYTES_MAX: u64 = 64 * 1024 * 1024 + 64 * 1024;
+/// The largest entry: a consumer with about 250 million unacknowledged messages. Memory is the practical limit.
+pub(crate) const ENTRY_BYTES_MAX: u64 = 16 << 30;
 /// Entries of a snapshot that are not messages.
 pub(crate) const STATE_ENTRY: &str = "state.json";
 pub(crate) const CONSUMER_ENTRIES: &str = "consumers/";

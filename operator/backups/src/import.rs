@@ -8,6 +8,7 @@ use client::progress::Progress;
 use futures::StreamExt as _;
 use nats_store::{Messages, PlannedStream};
 use serde_json::Value;
+use serde_json::value::RawValue;
 use stream_snapshot::BackupWriter;
 
 use crate::Repository;
@@ -147,12 +148,7 @@ impl Import {
 
 fn index_of(stream: &PlannedStream, messages: Option<&Messages>) -> serde_json::Result<Vec<u8>> {
     let consumers = stream.consumers.iter();
-    let consumers = consumers.map(|it| {
-        Ok((
-            it.name.clone(),
-            serde_json::value::to_raw_value(&it.file())?,
-        ))
-    });
+    let consumers = consumers.map(|it| Ok((it.name.clone(), RawValue::from_string(it.file())?)));
     serde_json::to_vec(&Index {
         config: stream.config.clone().into(),
         consumers: consumers.collect::<serde_json::Result<_>>()?,

@@ -15,6 +15,7 @@
 mod account;
 mod capture;
 mod catalog;
+mod consumer;
 mod create;
 pub mod format;
 mod history;

@@ -12,6 +12,7 @@ use futures::TryStreamExt as _;
 use serde_json::{Value, json};
 use stream_snapshot::{BackupReader, Entry, Item};
 
+use crate::consumer::{self, Position};
 use crate::format::{CONSUMER_ENTRIES, ENTRY_BYTES_MAX, Index, Manifest, Stream};
 use crate::replay::{CHUNK_BYTES_MAX, replay};
 use crate::scratch::{Scratch, ScratchOptions};
@@ -101,11 +102,11 @@ async fn prove_stream(repository: &Repository, account: &Account, stream: &Strea
 
 fn keep_consumers(index: &mut Index) -> Result<()> {
     for (_, raw) in &mut index.consumers {
-        let mut consumer: Value = serde_json::from_str(raw.get())?;
-        if let Some(threshold) = consumer.pointer_mut("/config/inactive_threshold") {
-            *threshold = INACTIVE_THRESHOLD_NS.into();
-        }
-        *raw = serde_json::value::to_raw_value(&consumer)?;
+        consumer::edit_config(raw, |config| {
+            if let Some(threshold) = config.get_mut("inactive_threshold") {
+                *threshold = INACTIVE_THRESHOLD_NS.into();
+            }
+        })?;
     }
     Ok(())
 }
@@ -142,42 +143,13 @@ async fn compare(
             .consumers
             .get(name)
             .with_context(|| format!("consumer {name} is missing"))?;
-        let saved: Value = serde_json::from_str(raw.get())?;
+        let saved = Position::of(raw.get().as_bytes())?;
         ensure!(
-            has_position(&found["state"], &saved["state"], index),
+            found.continues(&saved, &index.live),
             "consumer {name} has another position"
         );
     }
     Ok(())
-}
-
-/// Whether the restored consumer has the saved delivery count, and every stored message that was unacknowledged still
-/// is.
-fn has_position(found: &Value, saved: &Value, index: &Index) -> bool {
-    let [found, saved] = [found, saved].map(|state| {
-        state
-            .get("weir_scheduled")
-            .or(state.get("weir_backlogged"))
-            .unwrap_or(state)
-    });
-    let pending = saved["pending"]
-        .as_object()
-        .into_iter()
-        .flat_map(|it| it.keys());
-    let mut pending = Vec::from_iter(pending.filter_map(|seq| seq.parse::<u64>().ok()));
-    pending.sort_unstable();
-    let mut is_live = index.live.cursor();
-    // A message whose last ack wait has expired since the backup is listed as redelivered.
-    let is_unfinished = |seq: u64| {
-        ["pending", "redelivered"]
-            .iter()
-            .any(|field| !found[field][seq.to_string()].is_null())
-    };
-    found["delivered"]["consumer_seq"] == saved["delivered"]["consumer_seq"]
-        && pending
-            .into_iter()
-            .filter(|seq| is_live(*seq..=*seq))
-            .all(is_unfinished)
 }
 
 /// Reads a restored stream. A server aborts a snapshot while a slow repository keeps this waiting, so it resumes.
@@ -188,7 +160,7 @@ struct Snapshot<'a> {
     last_seq: u64,
     /// Whether the current download has brought a new message.
     has_advanced: bool,
-    consumers: BTreeMap<String, Value>,
+    consumers: BTreeMap<String, Position>,
 }
 
 impl<'a> Snapshot<'a> {
@@ -223,7 +195,7 @@ impl<'a> Snapshot<'a> {
                 .filter(|_| entry.seq == 0)
             {
                 self.consumers
-                    .insert(consumer.to_owned(), serde_json::from_slice(&entry.payload)?);
+                    .insert(consumer.to_owned(), Position::of(&entry.payload)?);
             }
         }
     }

@@ -8,18 +8,18 @@ use client::progress::Progress;
 use client::snapshot::Upload;
 use client::{code, codes};
 use futures::TryStreamExt as _;
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use stream_snapshot::{BackupWriter, Entry, PADDING, SequenceSet};
+use tokio::time::Instant;
 
 use crate::format::{CONSUMER_ENTRIES, Index, LINEAGE_FIELD, POSITIONS_FIELD, STATE_ENTRY, Stream};
 use crate::segment::Messages;
-use crate::{Account, Repository};
+use crate::{Account, Repository, consumer};
 
 const CHUNK_BYTES: usize = 512 * 1024;
 pub(crate) const CHUNK_BYTES_MAX: usize = 2 * CHUNK_BYTES;
-/// Servers give a restore up after about 4 s of silence, so an empty S2 padding chunk bridges slow downloads and
-/// segments whose messages were deleted.
+/// Servers give a restore up after about 4 s of silence, so an empty S2 padding chunk bridges slow downloads, large
+/// consumers and segments whose messages were deleted.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) fn count_through(set: &SequenceSet, last_seq: u64) -> u64 {
@@ -85,6 +85,7 @@ pub(crate) async fn send(
         time_ns: index.taken_ns,
         writer: BackupWriter::default(),
         chunk_bytes,
+        padding_due: Instant::now(),
     };
     state["first_seq"] = stream.first_seq.min(last_seq.saturating_add(1)).into();
     state["last_seq"] = last_seq.into();
@@ -98,13 +99,11 @@ pub(crate) async fn send(
     sender
         .file(STATE_ENTRY.to_owned(), state.to_string())
         .await?;
-    for (name, consumer) in &index.consumers {
-        sender
-            .file(
-                format!("{CONSUMER_ENTRIES}{name}"),
-                rewound(consumer, last_seq)?,
-            )
-            .await?;
+    for (name, file) in &index.consumers {
+        let file = file.clone();
+        let rewound = tokio::task::spawn_blocking(move || consumer::rewound(&file, last_seq));
+        let rewound = sender.keep_alive(rewound).await???;
+        (sender.file(format!("{CONSUMER_ENTRIES}{name}"), rewound)).await?;
     }
 
     let segments = stream
@@ -116,17 +115,8 @@ pub(crate) async fn send(
     let mut progress = Progress::new(&stream.name, "restoring", messages, "messages");
     let mut is_live = index.live.cursor();
     let mut sent = 0;
-    loop {
-        // Only whole S2 chunks are sent after this, so padding may follow.
-        sender.send_while(1).await?;
-        sender.upload.send(Bytes::from_static(PADDING)).await?;
-        let mut segment = match tokio::time::timeout(KEEPALIVE_EVERY, segments.try_next()).await {
-            Ok(next) => match next? {
-                Some(bytes) => Messages::of(&bytes),
-                None => break,
-            },
-            Err(_) => continue,
-        };
+    while let Some(bytes) = sender.keep_alive(segments.try_next()).await?? {
+        let mut segment = Messages::of(&bytes);
         while let Some(message) = segment.read()? {
             if message.seq <= last_seq && is_live(message.seq..=message.seq) {
                 sender.writer.add(&message);
@@ -147,49 +137,18 @@ pub(crate) async fn send(
     Ok(sender.upload)
 }
 
-/// Rewinds a consumer so that it has seen nothing after `last_seq`.
-fn rewound(consumer: &RawValue, last_seq: u64) -> Result<String> {
-    let mut consumer: Value = serde_json::from_str(consumer.get())?;
-    // A consumer with per-key order, fairness or priorities has its exact state beside the standard one.
-    for pointer in ["/state", "/state/weir_scheduled", "/state/weir_backlogged"] {
-        if let Some(state) = consumer.pointer_mut(pointer) {
-            rewind(state, last_seq);
-        }
-    }
-    Ok(consumer.to_string())
-}
-
-/// The broker drops the lanes and holds above `delivered`.
-fn rewind(state: &mut Value, last_seq: u64) {
-    for pointer in [
-        "/delivered/stream_seq",
-        "/ack_floor/stream_seq",
-        "/last_per_subject_until",
-    ] {
-        if let Some(seq) = state
-            .pointer_mut(pointer)
-            .filter(|seq| seq.as_u64() > Some(last_seq))
-        {
-            *seq = last_seq.into();
-        }
-    }
-    for field in ["pending", "redelivered"] {
-        if let Some(Value::Object(by_seq)) = state.get_mut(field) {
-            by_seq.retain(|seq, _| seq.parse().is_ok_and(|seq: u64| seq <= last_seq));
-        }
-    }
-}
-
 struct Sender {
     upload: Upload,
     /// The timestamp of the snapshot's files.
     time_ns: i64,
     writer: BackupWriter,
     chunk_bytes: usize,
+    padding_due: Instant,
 }
 
 impl Sender {
     async fn file(&mut self, name: String, content: String) -> Result<()> {
+        self.upload.expect_file(content.len());
         self.writer.add(&Entry {
             name: name.into(),
             time_ns: self.time_ns,
@@ -197,6 +156,22 @@ impl Sender {
             ..Entry::default()
         });
         self.send_while(CHUNK_BYTES).await
+    }
+
+    /// Awaits `work`, and sends padding whenever it is due.
+    async fn keep_alive<T>(&mut self, work: impl Future<Output = T>) -> Result<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            if Instant::now() >= self.padding_due {
+                // Only whole S2 chunks are sent after this, so padding may follow.
+                self.send_while(1).await?;
+                self.upload.send(Bytes::from_static(PADDING)).await?;
+                self.padding_due = Instant::now() + KEEPALIVE_EVERY;
+            }
+            if let Ok(result) = tokio::time::timeout_at(self.padding_due, &mut work).await {
+                return Ok(result);
+            }
+        }
     }
 
     /// Sends chunks while at least this many bytes are ready.

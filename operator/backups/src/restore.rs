@@ -18,7 +18,7 @@ use crate::account::StreamInfo;
 use crate::format::Index;
 use crate::replay::{self, replay};
 use crate::safety::Safety;
-use crate::{Account, Repository, Wanted, listed};
+use crate::{Account, Repository, Wanted, consumer, listed};
 use live::{ATTEMPTS_MAX, Former, RETRY_DELAY, clear, is_used};
 use plan::Step;
 
@@ -381,8 +381,11 @@ impl<'a> Restore<'a> {
 
     /// Warns of restored consumers whose per-key order, fairness or priorities the server ignores.
     async fn check_scheduling(&mut self, step: &Step<'_>, index: &Index) {
-        let mut consumers = (index.consumers.iter())
-            .filter_map(|(_, raw)| serde_json::from_str::<ConsumerInfo>(raw.get()).ok());
+        let configs = (index.consumers.iter()).filter_map(|(_, raw)| consumer::config(raw).ok());
+        let mut consumers = configs.map(|config| ConsumerInfo {
+            config,
+            ..ConsumerInfo::default()
+        });
         if !consumers.any(|consumer| consumer.wants_scheduling()) {
             return;
         }
@@ -419,17 +422,16 @@ impl<'a> Restore<'a> {
             }
         });
         for (_, raw) in &mut index.consumers {
-            let mut consumer: Value = serde_json::from_str(raw.get())?;
-            if let Some(metadata) = consumer.pointer_mut("/config/metadata") {
-                adapt(metadata);
-            }
-            if let (Some(_), Some(replicas)) = (
-                self.options.replicas,
-                consumer.pointer_mut("/config/num_replicas"),
-            ) {
-                *replicas = 0.into();
-            }
-            *raw = serde_json::value::to_raw_value(&consumer)?;
+            consumer::edit_config(raw, |config| {
+                if let Some(metadata) = config.get_mut("metadata") {
+                    adapt(metadata);
+                }
+                if self.options.replicas.is_some()
+                    && let Some(replicas) = config.get_mut("num_replicas")
+                {
+                    *replicas = 0.into();
+                }
+            })?;
         }
         Ok(index)
     }

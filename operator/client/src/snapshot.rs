@@ -15,6 +15,8 @@ use crate::{Endpoint, StreamInfo, code, codes, parse, request};
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// nats-server does much of its work after the last chunk.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(600);
+/// The slowest rate at which a server is expected to restore a consumer's file.
+const FILE_BYTES_PER_SECOND_MIN: usize = 1 << 20;
 const REPLACE_FIELD: &str = "weir_replace";
 /// How often, and at which interval, it is checked that a replacement is served.
 const SERVED_CHECKS_MAX: u32 = 100;
@@ -103,6 +105,8 @@ pub struct Upload {
     client: Client,
     stream: String,
     subject: String,
+    /// How much longer than other requests the server may take to confirm a chunk.
+    extra_time: Duration,
 }
 
 impl Upload {
@@ -146,6 +150,7 @@ impl Upload {
             client: endpoint.client.clone(),
             stream: stream.to_owned(),
             subject: subject.context("the restore has no subject")?.to_owned(),
+            extra_time: Duration::ZERO,
         })
     }
 
@@ -153,9 +158,17 @@ impl Upload {
         self.client.max_payload()
     }
 
+    /// Allows time for a file of this size. The server restores all of it before it confirms the file's last chunk.
+    pub fn expect_file(&mut self, bytes: usize) {
+        let time = Duration::from_secs((bytes / FILE_BYTES_PER_SECOND_MIN) as u64);
+        self.extra_time = self.extra_time.max(time);
+    }
+
     /// An empty chunk would end the restore.
     pub async fn send(&self, chunk: Bytes) -> Result<()> {
-        let response = request(&self.client, &self.subject, Request::new().payload(chunk)).await;
+        let timeout = self.client.timeout().map(|usual| usual + self.extra_time);
+        let chunk = Request::new().payload(chunk).timeout(timeout);
+        let response = request(&self.client, &self.subject, chunk).await;
         let response = response.context("the server stopped accepting the restore")?;
         if !response.is_empty() {
             parse::<Value>(&self.subject, &response).context("the server refused the restore")?;

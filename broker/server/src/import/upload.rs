@@ -39,6 +39,9 @@ pub(super) async fn upload(
     messages: Option<Arc<Messages>>,
     has_ended: HasEnded<'_>,
 ) -> anyhow::Result<()> {
+    // Before the restore begins, because large consumers would keep it silent for too long.
+    let mut writer = BackupWriter::uncompressed(0);
+    stream.files().iter().for_each(|file| writer.add(file));
     let mut api = Requester::new(engine.env().bus.clone(), &stream.account);
     let created = Timestamp::parse(&stream.created).filter(|_| stream.keeps_sequences());
     // The plan has checked the sizes. A declared size would count as a reservation on top of those of other streams.
@@ -55,8 +58,6 @@ pub(super) async fn upload(
 
     let (sender, mut pieces) = mpsc::channel(1);
     let (label, total) = (stream.label(), stream.state.messages);
-    let mut writer = BackupWriter::uncompressed(0);
-    stream.files().iter().for_each(|file| writer.add(file));
     // The stream's identifier must precede any padding.
     sender.try_send((writer.take(usize::MAX), 0))?;
     let reader = tokio::task::spawn_blocking(move || encode(writer, messages.as_deref(), &sender));

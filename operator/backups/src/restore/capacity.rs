@@ -4,14 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use client::Document;
 use jetstream_api::account::AccountInfo;
 use jetstream_api::config::{Storage, StreamConfig};
-use jetstream_api::consumer::config::ConsumerConfig;
-use serde_json::Value;
 
 use crate::format::Index;
-use crate::listed;
+use crate::{consumer, listed};
 
 /// A stream's usage against its account's limits.
 #[derive(Clone, Debug)]
@@ -36,8 +33,7 @@ impl Consumers {
     pub fn of(index: &Index) -> serde_json::Result<Consumers> {
         let (mut count, mut max_ack_pending) = (0, 0);
         for (_, raw) in &index.consumers {
-            let consumer: Value = serde_json::from_str(raw.get())?;
-            let config = Document::<ConsumerConfig>::from(consumer["config"].clone());
+            let config = consumer::config(raw)?;
             // The consumers of mirrors and sources do not count.
             if config.is_copying() {
                 continue;
@@ -173,7 +169,7 @@ mod tests {
         let config =
             json!({"name": name, "storage": storage, "num_replicas": replicas, "max_bytes": -1});
         [Footprint::of(
-            &Document::from(config),
+            &client::Document::from(config),
             bytes,
             Consumers::default(),
         )]

@@ -26,8 +26,10 @@ pub struct PlannedConsumer {
 
 impl PlannedConsumer {
     /// Its file in a backup.
-    pub fn file(&self) -> Value {
-        json!({"config": self.config, "state": self.state})
+    pub fn file(&self) -> String {
+        // As a `Value`, the state would take ten times the memory.
+        let state = serde_json::to_string(&self.state).expect("its keys are numbers");
+        format!(r#"{{"config":{},"state":{state}}}"#, self.config)
     }
 
     /// Whether it has yet to deliver this message, or awaits its acknowledgement.
@@ -92,14 +94,14 @@ impl PlannedStream {
             "consumer_count": self.consumers.len(),
             "weir_positions": self.positions(),
         });
-        let file = |name: String, content: &Value| Entry {
+        let file = |name: String, content: String| Entry {
             name: name.into(),
-            payload: content.to_string().into(),
+            payload: content.into(),
             ..Entry::default()
         };
         let consumers = self.consumers.iter();
-        let consumers = consumers.map(|it| file(format!("consumers/{}", it.name), &it.file()));
-        std::iter::once(file("state.json".to_owned(), &state))
+        let consumers = consumers.map(|it| file(format!("consumers/{}", it.name), it.file()));
+        std::iter::once(file("state.json".to_owned(), state.to_string()))
             .chain(consumers)
             .collect()
     }
