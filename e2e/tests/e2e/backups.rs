@@ -3,6 +3,7 @@
 mod conservation;
 mod guards;
 mod jobs;
+mod largest;
 mod lost_objects;
 mod managed;
 mod races;

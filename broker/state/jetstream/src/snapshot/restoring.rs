@@ -24,6 +24,8 @@ use crate::stream::lineages::{OWN_KEY, history_keys, origin_key, start_time_key}
 
 /// The highest sequence that a restored stream may have. It is low enough that further sequences cannot overflow.
 const SEQ_MAX: u64 = i64::MAX as u64;
+/// A stream checks the size of a message's headers before it raises their TTL to that of delete markers.
+const HEADER_BYTES_MAX: usize = MAX_HEADER_BYTES + i64::MAX.ilog10() as usize;
 /// A pending message is a sequence and a time in a consumer's file.
 const VALUES_PER_PENDING: u64 = 2;
 
@@ -281,7 +283,7 @@ impl Restoring {
         if seq <= self.last_seq || seq > SEQ_MAX {
             return Err(RestoreError::OutOfOrder(seq));
         }
-        if entry.headers.len() > MAX_HEADER_BYTES || entry.payload.len() > MAX_FIELD_BYTES {
+        if entry.headers.len() > HEADER_BYTES_MAX || entry.payload.len() > MAX_FIELD_BYTES {
             return Err(RestoreError::TooLarge(seq));
         }
         self.last_seq = seq;

@@ -3,7 +3,7 @@ use serde_json::json;
 use stream_snapshot::{BackupReader, BackupWriter};
 
 use super::*;
-use crate::command::{Action, Command, Restore};
+use crate::command::{Action, Command, MAX_CONFIG_BYTES, MAX_HEADER_BYTES, Restore};
 use crate::config::StreamConfig;
 use crate::consumer::{AckPolicy, ConsumerConfig, CreateLimits, Fact, Progress};
 
@@ -159,6 +159,41 @@ fn a_backup_restores_messages_gaps_and_what_consumers_did() {
     assert_eq!(after.pending(), before.pending());
     assert_eq!(after.exhausted(), before.exhausted());
     assert_eq!(after.next_seq(), before.next_seq());
+}
+
+#[test]
+fn the_largest_headers_are_restored_after_the_stream_has_raised_their_ttl() {
+    let mut stream = Stream::new();
+    stream.apply(Action::UpdateConfig(Box::new(StreamConfig {
+        allow_msg_ttl: true,
+        subject_delete_marker_ttl_ns: i64::MAX / 2,
+        ..config()
+    })));
+    let headers = |padding: usize| {
+        format!(
+            "NATS/1.0\r\nNats-TTL: 1\r\nA: {}\r\n\r\n",
+            "a".repeat(padding)
+        )
+    };
+    stream.apply(Action::PublishBatch(vec![crate::Publish {
+        subject: "s.1".into(),
+        headers: headers(MAX_HEADER_BYTES - headers(0).len()).into(),
+        payload: Bytes::new(),
+    }]));
+    let backup = stream.backup();
+    assert!(backup[1].headers.len() > MAX_HEADER_BYTES);
+    assert_eq!(restore(backup.clone()).unwrap().backup()[1], backup[1]);
+}
+
+#[test]
+fn a_configuration_beyond_the_limit_of_commands_is_read_from_a_checkpoint() {
+    let config = StreamConfig {
+        description: "d".repeat(MAX_CONFIG_BYTES),
+        ..config()
+    };
+    let state = StreamMachine::new(config.clone(), 1, Box::new(MemoryStore::new())).encode_state();
+    let decoded = StreamMachine::decode_state(state, Box::new(MemoryStore::new())).unwrap();
+    assert!(*decoded.config() == config);
 }
 
 #[test]

@@ -410,11 +410,14 @@ impl<'a> Session<'a> {
     }
 
     async fn message(&mut self, message: CopiedMessage) -> Result<(), Failure> {
+        let bytes_max = MAX_BATCH_BYTES.min(self.env.consensus.limits().command_bytes_max / 2);
+        // A large message may fill a command by itself.
+        if message.message.size() >= bytes_max {
+            self.flush().await?;
+        }
         self.message_bytes += message.message.size();
         self.messages.push(message);
-        let is_full = self.messages.len() >= MAX_BATCH_MESSAGES;
-        let limits = self.env.consensus.limits();
-        match is_full || self.message_bytes >= MAX_BATCH_BYTES.min(limits.command_bytes_max / 2) {
+        match self.messages.len() >= MAX_BATCH_MESSAGES || self.message_bytes >= bytes_max {
             true => self.flush().await,
             false => Ok(()),
         }
