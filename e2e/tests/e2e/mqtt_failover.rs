@@ -359,11 +359,11 @@ async fn a_journal_in_a_newer_format_is_refused_and_left_alone() {
     };
     let context = async_nats::jetstream::new(broker.client().await);
     e2e::create_stream(&context, &config).await;
-    let format_3 = context.publish("future", "\x03".into()).await.unwrap();
-    format_3.await.unwrap();
+    let format_4 = context.publish("future", "\x04".into()).await.unwrap();
+    format_4.await.unwrap();
 
     let broker = Broker::start(broker.kill().await).await;
-    broker.logs("format 3, which needs a newer release").await;
+    broker.logs("format 4, which needs a newer release").await;
     let (_, answer) = Connect::new(V5, "device").try_open(port).await.unwrap();
     assert_eq!(answer.reason, 0x88, "server unavailable");
     let context = async_nats::jetstream::new(broker.client().await);

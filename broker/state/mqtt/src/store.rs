@@ -21,6 +21,7 @@ mod expiry;
 mod id_map;
 mod late_wills;
 mod listing;
+pub mod pieces;
 mod pinned;
 mod publish;
 mod retained;

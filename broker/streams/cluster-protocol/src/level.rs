@@ -128,6 +128,8 @@ features! {
         CompleteObjects,
         /// `Restore::Pending`.
         PendingInParts,
+        /// MQTT journal records that span several messages.
+        JournalPieces,
     }
 }
 

@@ -16,6 +16,8 @@ use crate::session::{Filter, NEVER, Outcome, QoS, SubscriptionOptions};
 pub(super) const FORMAT: u16 = 1;
 /// Replaces it once a store has issued [tickets](super::tickets).
 const FORMAT_WITH_TICKETS: u16 = 2;
+/// Marks a [piece](super::pieces) of a record in one of the other formats.
+pub(super) const FORMAT_OF_PIECE: u16 = 3;
 
 /// About what the stream adds to each record: a subject, headers and metadata.
 const RECORD_OVERHEAD_BYTES: usize = 116;

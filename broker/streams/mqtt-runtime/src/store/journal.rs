@@ -9,6 +9,7 @@ use jetstream::command::{Action, Purge};
 use jetstream::stream::Answer;
 use jetstream::{ApiError, Publish};
 use messages::ReadLimits;
+use mqtt::store::pieces::Joiner;
 use mqtt::store::{ReplayError, Round, State};
 use replicas::replica::Replica;
 use replicas::replica::proposals::Waiter;
@@ -127,7 +128,7 @@ async fn read_records(
     replica: &Arc<Replica>,
     mut visit: impl FnMut(&[u8]) -> Result<(), ReplayError>,
 ) -> Result<u64, Failure> {
-    let mut next_seq = 1;
+    let (mut next_seq, mut joiner) = (1, Joiner::default());
     loop {
         let mut last_seq = 0;
         let read = replica.read_messages(|machine| {
@@ -152,7 +153,9 @@ async fn read_records(
         for message in batch {
             let seq = message.seq;
             if message.subject == wire::mqtt::STATE {
-                visit(&message.payload).map_err(|cause| Failure::Replay { seq, cause })?;
+                (joiner.push(&message.payload))
+                    .and_then(|record| record.map_or(Ok(()), |record| visit(&record)))
+                    .map_err(|cause| Failure::Replay { seq, cause })?;
             }
             next_seq = seq + 1;
         }

@@ -356,7 +356,7 @@ fn a_journal_of_format_1_is_read() {
     assert_eq!(world.ask(reader, Request::Release(2)), Outcome::Done);
     let stats = world.store.stats();
     assert_eq!((stats.subscriptions, stats.retained_messages), (2, 1));
-    assert_eq!(State::default().replay(&[3, 0]), Err(ReplayError::Newer(3)));
+    assert_eq!(State::default().replay(&[4, 0]), Err(ReplayError::Newer(4)));
 }
 
 #[test]
