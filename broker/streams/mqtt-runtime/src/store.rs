@@ -144,7 +144,7 @@ impl Stores {
         replica: &Arc<Replica>,
         role_count: u64,
     ) -> Result<Infallible, Failure> {
-        let (mut journal, state) = Journal::open(replica, role_count).await?;
+        let (mut journal, state) = Journal::open(env, replica, role_count).await?;
         let id = replica.assignment().created_ns as u64;
         let inbox = Arc::new(Inbox::new(replica.memory_share()));
         let (requests, listings) = mpsc::channel(MAX_QUEUED_LISTINGS);

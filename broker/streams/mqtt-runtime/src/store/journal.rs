@@ -9,8 +9,10 @@ use jetstream::command::{Action, Purge};
 use jetstream::stream::Answer;
 use jetstream::{ApiError, Publish};
 use messages::ReadLimits;
-use mqtt::store::pieces::Joiner;
+use mqtt::store::pieces::{self, Joiner};
 use mqtt::store::{ReplayError, Round, State};
+use replicas::env::Env;
+use replicas::level::Feature;
 use replicas::replica::Replica;
 use replicas::replica::proposals::Waiter;
 use replicas::replica::repair::repair_if_corrupt;
@@ -22,6 +24,8 @@ const READ: ReadLimits = ReadLimits {
     messages_max: 1024,
     bytes_max: 1 << 20,
 };
+/// An upper bound on what a command adds to a record: a subject, headers and framing.
+const COMMAND_OVERHEAD_BYTES: usize = 1024;
 /// Pause before a record is proposed again to a log that was busy or full.
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -46,6 +50,7 @@ pub(super) enum Failure {
 }
 
 pub(super) struct Journal<'a> {
+    env: &'a Env,
     replica: &'a Replica,
     role_count: u64,
     last_seq: u64,
@@ -55,6 +60,7 @@ pub(super) struct Journal<'a> {
 impl<'a> Journal<'a> {
     /// Replays the stream. A record that cannot be read is never skipped.
     pub(crate) async fn open(
+        env: &'a Env,
         replica: &'a Arc<Replica>,
         role_count: u64,
     ) -> Result<(Journal<'a>, State), Failure> {
@@ -64,6 +70,7 @@ impl<'a> Journal<'a> {
         replicas::blocking::run(true, || state.count_references());
         read_records(replica, |record| state.load_messages(record)).await?;
         let journal = Journal {
+            env,
             replica,
             role_count,
             last_seq,
@@ -78,20 +85,17 @@ impl<'a> Journal<'a> {
         if round.record.is_empty() {
             return Ok(());
         }
-        let headers = Builder::new().add_number("Nats-Expected-Last-Sequence", self.last_seq);
-        let headers = headers.add_number(wire::mqtt::LIVE_BYTES, round.live_bytes);
-        let record = Publish {
-            subject: Bytes::from_static(wire::mqtt::STATE.as_bytes()),
-            headers: headers.build().into(),
-            payload: std::mem::take(&mut round.record).into(),
-        };
-        let Answer::Published { seq } = self.decide(Action::PublishBatch(vec![record])).await?
-        else {
-            return Err(Failure::Undecided);
-        };
-        self.last_seq = seq;
         if round.begins_checkpoint {
-            self.checkpoint_seq = seq;
+            self.checkpoint_seq = self.last_seq + 1;
+        }
+        let (record, env) = (std::mem::take(&mut round.record), self.env);
+        let bytes_max = env.consensus.limits().command_bytes_max - COMMAND_OVERHEAD_BYTES;
+        if record.len() > bytes_max && env.level.allows(Feature::JournalPieces).await {
+            for piece in pieces::split(&record, bytes_max) {
+                self.append_message(piece, round).await?;
+            }
+        } else {
+            self.append_message(record, round).await?;
         }
         if round.ends_checkpoint {
             let obsolete = Purge {
@@ -101,6 +105,22 @@ impl<'a> Journal<'a> {
             // If this is lost, the next checkpoint removes the same records.
             self.replica.propose(Action::Purge(obsolete), None).ok();
         }
+        Ok(())
+    }
+
+    async fn append_message(&mut self, payload: Vec<u8>, round: &Round) -> Result<(), Failure> {
+        let headers = Builder::new().add_number("Nats-Expected-Last-Sequence", self.last_seq);
+        let headers = headers.add_number(wire::mqtt::LIVE_BYTES, round.live_bytes);
+        let message = Publish {
+            subject: Bytes::from_static(wire::mqtt::STATE.as_bytes()),
+            headers: headers.build().into(),
+            payload: payload.into(),
+        };
+        let Answer::Published { seq } = self.decide(Action::PublishBatch(vec![message])).await?
+        else {
+            return Err(Failure::Undecided);
+        };
+        self.last_seq = seq;
         Ok(())
     }
 
