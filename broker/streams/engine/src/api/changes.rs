@@ -12,6 +12,7 @@ use coordination::{Cluster, Registry, Servers, assignment};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::api::{ApiRequest, Verb};
+use jetstream::command::MAX_CONFIG_BYTES;
 use jetstream::config::{
     ConsumerLimits, Context, Limits, is_same_config, validate_create, validate_update,
 };
@@ -369,6 +370,14 @@ pub(crate) fn check_consumers_here(
 
 /// Proposes a change. The response is sent when the command is applied.
 pub(crate) fn propose(plan: &mut Plan<'_>, command: &MetaCommand) -> Outcome {
+    // A replica gets its configuration through the stream's own log.
+    if let MetaCommand::AddStream { stream, .. } | MetaCommand::UpdateStream { stream, .. } =
+        command
+        && jetstream::json::to_vec(&stream.config).len() > MAX_CONFIG_BYTES
+    {
+        let reason = format!("stream configuration exceeds {MAX_CONFIG_BYTES} bytes");
+        return ApiError::stream_invalid_config(reason).into();
+    }
     if !command.is_readable() {
         return ApiError::BAD_REQUEST.into();
     }
