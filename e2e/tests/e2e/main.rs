@@ -39,6 +39,7 @@ mod mqtt_listener;
 mod mqtt_routing;
 mod neighbours;
 mod ordering_tools;
+mod oversized;
 mod quorum_loss;
 mod quotas;
 mod rate_limits;

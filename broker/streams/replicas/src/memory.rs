@@ -262,6 +262,9 @@ pub(crate) fn error_for(reason: Reason) -> ApiError {
         Reason::AccountStorage => ApiError::ACCOUNT_RESOURCES_EXCEEDED,
         Reason::ServerStorage => ApiError::INSUFFICIENT_RESOURCES,
         Reason::DiskFull => ApiError::STORAGE_RESOURCES_EXCEEDED,
+        Reason::MessageSize => {
+            ApiError::stream_store_failed("message too large for this broker's volume or memory")
+        }
         Reason::MessageIds => {
             ApiError::stream_store_failed("too many message ids in the duplicate window")
         }

@@ -80,7 +80,13 @@ impl Replica {
                 return Err(Err(Undecided::Refused));
             }
             Err(ProposeError::Full) => return Err(Ok(Err(ApiError::STORAGE_RESOURCES_EXCEEDED))),
-            Err(ProposeError::TooLarge { .. }) => return Err(Ok(Err(ApiError::BAD_REQUEST))),
+            Err(error @ ProposeError::TooLarge { .. }) => {
+                let description = format!("{}: {error}", ApiError::BAD_REQUEST.description).into();
+                return Err(Ok(Err(ApiError {
+                    description,
+                    ..ApiError::BAD_REQUEST
+                })));
+            }
             Err(ProposeError::Busy) => return Err(Ok(Err(ApiError::CLUSTER_NOT_AVAIL))),
         }
         let is_over = async move {

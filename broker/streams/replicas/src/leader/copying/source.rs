@@ -412,10 +412,14 @@ impl Source {
     fn admit(&mut self, replica: &Replica, copied: &Copied) -> usize {
         let messages = copied.messages.iter().map(|it| &it.message);
         let mut checks = messages.clone().map(replica.message_check()).enumerate();
+        let bytes_max = replica.env.consensus.limits().command_bytes_max;
+        let too_large = messages.clone().position(|it| it.size() > bytes_max);
         let refused = match replica.admits_all(messages) {
             true => None,
             false => checks.find_map(|(at, checked)| Some((at, checked.err()?))),
         };
+        let too_large = too_large.map(|at| (at, Reason::MessageSize));
+        let refused = too_large.into_iter().chain(refused).min_by_key(|it| it.0);
         self.limit = match refused {
             Some((0, reason)) => Some(replica.refusal(reason, usize::from(self.limit.is_none()))),
             _ => None,
