@@ -14,8 +14,8 @@ pub const MAX_FACTS: usize = 16_384;
 
 /// Longest key of a lane: a stored subject, and a byte for its priority class.
 const MAX_LANE_KEY_BYTES: usize = u16::MAX as usize + 1;
-/// In [`Fact::weight`], this many bytes of a lane's key count as one more fact.
-const KEY_BYTES_PER_FACT: usize = 32;
+/// In [`Fact::weight`], this many bytes of a lane's key or a termination reason count as one more fact.
+const TEXT_BYTES_PER_FACT: usize = 32;
 
 /// Identifies a [lane](super::Scheduling::lane_of).
 pub type LaneKey = Arc<[u8]>;
@@ -157,7 +157,11 @@ impl Fact {
             | Fact::Leased {
                 lease: Some(Lease { lane, .. }),
                 ..
-            } => 1 + lane.len() / KEY_BYTES_PER_FACT,
+            } => 1 + lane.len() / TEXT_BYTES_PER_FACT,
+            Fact::Died {
+                termination: Some(reason),
+                ..
+            } => 1 + reason.len() / TEXT_BYTES_PER_FACT,
             _ => 1,
         }
     }
@@ -183,7 +187,7 @@ impl Progress {
         &self.facts
     }
 
-    /// The sum of the facts' weights. A fact with a long key weighs more than 1.
+    /// The sum of the facts' weights. A fact with a long text weighs more than 1.
     pub fn weight(&self) -> usize {
         self.facts.iter().map(Fact::weight).sum()
     }

@@ -314,3 +314,23 @@ fn the_number_of_pending_messages_is_limited_only_by_the_input() {
     let error = decode_pending(&mut crate::codec::Reader::new(out.finish())).unwrap_err();
     assert_eq!(error.what, "deliveries");
 }
+
+#[test]
+fn terminations_with_the_longest_reasons_are_taken_in_batches_that_fit_any_command() {
+    const SMALLEST_COMMAND_BYTES: usize = 2 << 20;
+    let mut progress = Progress::default();
+    for stream_seq in 1..=10_000 {
+        progress.push(Fact::Died {
+            stream_seq,
+            number: stream_seq,
+            termination: Some(
+                "r".repeat(crate::consumer::config::dead_letter::MAX_DETAIL_BYTES)
+                    .into(),
+            ),
+        });
+    }
+    while !progress.is_empty() {
+        let batch = progress.take(crate::consumer::progress::MAX_FACTS);
+        assert!(batch.encode().len() < SMALLEST_COMMAND_BYTES / 2);
+    }
+}
