@@ -64,6 +64,8 @@ struct State {
     deliveries: Deliveries,
     /// When the last message of a link arrives: the next must not overtake it.
     last_arrival: BTreeMap<(NodeId, NodeId), Instant>,
+    /// Larger payloads do not cross between sites.
+    link_payload_max: Option<usize>,
 }
 
 /// By stream and sequence.
@@ -129,6 +131,11 @@ impl Switch {
     }
 
     /// The model that is told of deliveries and acknowledgements.
+    /// Drops larger messages between sites, as a leafnode does with those above its hub's `max_payload`.
+    pub fn limit_link_payload(&self, bytes: usize) {
+        self.0.state.lock().link_payload_max = Some(bytes);
+    }
+
     pub fn key_order(&self) -> &KeyOrder {
         &self.0.key_order
     }
@@ -237,6 +244,9 @@ impl Switch {
         let mut brokers: Vec<NodeId> = wanting.iter().map(|(there, ..)| *there).collect();
         brokers.dedup();
         let is_wanted = !brokers.is_empty();
+        if (state.link_payload_max).is_some_and(|max| message.payload.len() > max) {
+            brokers.retain(|to| topology::site(*to) == topology::site(node));
+        }
         for to in brokers {
             let way = Way {
                 from: node,

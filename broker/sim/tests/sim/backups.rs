@@ -244,6 +244,33 @@ fn a_consumer_that_exceeds_one_command_moves_to_another_cluster() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
+fn a_move_is_cancelled_if_a_message_never_reaches_the_target() {
+    play_two_clusters(async |cluster| {
+        let mut client = client(cluster, "one").at_site(0);
+        let mut config = json!({"name": "S", "subjects": ["s"]});
+        perform(&mut client, "STREAM.CREATE.S", &config).await;
+        until_serving(cluster, "S").await;
+        store(&mut client, Outgoing::new("s", vec![0; 40 << 10])).await;
+        cluster.world.bus.limit_link_payload(20 << 10);
+        config["placement"] = json!({"cluster": topology::cluster_name(1)});
+        perform(&mut client, "STREAM.UPDATE.S", &config).await;
+
+        let update = json!({"name": "S", "subjects": ["s"], "max_msgs": 10});
+        let deadline = Instant::now() + Duration::from_secs(15 * 60);
+        let mut refusals = 0;
+        while !ask(&mut client, "STREAM.UPDATE.S", &update).await["error"].is_null() {
+            assert!(Instant::now() < deadline, "the move never ends");
+            refusals += 1;
+            sleep(Duration::from_secs(30)).await;
+        }
+        assert!(refusals > 0, "the stream was not moving");
+        assert_eq!(cluster.leader_of("S").map(topology::site), Some(0));
+        assert_eq!(publish(&mut client).await, 2);
+    });
+}
+
+#[test]
 fn a_replacement_survives_the_crash_of_any_broker_before_and_after_the_swap() {
     for (victim, is_before) in (0..3).flat_map(|at| [(at, true), (at, false)]) {
         play(async |cluster| {

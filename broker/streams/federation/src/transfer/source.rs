@@ -24,6 +24,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const PASSES_MAX: usize = 16;
 /// How long a frozen stream waits for a target that makes no progress, before it cancels the move and serves again.
 const FROZEN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a copy may make no progress although its target is reachable, before the move is cancelled.
+const STALL_MAX: Duration = Duration::from_secs(10 * 60);
 
 enum Failure {
     Interrupted,
@@ -34,9 +36,21 @@ enum Failure {
 pub(super) async fn catch_up(federation: &Federation, replica: &Replica, departure: &Departure) {
     // A stream without a log cannot resume a copy after a restart, because it has lost the messages that it sent before.
     let mut resumes = replica.group().is_some();
+    // The copy's last sequence, and since when the target has been reporting it.
+    let mut reported: Option<(u64, Instant)> = None;
     loop {
         let attempt = async {
+            let before = reported.take();
             let mut session = Session::open(federation, replica, departure, PART_TIMEOUT).await?;
+            let seq = session.progress.last_seq;
+            let since = (before.filter(|it| it.0 == seq)).map_or_else(Instant::now, |it| it.1);
+            if since.elapsed() >= STALL_MAX {
+                return Err(Failure::Fatal(format!(
+                    "the messages after sequence {seq} cannot be read from the archive, or do not reach the target; \
+                     they may exceed the max_payload of a leafnode's hub"
+                )));
+            }
+            reported = Some((seq, since));
             if session.progress.is_complete || session.progress.has_begun && !resumes {
                 return Err(Failure::Fatal("the memory stream was reset".into()));
             }
