@@ -124,6 +124,8 @@ pub struct BackupReader {
     has_ended: bool,
     entry_bytes_max: u64,
     file_bytes_max: u64,
+    /// The length of the incomplete entry in `waiting`, once its head has passed the limits.
+    admitted_bytes: Option<usize>,
     legacy: Option<Box<LegacyReader>>,
     retained: Option<Retained>,
 }
@@ -173,6 +175,7 @@ impl BackupReader {
             has_ended: false,
             entry_bytes_max,
             file_bytes_max: u64::MAX,
+            admitted_bytes: None,
             legacy: None,
             retained: None,
         }
@@ -209,6 +212,7 @@ impl BackupReader {
     }
 
     /// Changes the limit of [`BackupReader::new`], and applies it to the files of an older backup too.
+    /// An entry that has begun stays admitted.
     pub fn limit_entries(&mut self, entry_bytes_max: u64) {
         self.entry_bytes_max = entry_bytes_max;
         self.file_bytes_max = entry_bytes_max;
@@ -216,16 +220,9 @@ impl BackupReader {
 
     /// The decompressed bytes that it holds, or will hold once the entry that has begun is complete.
     pub fn reserved_bytes(&self) -> u64 {
-        let is_archive = self.has_begun && self.legacy.is_none();
-        let head = Head::read(&self.waiting)
-            .ok()
-            .flatten()
-            .filter(|_| is_archive);
-        let announced = head.map_or(0, |head| {
-            head.lengths.into_iter().fold(0, u64::saturating_add)
-        });
+        let admitted = self.admitted_bytes.unwrap_or(0) as u64;
         let of_file = self.legacy.as_ref().map_or(0, |it| it.buffered_bytes());
-        announced.max(self.waiting.len() as u64 + of_file)
+        admitted.max(self.waiting.len() as u64 + of_file)
     }
 
     /// Adds bytes of the backup. They are kept until the entries in them are taken.
@@ -304,11 +301,14 @@ impl BackupReader {
         let Some(head) = Head::read(&self.waiting)? else {
             return Ok(None);
         };
-        head.check(self.entry_bytes_max)?;
+        if self.admitted_bytes.take().is_none() {
+            head.check(self.entry_bytes_max)?;
+        }
         let [name, headers, payload] = head.lengths.map(|length| length as usize);
         let length = head.bytes + name + headers + payload;
         let is_large = length > LARGE_ENTRY_BYTES;
         if self.waiting.len() < length {
+            self.admitted_bytes = Some(length);
             if is_large {
                 // The buffer would otherwise be copied whenever it doubles. The last block may end after the entry.
                 (self.waiting).reserve(length - self.waiting.len() + CONTENT_BYTES_MAX);
@@ -452,6 +452,34 @@ mod tests {
             }
         }
         Ok((entries, reader.is_complete()))
+    }
+
+    #[test]
+    fn only_an_entry_within_the_limit_is_reserved_and_it_stays_admitted() {
+        let begun = |announced: usize| {
+            let mut writer = BackupWriter::default();
+            writer.add(&entry("first", 1, b""));
+            writer.begin(&entry("second", 2, b""), announced);
+            writer.out.flush();
+            let mut reader = BackupReader::new(1000);
+            reader.push(&writer.take(usize::MAX));
+            assert!(reader.next_item().unwrap().is_some());
+            assert!(reader.reserved_bytes() < 100);
+            (writer, reader)
+        };
+        let (_, mut reader) = begun(1 << 50);
+        assert!(matches!(reader.next_item(), Err(Error::TooLarge { .. })));
+
+        let (mut writer, mut reader) = begun(900);
+        assert_eq!(reader.next_item(), Ok(None));
+        assert!(reader.reserved_bytes() > 900);
+        reader.limit_entries(10);
+        writer.out.write(&[0; 900]);
+        writer.add(&entry("third", 3, &[0; 900]));
+        writer.finish();
+        reader.push(&writer.take(usize::MAX));
+        assert!(reader.next_item().unwrap().is_some());
+        assert!(matches!(reader.next_item(), Err(Error::TooLarge { .. })));
     }
 
     #[test]

@@ -361,7 +361,8 @@ impl<'a> Session<'a> {
     /// Reads the next item. A few compressed bytes can expand to a large entry, so an entry is refused at its header
     /// unless there is memory for it. A file needs as much again to be decoded.
     fn next_item(&mut self) -> Result<Option<Item>, Failure> {
-        let allowed = self.memory.ceiling().max(self.memory.amount());
+        // At the ceiling, the account is congested and its client paused. So leave room for the next chunk.
+        let allowed = self.memory.ceiling().saturating_sub(ENTRY_BYTES_MIN);
         let allowed = allowed.max(ENTRY_BYTES_MIN);
         self.reader.limit_entries(allowed);
         let item = match self.reader.next_item() {
