@@ -33,7 +33,11 @@ pub const MAX_HEADER_BYTES: usize = u16::MAX as usize;
 pub const MAX_BATCH_IDS: usize = 16_384;
 
 /// Most pending messages of a consumer in one command of a restore.
-pub const MAX_BATCH_PENDING: usize = 2048;
+const PENDING_PER_PART: usize = 2048;
+/// Keeps a command with lanes below [`MAX_BATCH_BYTES`].
+const LANE_FACTS_PER_PART: usize = 8192;
+/// The approximate memory of a part from [`Restore::split_off_state`].
+pub const PART_MEMORY_BYTES: u64 = PENDING_PER_PART as u64 * State::PENDING_BYTES;
 
 /// Identifies a proposal, so that the proposing server can respond to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -259,22 +263,31 @@ pub enum Restore {
 }
 
 impl Restore {
-    /// Whether this is a consumer with too many pending messages for one command.
+    /// Whether this is a consumer whose state should be split.
     pub fn is_oversized(&self) -> bool {
-        matches!(self, Restore::Consumer { state, .. } if state.pending().len() > MAX_BATCH_PENDING)
+        matches!(self, Restore::Consumer { state, .. } if state.memory_bytes() > PART_MEMORY_BYTES)
     }
 
-    /// Moves the excess pending messages of a consumer into the returned parts, which must follow it.
-    pub fn split_off_pending(&mut self) -> Vec<Restore> {
+    /// Moves a consumer's lanes into the returned parts, which must follow it. With `splits_pending`, which needs feature
+    /// level 5, its excess pending messages go there too.
+    pub fn split_off_state(&mut self, splits_pending: bool) -> Vec<Restore> {
         let Restore::Consumer { name, state, .. } = self else {
             return Vec::new();
         };
-        let parts = state.split_off_pending(MAX_BATCH_PENDING).into_iter();
-        let parts = parts.map(|messages| Restore::Pending {
+        let pending = splits_pending.then(|| state.split_off_pending(PENDING_PER_PART));
+        let pending = pending.into_iter().flatten();
+        let mut parts = Vec::from_iter(pending.map(|messages| Restore::Pending {
             consumer: name.clone(),
             messages,
-        });
-        parts.collect()
+        }));
+        let mut lanes = state.split_off_lanes();
+        while !lanes.is_empty() {
+            parts.push(Restore::Lanes(ConsumerProgress {
+                consumer: name.clone(),
+                progress: lanes.take(LANE_FACTS_PER_PART),
+            }));
+        }
+        parts
     }
 }
 

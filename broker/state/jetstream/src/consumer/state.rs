@@ -82,7 +82,7 @@ pub struct Restored {
 
 impl State {
     /// Estimated memory of an unacknowledged message. Nodes of a B-tree that grows at its end are half full.
-    pub const PENDING_BYTES: u64 = 64;
+    pub(crate) const PENDING_BYTES: u64 = 64;
 
     /// The state of a new consumer whose first message is `next_seq` or later.
     pub fn starting_at(next_seq: u64) -> State {

@@ -11,15 +11,12 @@ use stream_snapshot::legacy::REMOVED_RANGES_MAX;
 use super::StreamMachine;
 use super::restore::Restoration;
 use crate::command::{
-    Action, ConsumerProgress, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES,
-    MessageId, Publish, Restore,
+    Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, MessageId, Publish,
+    Restore,
 };
 
 /// An upper bound on the bytes that a command needs for one message ID, besides its text.
 const ID_OVERHEAD_BYTES: usize = 32;
-/// Keeps a command with lanes below [`MAX_BATCH_BYTES`].
-const LANE_FACTS_PER_PART: usize = 8192;
-
 /// Keeps a command with ordinary subjects below [`MAX_BATCH_BYTES`].
 const SCHEDULES_PER_PART: usize = 256;
 
@@ -72,23 +69,13 @@ impl StreamMachine {
         let removed = removed.chunks(REMOVED_RANGES_MAX);
         let removed = removed.map(|ranges| Restore::Remove(ranges.to_vec()));
         let consumers = self.consumers.iter().flat_map(|(name, one)| {
-            let mut state = one.state.shifted(self.timeline.offset_ns());
-            let mut lanes = state.split_off_lanes();
             let mut consumer = Restore::Consumer {
                 name: name.clone(),
                 config: Box::new(one.config.clone()),
-                state,
+                state: one.state.shifted(self.timeline.offset_ns()),
             };
-            let pending = splits_pending.then(|| consumer.split_off_pending());
-            let mut parts = vec![consumer];
-            parts.extend(pending.unwrap_or_default());
-            while !lanes.is_empty() {
-                parts.push(Restore::Lanes(ConsumerProgress {
-                    consumer: name.clone(),
-                    progress: lanes.take(LANE_FACTS_PER_PART),
-                }));
-            }
-            parts
+            let rest = consumer.split_off_state(splits_pending);
+            std::iter::once(consumer).chain(rest)
         });
         let positions = self.copied.iter().map(|(source, at)| Restore::Position {
             source: source.clone(),

@@ -20,9 +20,8 @@ use jetstream::api::advisory::ActionKind;
 use jetstream::api::stream::{CreateResponse, RestoreResponse};
 use jetstream::api::{self, Verb};
 use jetstream::command::{
-    Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, MAX_BATCH_PENDING, Restore,
+    Action, CopiedMessage, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES, PART_MEMORY_BYTES, Restore,
 };
-use jetstream::consumer::State;
 use jetstream::snapshot::{RestoreError, Restoring};
 use jetstream::stream::Restoration;
 use replicas::blocking;
@@ -48,8 +47,6 @@ const WAITING_CHUNKS: usize = 16;
 const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
 /// The size of the messages that may be proposed and not yet applied. It lets reading overlap with fsync and replication.
 const IN_FLIGHT_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The memory of one command's pending messages.
-const PENDING_PART_BYTES: usize = MAX_BATCH_PENDING * State::PENDING_BYTES as usize;
 /// Time between two reports to the meta leader that a restore was abandoned.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 /// How long a complete staged stream waits for its client to put it in the live stream's place.
@@ -451,16 +448,16 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Like [`store`](Session::store), but a large consumer's pending messages follow it in commands of their own.
+    /// Like [`store`](Session::store), but a large consumer's pending messages and lanes follow it in commands of their own.
     async fn store_in_parts(&mut self, mut part: Restore) -> Result<(), Failure> {
         let splits = part.is_oversized() && self.env.level.allows(Feature::PendingInParts).await;
-        let rest = splits.then(|| blocking::run(true, || part.split_off_pending()));
+        let rest = splits.then(|| blocking::run(true, || part.split_off_state(true)));
         self.store(part).await?;
         let mut rest = rest.unwrap_or_default().into_iter();
         while let Some(part) = rest.next() {
             // The stream is charged for the parts that it has applied.
-            self.memory.set((rest.len() * PENDING_PART_BYTES) as u64);
-            self.pipeline(part, PENDING_PART_BYTES).await?;
+            self.memory.set(rest.len() as u64 * PART_MEMORY_BYTES);
+            self.pipeline(part, PART_MEMORY_BYTES as usize).await?;
         }
         Ok(())
     }

@@ -214,7 +214,11 @@ impl Rig {
     pub(super) fn restore(&mut self, backup: Vec<stream_snapshot::Entry>) {
         let mut restoring = Restoring::new(self.machine.config().clone(), CreateLimits::default());
         let items = backup.into_iter().map(stream_snapshot::Item::Entry);
-        let mut parts = Vec::from_iter(items.filter_map(|item| restoring.item(item).unwrap()));
+        let mut parts = Vec::new();
+        for mut part in items.filter_map(|item| restoring.item(item).unwrap()) {
+            let rest = part.split_off_state(true);
+            parts.extend(std::iter::once(part).chain(rest));
+        }
         parts.push(restoring.end().unwrap());
         self.replace_stream(parts.into_iter().map(Change::Restore).collect());
     }
