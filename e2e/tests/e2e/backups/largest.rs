@@ -66,3 +66,24 @@ async fn a_message_that_nearly_fills_a_command_is_restored_after_others() {
     let info = site.call("STREAM.INFO.S", Value::Null).await;
     assert_eq!(info["state"]["messages"], 2);
 }
+
+#[tokio::test]
+async fn a_restore_waits_for_the_log_of_a_small_broker() {
+    const MESSAGES: usize = 600;
+    let mut site = Site::start().await;
+    site.call("STREAM.CREATE.S", json!({"name": "S"})).await;
+    for _ in 0..MESSAGES {
+        site.client
+            .publish("S", vec![0; 10_000].into())
+            .await
+            .unwrap();
+    }
+    site.client.request("S", Bytes::new()).await.unwrap();
+    site.back_up("").await;
+    site.call("STREAM.DELETE.S", Value::Null).await;
+    site.broker.setup.memory_bytes = Some(32 << 20);
+    let site = site.restarted("").await;
+    site.restore("").await.unwrap();
+    let info = site.call("STREAM.INFO.S", Value::Null).await;
+    assert_eq!(info["state"]["messages"], MESSAGES + 1);
+}

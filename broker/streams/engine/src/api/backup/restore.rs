@@ -47,6 +47,8 @@ const WAITING_CHUNKS: usize = 16;
 const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
 /// The size of the messages that may be proposed and not yet applied. It lets reading overlap with fsync and replication.
 const IN_FLIGHT_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// Pause before a part is proposed again to a busy log. A small broker's log admits less than [`IN_FLIGHT_BYTES_MAX`].
+const BUSY_WAIT: Duration = Duration::from_millis(5);
 /// Time between two reports to the meta leader that a restore was abandoned.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 /// How long a complete staged stream waits for its client to put it in the live stream's place.
@@ -270,7 +272,7 @@ enum Failure {
     #[error("the restore is stalled: no data received from the client for {} seconds", SILENCE_MAX.as_secs())]
     Silence,
     #[error(
-        "a consumer or message in the backup needs {needed} bytes of memory, but only {allowed} are available to it: \
+        "a consumer or message in the backup needs at least {needed} bytes of memory, but only {allowed} are available to it: \
          raise the broker's memory limit"
     )]
     Memory { needed: u64, allowed: u64 },
@@ -501,8 +503,14 @@ async fn propose(
         Ok(outcome) => outcome.map(drop).map_err(Failure::Refused),
         Err(_) => Err(Failure::Interrupted),
     };
-    match replica.submit(None, Action::Restore(part)).await {
-        Ok(outcome) => Ok(Box::pin(outcome.map(checked))),
-        Err(decision) => Err(checked(decision).err().unwrap_or(Failure::Interrupted)),
+    loop {
+        match replica.submit(None, Action::Restore(part.clone())).await {
+            Ok(outcome) => return Ok(Box::pin(outcome.map(checked))),
+            // The log is busy. If it stays so, the leadership ends, and this future with it.
+            Err(Ok(Err(error))) if error == ApiError::CLUSTER_NOT_AVAIL => {
+                tokio::time::sleep(BUSY_WAIT).await
+            }
+            Err(decision) => return Err(checked(decision).err().unwrap_or(Failure::Interrupted)),
+        }
     }
 }
