@@ -318,7 +318,7 @@ def most_unacknowledged() -> None:
 
     pending = 1_500_000
     with tempfile.TemporaryDirectory() as directory:
-        with running("most-unacknowledged") as broker:
+        with running("most-unacknowledged", 512) as broker:
             stream, name = leave_unacknowledged(broker, 1, pending)
             backup = back_up(broker, stream)
             weir("backup", "create", "repository", broker=broker)
