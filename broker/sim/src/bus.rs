@@ -130,12 +130,12 @@ impl Switch {
         self.0.state.lock().deliveries.clone()
     }
 
-    /// The model that is told of deliveries and acknowledgements.
     /// Drops larger messages between sites, as a leafnode does with those above its hub's `max_payload`.
     pub fn limit_link_payload(&self, bytes: usize) {
         self.0.state.lock().link_payload_max = Some(bytes);
     }
 
+    /// The model that is told of deliveries and acknowledgements.
     pub fn key_order(&self) -> &KeyOrder {
         &self.0.key_order
     }
