@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -117,9 +117,9 @@ class Cluster:
     def is_healthy(self) -> bool:
         return all(monitor(index, "healthz") for index in range(BROKERS))
 
-    def has_client(self, creds: Path) -> bool:
+    def has_client(self, creds: Path, brokers: Iterable[int] = range(BROKERS)) -> bool:
         """Whether an example program is logged in with the JWT that the file has now."""
-        pages = [monitor(index, "connz?auth=true") or {"connections": []} for index in range(BROKERS)]
+        pages = [monitor(index, "connz?auth=true") or {"connections": []} for index in brokers]
         clients = [client for page in pages for client in page["connections"] if client.get("name") == "bookshop"]
         # A client that is being refused or closed is listed without its JWT.
         return any("jwt" in client and client["jwt"] in creds.read_text() for client in clients)

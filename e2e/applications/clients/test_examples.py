@@ -135,6 +135,25 @@ def test_publishers_and_workers_outlast_a_lost_quorum(cluster: Cluster, shops: l
     assert [shop.messages("ORDERS") for shop in shops] == [count + 2 for count in before]
 
 
+def test_a_service_leaves_a_broker_that_falls_silent(cluster: Cluster, shops: list[Shop]) -> None:
+    services = [shop.start("serve") for shop in shops]
+    for shop in shops:
+        until("the service listens", partial(shop.request, "prices.quote"))
+
+    # Like a failed node, it closes no connection.
+    pid = cluster.broker_pid(0)
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        for shop, service in zip(shops, services, strict=True):
+            until(f"the {shop.language} service has moved", partial(cluster.has_client, shop.creds, brokers=(1, 2)))
+            shop.url = f"nats://127.0.0.1:{PORT + 1}"
+            until("the service listens", partial(shop.request, "prices.quote"))
+            service.stops_cleanly()
+    finally:
+        os.kill(pid, signal.SIGKILL)
+    until("the broker is back", cluster.is_healthy)
+
+
 def test_a_service_follows_new_credentials_or_exits(cluster: Cluster, shops: list[Shop]) -> None:
     services = [shop.start("serve") for shop in shops]
     for shop in shops:

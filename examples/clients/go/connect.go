@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -11,6 +12,7 @@ func connect(onClose func()) (*nats.Conn, error) {
 		nats.Name("bookshop"),
 		nats.UserCredentials(os.Getenv("NATS_CREDS")), // read at every reconnect
 		nats.MaxReconnects(-1),
+		nats.PingInterval(5 * time.Second),
 		nats.IgnoreAuthErrorAbort(), // new credentials may still be on their way
 		nats.ClosedHandler(func(*nats.Conn) { onClose() }),
 	}

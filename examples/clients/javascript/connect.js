@@ -8,6 +8,7 @@ export function connect() {
     name: "bookshop",
     authenticator: nats.credsAuthenticator(() => readFileSync(NATS_CREDS)), // read at every reconnect
     maxReconnectAttempts: -1,
+    pingInterval: 5000,
     ignoreAuthErrorAbort: true, // new credentials may still be on their way
     ...(NATS_CA && { tls: { caFile: NATS_CA } }),
   });

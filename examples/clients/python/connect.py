@@ -14,5 +14,6 @@ async def connect(on_close: Callable[[], Awaitable[None]]) -> Client:
         user_credentials=os.environ["NATS_CREDS"],  # read at every reconnect
         tls=ssl.create_default_context(cafile=ca) if ca else None,
         max_reconnect_attempts=-1,
+        ping_interval=5,
         closed_cb=on_close,
     )
