@@ -151,7 +151,7 @@ def test_a_service_leaves_a_broker_that_falls_silent(cluster: Cluster, shops: li
             service.stops_cleanly()
     finally:
         os.kill(pid, signal.SIGKILL)
-    until("the broker is back", cluster.is_healthy)
+        until("the broker is back", cluster.is_healthy)
 
 
 def test_a_service_follows_new_credentials_or_exits(cluster: Cluster, shops: list[Shop]) -> None:
