@@ -45,6 +45,8 @@ reasons! {
         "raise the broker's memory limit or the account's max_state";
     QueueMemory "queue_memory" "the account's queues have filled the broker's free memory"
         "raise the broker's memory limit (the container's, or GOMEMLIMIT), or find the slow subscriber or stream";
+    LinkOverload "link_overload" "messages were dropped because the account overloads a route or gateway"
+        "keep fewer large requests in flight, or raise the link's bandwidth or the broker's memory limit";
     MonitoringResponse "monitoring_response" "a monitoring response does not fit into the broker's free memory"
         "request fewer details or a lower limit, or raise the broker's memory limit";
     StreamStalled "stream_stalled" "a stream has stopped storing messages and its queue is full"

@@ -2,6 +2,9 @@
 //!
 //! As a connection's backlog approaches `max_pending`, consumers wait and publishers are slowed down. Beyond that limit
 //! the connection is closed, as in nats-server. The same happens earlier if all backlogs together use up the free memory.
+//!
+//! Closing a route or gateway loses the messages of every account. So it first pauses its publishers, and then drops the
+//! messages of the accounts that overload it regardless.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -16,6 +19,7 @@ use crate::{
         account::Account,
         connection::{Connection, traits},
         delivery::OriginKind,
+        message::Message,
         subscription::{Sub, Target},
     },
     outbound::{CHUNK_BYTES, CONGESTED_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
@@ -30,8 +34,9 @@ const BEHIND_SHARE: usize = 32;
 const CRITICAL_SHARE: (usize, usize) = (3, 4);
 /// A route or gateway pauses its publishers when its backlog exceeds `max_pending` divided by this.
 const LINK_PAUSE_SHARE: usize = 2;
-/// How far paused clients may exceed a link's `max_pending`. Clients that reconnect evade their pause.
-const PAUSED_BYTES_MAX: usize = 768 << 20;
+/// A route or gateway is closed only at this multiple of `max_pending`. A pause delays only a client's next message, so
+/// enough clients exceed `max_pending` with one message each.
+const LINK_CLOSE_FACTOR: usize = 4;
 
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -119,9 +124,8 @@ fn apply_backpressure(out: &mut Outbound, target: &Arc<Connection>) -> Option<bo
         target.set_full(target.has_trait(traits::DROPS_WHEN_SLOW));
     }
     backpressure::note_lag(lag);
-    let excess = pending.saturating_sub(target.max_pending / LINK_PAUSE_SHARE);
-    out.paused_bytes = out.paused_bytes.min(excess).min(PAUSED_BYTES_MAX);
-    if pending - out.paused_bytes > target.max_pending {
+    let has_grace = target.is_shared() && pending / LINK_CLOSE_FACTOR < target.max_pending;
+    if pending > target.max_pending && !has_grace {
         out.clear();
         target.close(CloseReason::SlowConsumerPendingBytes);
         return Some(false);
@@ -148,12 +152,36 @@ pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Tick
     })
 }
 
+/// Counts a message that was queued on a full link, if no client of this server waits for it.
+#[cold]
+pub(crate) fn record_on_full_link(out: &mut Outbound, message: &Message<'_>, bytes: usize) {
+    let (sent, pending) = (out.sent(), out.pending() as u64);
+    if message.origin.kind != OriginKind::Client {
+        let senders = out.heavy_senders.get_or_insert_default();
+        senders.record(account_key(message), bytes as u64, sent, pending);
+    }
+}
+
+/// Whether a link must drop the message, because its account would otherwise get the link closed.
+#[inline]
+pub(crate) fn must_drop(out: &Outbound, link: &Connection, message: &Message<'_>) -> bool {
+    out.heavy_senders.as_ref().is_some_and(|senders| {
+        message.origin.kind != OriginKind::Client
+            && (out.pending() > link.max_pending || out.share().is_next_to_be_evicted())
+            && senders.contains(account_key(message), out.sent(), out.pending() as u64)
+    })
+}
+
+fn account_key(message: &Message<'_>) -> usize {
+    Arc::as_ptr(message.account).addr()
+}
+
 impl Drain for Connection {
     fn drained(&self) -> u64 {
         let out = self.out.lock();
         match self.is_closed() || out.is_stalled() {
             true => u64::MAX,
-            false => out.offset() - out.pending() as u64,
+            false => out.sent(),
         }
     }
 }

@@ -128,11 +128,10 @@ fn must_pause(message: &Message<'_>, ticket: &Ticket) -> bool {
 }
 
 /// Makes the publisher of a message wait, whatever its account. One on another server is paused by a notice for `sub`.
-/// Returns whether the message's reader has a ticket now.
 #[cold]
-pub(crate) fn pause_publisher(message: &Message<'_>, sub: Option<&Sub>, ticket: Ticket) -> bool {
+pub(crate) fn pause_publisher(message: &Message<'_>, sub: Option<&Sub>, ticket: Ticket) {
     if !must_pause(message, &ticket) {
-        return false;
+        return;
     }
     FEEDBACK.with_borrow_mut(|feedback| {
         let notices = &mut feedback.notices;
@@ -149,13 +148,12 @@ pub(crate) fn pause_publisher(message: &Message<'_>, sub: Option<&Sub>, ticket: 
         }
         // A consumer has its own flow control, whose requests and responses must not wait on a paused link.
         if message.is_from_consumer() && !message.account.share().is_congested() {
-            return false;
+            return;
         }
         let rank = |ticket: &Ticket| (ticket.is_urgent, ticket.backlog);
         if feedback.ticket.as_ref().map(rank) <= Some(rank(&ticket)) {
             IS_URGENT.set(ticket.is_urgent);
             feedback.ticket = Some(ticket);
         }
-        true
-    })
+    });
 }

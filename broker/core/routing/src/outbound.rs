@@ -5,6 +5,7 @@
 //! them, where the next message finds them warm.
 
 mod chunk;
+mod heavy_senders;
 mod payload;
 
 use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
@@ -13,6 +14,7 @@ use budget::{Holding, Purpose, Registration, STALL, Share};
 
 pub use self::chunk::Chunk;
 use self::chunk::Insert;
+use self::heavy_senders::HeavySenders;
 use self::payload::Payload;
 pub(crate) use self::payload::SharedBody;
 use crate::traffic::{Tally, Traffic};
@@ -95,8 +97,8 @@ pub struct Outbound {
     deliveries: Holding,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
-    /// The part of a route's or gateway's backlog whose publishers are paused. It does not count against `max_pending`.
-    pub(crate) paused_bytes: usize,
+    /// Present from when a route or gateway is full until it has drained.
+    pub(crate) heavy_senders: Option<Box<HeavySenders>>,
     /// The connection was closed for its account's memory rather than for `max_pending`.
     pub lacked_memory: bool,
     /// The memory in the buffers of the connection's transport and protocol.
@@ -135,7 +137,7 @@ impl Outbound {
             pending: 0,
             sent: 0,
             writer: Writer::Idle,
-            paused_bytes: 0,
+            heavy_senders: None,
             blocked_since: None,
             chunk_since: None,
             messages: 0,
@@ -177,6 +179,11 @@ impl Outbound {
     /// Bytes not yet accepted by the socket.
     pub fn pending(&self) -> usize {
         self.pending
+    }
+
+    /// Bytes that the socket has accepted.
+    pub(crate) fn sent(&self) -> u64 {
+        self.sent
     }
 
     /// Bytes queued since the connection began, sent or not.
@@ -364,6 +371,7 @@ impl Outbound {
             None => {
                 (self.writer, self.blocked_since, self.chunk_since) = (Writer::Idle, None, None);
                 self.full.shrink_to_fit();
+                self.heavy_senders = None;
                 return None;
             }
         };

@@ -93,6 +93,12 @@ impl Share {
         self.used(Purpose::Backlogs) / 3 >= self.free_for_backlogs()
     }
 
+    /// Whether all backlogs hold seven eighths of their limit, and the account's are most of them.
+    pub fn is_next_to_be_evicted(&self) -> bool {
+        let (backlogged, limit) = self.pool.backlogs_and_limit();
+        backlogged > limit / 8 * 7 && self.used(Purpose::Backlogs) > backlogged / 2
+    }
+
     /// Whether consumers' deliveries alone come near the limit, so that even an idle reader has to wait for its turn.
     pub fn must_defer_deliveries(&self) -> bool {
         self.used(Purpose::Deliveries) > self.pool.backlogs_and_limit().1 / 3 * 2

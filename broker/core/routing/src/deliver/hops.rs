@@ -8,7 +8,7 @@ use wire::{Field, oversized::Oversized};
 
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size};
 use crate::{
-    backlog::{link_ticket, settle},
+    backlog::{link_ticket, must_drop, record_on_full_link, settle},
     backpressure,
     batch::{
         self,
@@ -16,8 +16,8 @@ use crate::{
     },
     link_codec::{encode, reply_prefix, warn_oversized},
     model::{
-        connection::traits, delivery::OriginKind, imports::StreamLink, link::Link,
-        message::Message, subscription::Sub, trace,
+        connection::traits, imports::StreamLink, link::Link, message::Message, subscription::Sub,
+        trace,
     },
     policy::LinkKind,
     reserved,
@@ -181,6 +181,12 @@ fn send_on<F: MaybeTrace>(
     let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)
         + queues.iter().map(|queue| queue.len() + 1).sum::<usize>();
     let mut out = connection.out.lock();
+    if must_drop(&out, connection, message) {
+        drop(out);
+        message.account.share().refuse(Reason::LinkOverload, 1);
+        // It counts as lost in transit. Otherwise a requester would be told that there are no responders.
+        return true;
+    }
     encode(&mut out, size, link, message, prefix, queues);
     out.consumer_deliveries += u64::from(
         message
@@ -192,14 +198,13 @@ fn send_on<F: MaybeTrace>(
     out.bytes += message.body.len() as u64;
     let must_flush = settle(&mut out, connection);
     let ticket = link_ticket(&out, connection);
+    if ticket.is_some() {
+        record_on_full_link(&mut out, message, size + message.body.len());
+    }
     drop(out);
     // Exporters and services wait too, because an overflow would lose the messages of every account.
-    if let Some(ticket) = ticket
-        && backpressure::pause_publisher(message, hop.sub, ticket)
-        && message.origin.kind == OriginKind::Client
-    {
-        // A pause delays only the next message, so enough clients would exceed any limit with one message each.
-        connection.out.lock().paused_bytes += size + message.body.len();
+    if let Some(ticket) = ticket {
+        backpressure::pause_publisher(message, hop.sub, ticket);
     }
     if let Some(trace) = traced.trace() {
         trace.forwarded(connection);

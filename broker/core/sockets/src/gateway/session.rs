@@ -23,7 +23,7 @@ use crate::{
     shared::Phase,
 };
 
-/// Pending bytes for another cluster before the connection is closed.
+/// Pending bytes for another cluster at which the connection is overloaded.
 const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 pub(super) struct GatewaySession {

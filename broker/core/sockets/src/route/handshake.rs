@@ -34,7 +34,7 @@ use crate::{
     transport::Transport,
 };
 
-/// Pending bytes for a peer before the route is closed.
+/// Pending bytes for a peer at which the route is overloaded.
 const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Longest line a server may send before its route exists.
 const LINE_MAX_BYTES: usize = 1024 * 1024;

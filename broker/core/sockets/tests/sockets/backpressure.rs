@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use crate::support::{Client, Server, Users, cluster, eventually, options};
-use crate::{gateway, sharing};
+use crate::{gateway, pool, sharing};
 
 const KIB: usize = 1024;
 const MIB: u64 = 1 << 20;
@@ -226,20 +226,100 @@ async fn simultaneous_large_messages_do_not_overflow_a_route() {
     SIMULTANEOUS.crosses(&near, "A", &received).await;
 }
 
-#[tokio::test]
-async fn senders_that_cannot_be_paused_still_have_a_limit() {
-    let (near, far) = routed_pair().await;
-    let received = count_on(&far, &near, "A", None).await;
-    SIMULTANEOUS.crosses(&near, "A", &received).await;
-    let (router, payload) = (&near.hub.router, vec![0; SIMULTANEOUS.size]);
+/// Both servers run on this thread, so the other one reads nothing meanwhile.
+fn send_from_broker(server: &Server, account: &str, count: usize, size: usize) {
+    let (router, payload) = (&server.hub.router, vec![0; size]);
     let publish = Publish {
         subject: b"full.a",
         payload: &payload,
         ..Publish::default()
     };
-    // Both servers run on this thread, so the other one reads nothing meanwhile.
-    for _ in 0..SIMULTANEOUS.publishers {
-        router.publish(&router.account("A"), &publish);
+    for _ in 0..count {
+        router.publish(&router.account(account), &publish);
+    }
+}
+
+/// With the accounts sharing one connection.
+async fn linked_pair(is_gateway: bool, memory: Option<u64>) -> (Server, Server) {
+    let options = |id| {
+        let mut options = options(id);
+        options.memory = memory.map_or_else(Pool::unlimited, Pool::new);
+        options.cluster = Some(pool::pool(1, &[]));
+        options
+    };
+    if is_gateway {
+        let far = gateway::region_with(options("A"), "a", &[], |_| {}).await;
+        let near = gateway::region_with(options("B"), "b", &[&far], |_| {}).await;
+        gateway::connected(&[&near, &far], 2).await;
+        return (near, far);
+    }
+    let near = Server::with(options("NNEAR"), Users::default()).await;
+    let far = Server::with(options("NFAR"), Users::default()).await;
+    near.join(&[&far]);
+    (near, far)
+}
+
+#[tokio::test]
+async fn only_the_accounts_that_overload_a_link_lose_messages() {
+    // The memory limit, what a burst can be without a loss, and the size of its messages.
+    let loads = [
+        (None, 255 * MIB, 1000 * KIB),
+        (Some(32 * MIB), 20 * MIB, 32 * KIB),
+        (Some(32 * MIB), 20 * MIB, 200 * KIB),
+    ];
+    for (is_gateway, heavy) in [false, true]
+        .into_iter()
+        .flat_map(|it| [(it, &["A"][..]), (it, &["A", "B", "C"])])
+    {
+        for (memory, burst, size) in loads {
+            let case = format!("gateway {is_gateway}, {heavy:?}, memory {memory:?}, size {size}");
+            let (near, far) = linked_pair(is_gateway, memory).await;
+            let mut counters = Vec::new();
+            for account in [heavy, &["BYSTANDER"]].concat() {
+                counters.push(count_on(&far, &near, account, Some("workers")).await);
+            }
+            let bystander = counters.pop().unwrap();
+            let received = || counters.iter().map(|it| it.0.load(Relaxed)).sum::<usize>();
+
+            let count = burst as usize / size;
+            send_from_broker(&near, "A", count, size);
+            eventually(&case, || received() == count).await;
+
+            let rounds = 5 * count / heavy.len();
+            for _ in 0..rounds {
+                for account in heavy {
+                    send_from_broker(&near, account, 1, size);
+                }
+                send_from_broker(&near, "BYSTANDER", 1, size / 100);
+            }
+            let mut dropped = 0;
+            for account in heavy {
+                let refusals = share(&near, account).refusals();
+                let [(Reason::LinkOverload, count)] = refusals[..] else {
+                    panic!("{case}: {refusals:?}");
+                };
+                dropped += count as usize;
+            }
+            eventually(&case, || {
+                bystander.0.load(Relaxed) == rounds
+                    && received() + dropped == count + rounds * heavy.len()
+            })
+            .await;
+            let closed = near.hub.totals().slow_consumers;
+            assert_eq!((closed.routes, closed.gateways), (0, 0), "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn many_small_senders_still_have_a_limit() {
+    let (near, far) = linked_pair(false, None).await;
+    let accounts = Vec::from_iter((0..40).map(|number| format!("T{number}")));
+    for account in &accounts {
+        count_on(&far, &near, account, None).await;
+    }
+    for account in accounts.iter().cycle().take(1100) {
+        send_from_broker(&near, account, 1, 1000 * KIB);
     }
     eventually("the route is closed", || {
         near.hub.totals().slow_consumers.routes == 1

@@ -11,6 +11,15 @@ pub async fn region(
     known: &[&Server],
     change: impl FnOnce(&mut GatewayOptions),
 ) -> Server {
+    region_with(options(id), name, known, change).await
+}
+
+pub async fn region_with(
+    mut options: sockets::Options,
+    name: &str,
+    known: &[&Server],
+    change: impl FnOnce(&mut GatewayOptions),
+) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let remote = |server: &&Server| GatewayRemote {
         name: server.hub.gateways.options().unwrap().name.clone(),
@@ -29,7 +38,6 @@ pub async fn region(
     };
     gateway.configured.auth_timeout = Some(DEADLINE);
     change(&mut gateway);
-    let mut options = options(id);
     options.gateway = Some(gateway);
     options.cluster = Some(ClusterOptions {
         name: name.to_owned(),

@@ -11,7 +11,7 @@ use crate::{
     support::{Server, Users, cluster_with, eventually, options},
 };
 
-fn pool(pool_size: u32, accounts: &[&str]) -> ClusterOptions {
+pub fn pool(pool_size: u32, accounts: &[&str]) -> ClusterOptions {
     cluster_with(|it| {
         it.pool = match pool_size {
             0 => RoutePool::Disabled,
