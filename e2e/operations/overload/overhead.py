@@ -294,6 +294,18 @@ def leave_unacknowledged(broker: Broker, consumers: int, pending: int) -> tuple[
     return stream, name
 
 
+def delete_only_stream(broker: Broker, stream: str) -> None:
+    """Also waits for the release of its memory, which follows the response."""
+
+    def state_bytes() -> int:
+        series = b'weir_account_memory_bytes{account="A",purpose="state"} '
+        return sum(int(line.removeprefix(series)) for line in get(broker, "metrics").splitlines() if line.startswith(series))
+
+    assert state_bytes() > MIB
+    connect(broker).call(f"$JS.API.STREAM.DELETE.{stream}")
+    until("the stream's memory is released", lambda: state_bytes() < MIB)
+
+
 def unacknowledged() -> None:
     """The most that a stream's default limits admit, and one consumer without a limit."""
     for consumers, pending in (1000, 1000), (1, 700_000):
@@ -301,7 +313,7 @@ def unacknowledged() -> None:
             stream, name = leave_unacknowledged(broker, consumers, pending)
             fill(broker)
             backup = back_up(broker, stream)
-            connect(broker).call(f"$JS.API.STREAM.DELETE.{stream}")
+            delete_only_stream(broker, stream)
             print("restore beside a full account:", json.loads(restore(broker, stream, *backup)).get("error", "admitted"))
         with running("unacknowledged-restored") as broker:
             response = restore(broker, stream, *backup)
