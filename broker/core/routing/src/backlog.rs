@@ -6,7 +6,10 @@
 //! Closing a route or gateway loses the messages of every account. So it first pauses its publishers, and then drops the
 //! messages of the accounts that overload it regardless.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Instant,
+};
 
 use budget::{Drain, Evictable, Share, Ticket};
 use subject::Location;
@@ -22,7 +25,7 @@ use crate::{
         message::Message,
         subscription::{Sub, Target},
     },
-    outbound::{CHUNK_BYTES, CONGESTED_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer},
+    outbound::{CHUNK_BYTES, CONGESTED_BYTES, NEGLIGIBLE_BYTES, Outbound, Writer, overload::Load},
 };
 
 /// A small backlog is checked only each time it grows by this many bytes, so that a single message touches no shared
@@ -152,28 +155,33 @@ pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Tick
     })
 }
 
-/// Counts a message that was queued on a full link, if no client of this server waits for it.
+/// Whether a congested link takes a message of `bytes`. A client's message is always taken, because the client waits next.
 #[cold]
-pub(crate) fn record_on_full_link(out: &mut Outbound, message: &Message<'_>, bytes: usize) {
-    let (sent, pending) = (out.sent(), out.pending() as u64);
-    if message.origin.kind != OriginKind::Client {
-        let senders = out.heavy_senders.get_or_insert_default();
-        senders.record(account_key(message), bytes as u64, sent, pending);
+pub(crate) fn admit_to_link(
+    out: &mut Outbound,
+    link: &Connection,
+    message: &Message<'_>,
+    bytes: usize,
+    has_subscription: bool,
+) -> bool {
+    if !link.is_shared() || message.origin.kind == OriginKind::Client {
+        return true;
     }
-}
-
-/// Whether a link must drop the message, because its account would otherwise get the link closed.
-#[inline]
-pub(crate) fn must_drop(out: &Outbound, link: &Connection, message: &Message<'_>) -> bool {
-    out.heavy_senders.as_ref().is_some_and(|senders| {
-        message.origin.kind != OriginKind::Client
-            && (out.pending() > link.max_pending || out.share().is_next_to_be_evicted())
-            && senders.contains(account_key(message), out.sent(), out.pending() as u64)
-    })
-}
-
-fn account_key(message: &Message<'_>) -> usize {
-    Arc::as_ptr(message.account).addr()
+    let load = Load {
+        sent: out.sent(),
+        pending: out.pending() as u64,
+        limit: link.max_pending as u64,
+        is_short_of_memory: out.share().is_next_to_be_evicted(),
+    };
+    let can_pause = has_subscription && message.origin.kind != OriginKind::System;
+    let account = Arc::as_ptr(message.account).addr();
+    (out.overload.get_or_insert_default()).admit(
+        account,
+        bytes as u64,
+        can_pause,
+        load,
+        Instant::now,
+    )
 }
 
 impl Drain for Connection {
@@ -190,6 +198,9 @@ impl Evictable for Connection {
     fn lag(&self) -> Option<(Arc<Share>, u64)> {
         let out = self.out.lock();
         // Closing a link that accounts share costs all of them messages, so clients go first.
+        if self.is_shared() && !out.is_stalled() && !out.share().holds_most_backlogs() {
+            return None;
+        }
         let lag = out.lag()? * u64::from(!self.is_shared());
         Some((out.share().clone(), lag))
     }

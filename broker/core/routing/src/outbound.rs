@@ -5,7 +5,7 @@
 //! them, where the next message finds them warm.
 
 mod chunk;
-mod heavy_senders;
+pub(crate) mod overload;
 mod payload;
 
 use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
@@ -14,7 +14,7 @@ use budget::{Holding, Purpose, Registration, STALL, Share};
 
 pub use self::chunk::Chunk;
 use self::chunk::Insert;
-use self::heavy_senders::HeavySenders;
+use self::overload::Overload;
 use self::payload::Payload;
 pub(crate) use self::payload::SharedBody;
 use crate::traffic::{Tally, Traffic};
@@ -97,8 +97,8 @@ pub struct Outbound {
     deliveries: Holding,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
-    /// Present from when a route or gateway is full until it has drained.
-    pub(crate) heavy_senders: Option<Box<HeavySenders>>,
+    /// Present from when a route or gateway is congested until it has drained.
+    pub(crate) overload: Option<Box<Overload>>,
     /// The connection was closed for its account's memory rather than for `max_pending`.
     pub lacked_memory: bool,
     /// The memory in the buffers of the connection's transport and protocol.
@@ -137,7 +137,7 @@ impl Outbound {
             pending: 0,
             sent: 0,
             writer: Writer::Idle,
-            heavy_senders: None,
+            overload: None,
             blocked_since: None,
             chunk_since: None,
             messages: 0,
@@ -371,7 +371,7 @@ impl Outbound {
             None => {
                 (self.writer, self.blocked_since, self.chunk_since) = (Writer::Idle, None, None);
                 self.full.shrink_to_fit();
-                self.heavy_senders = None;
+                self.overload = None;
                 return None;
             }
         };

@@ -14,13 +14,13 @@ pub struct Layer {
 
 /// Lowest first.
 pub const LAYERS: &[Layer] = &[
-    layer("broker/base", &[], Some(2_500)),
+    layer("broker/base", &[], Some(2_505)),
     layer("broker/protocol", &["base"], Some(8_985)),
     layer("broker/settings", &["protocol"], Some(9_300)),
     layer("broker/store", &["base"], Some(9_905)),
     layer("broker/auth", &["settings", "store"], Some(8_185)),
     layer("broker/state", &["protocol", "store"], Some(54_455)),
-    layer("broker/core", &["auth", "state"], Some(27_750)),
+    layer("broker/core", &["auth", "state"], Some(27_835)),
     layer("broker/streams", &["state"], Some(54_815)),
     layer("broker/services", &["core", "streams"], Some(11_025)),
     layer("broker/server", &["services"], Some(9_725)),

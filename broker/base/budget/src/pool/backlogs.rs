@@ -96,7 +96,11 @@ impl Share {
     /// Whether all backlogs hold seven eighths of their limit, and the account's are most of them.
     pub fn is_next_to_be_evicted(&self) -> bool {
         let (backlogged, limit) = self.pool.backlogs_and_limit();
-        backlogged > limit / 8 * 7 && self.used(Purpose::Backlogs) > backlogged / 2
+        backlogged > limit / 8 * 7 && self.holds_most_backlogs()
+    }
+
+    pub fn holds_most_backlogs(&self) -> bool {
+        self.used(Purpose::Backlogs) > self.pool.backlogged.estimate() / 2
     }
 
     /// Whether consumers' deliveries alone come near the limit, so that even an idle reader has to wait for its turn.

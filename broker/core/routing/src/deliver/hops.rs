@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering;
 
-use budget::Reason;
+use budget::{Reason, Ticket};
 use smallvec::SmallVec;
 use wire::{Field, oversized::Oversized};
 
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size};
 use crate::{
-    backlog::{link_ticket, must_drop, record_on_full_link, settle},
+    backlog::{admit_to_link, link_ticket, settle},
     backpressure,
     batch::{
         self,
@@ -19,6 +19,7 @@ use crate::{
         connection::traits, imports::StreamLink, link::Link, message::Message, subscription::Sub,
         trace,
     },
+    outbound::CONGESTED_BYTES,
     policy::LinkKind,
     reserved,
 };
@@ -181,11 +182,13 @@ fn send_on<F: MaybeTrace>(
     let size = line_size(message, message.account.name().len() + LINE_OVERHEAD_BYTES)
         + queues.iter().map(|queue| queue.len() + 1).sum::<usize>();
     let mut out = connection.out.lock();
-    if must_drop(&out, connection, message) {
+    let bytes = size + message.body.len();
+    if out.pending() > CONGESTED_BYTES
+        && !admit_to_link(&mut out, connection, message, bytes, hop.sub.is_some())
+    {
+        let ticket = link_ticket(&out, connection);
         drop(out);
-        message.account.share().refuse(Reason::LinkOverload, 1);
-        // It counts as lost in transit. Otherwise a requester would be told that there are no responders.
-        return true;
+        return refuse_overload(message, hop, ticket);
     }
     encode(&mut out, size, link, message, prefix, queues);
     out.consumer_deliveries += u64::from(
@@ -198,9 +201,6 @@ fn send_on<F: MaybeTrace>(
     out.bytes += message.body.len() as u64;
     let must_flush = settle(&mut out, connection);
     let ticket = link_ticket(&out, connection);
-    if ticket.is_some() {
-        record_on_full_link(&mut out, message, size + message.body.len());
-    }
     drop(out);
     // Exporters and services wait too, because an overflow would lose the messages of every account.
     if let Some(ticket) = ticket {
@@ -218,6 +218,17 @@ fn send_on<F: MaybeTrace>(
         Direction::Outbound,
         message.body.len(),
     );
+    true
+}
+
+/// Drops a message that an overloaded link does not take.
+#[cold]
+fn refuse_overload(message: &Message<'_>, hop: &Hop<'_>, ticket: Option<Ticket>) -> bool {
+    message.account.share().refuse(Reason::LinkOverload, 1);
+    if let Some(ticket) = ticket {
+        backpressure::pause_publisher(message, hop.sub, ticket);
+    }
+    // It counts as lost in transit. Otherwise a requester would be told that there are no responders.
     true
 }
 

@@ -239,6 +239,8 @@ fn send_from_broker(server: &Server, account: &str, count: usize, size: usize) {
     }
 }
 
+const TENANTS: [&str; 4] = ["T0", "T1", "T2", "T3"];
+
 /// With the accounts sharing one connection.
 async fn linked_pair(is_gateway: bool, memory: Option<u64>) -> (Server, Server) {
     let options = |id| {
@@ -253,7 +255,8 @@ async fn linked_pair(is_gateway: bool, memory: Option<u64>) -> (Server, Server) 
         gateway::connected(&[&near, &far], 2).await;
         return (near, far);
     }
-    let near = Server::with(options("NNEAR"), Users::default()).await;
+    let users = Vec::from(TENANTS.map(|name| (name, name, Default::default())));
+    let near = Server::with(options("NNEAR"), Users { users }).await;
     let far = Server::with(options("NFAR"), Users::default()).await;
     near.join(&[&far]);
     (near, far)
@@ -309,6 +312,29 @@ async fn only_the_accounts_that_overload_a_link_lose_messages() {
             assert_eq!((closed.routes, closed.gateways), (0, 0), "{case}");
         }
     }
+}
+
+#[tokio::test]
+async fn stalled_subscribers_are_closed_before_an_overloaded_link() {
+    let (near, far) = linked_pair(false, Some(64 * MIB)).await;
+    let received = count_on(&far, &near, "A", None).await;
+    let mut stalled = Vec::new();
+    for account in TENANTS {
+        stalled.push(subscribe(sharing::login(&near, account).await).await);
+        while share(&near, account).used(Purpose::Backlogs) < 8 * MIB {
+            send_from_broker(&near, account, 1, 100 * KIB);
+        }
+    }
+    send_from_broker(&near, "A", 1000, 100 * KIB);
+    let [(Reason::LinkOverload, dropped)] = share(&near, "A").refusals()[..] else {
+        panic!("nothing was dropped");
+    };
+    eventually("the rest has arrived", || {
+        received.0.load(Relaxed) + dropped as usize == 1000
+    })
+    .await;
+    let closed = near.hub.totals().slow_consumers;
+    assert!(closed.routes == 0 && closed.clients > 0);
 }
 
 #[tokio::test]
