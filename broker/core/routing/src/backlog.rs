@@ -11,7 +11,7 @@ use std::{
     time::Instant,
 };
 
-use budget::{Drain, Evictable, Share, Ticket};
+use budget::{Drain, Evictable, Purpose, Share, Ticket};
 use subject::Location;
 use wire::CloseReason;
 
@@ -40,6 +40,8 @@ const LINK_PAUSE_SHARE: usize = 2;
 /// A route or gateway is closed only at this multiple of `max_pending`. A pause delays only a client's next message, so
 /// enough clients exceed `max_pending` with one message each.
 const LINK_CLOSE_FACTOR: usize = 4;
+/// A link with less than the backlogs of all links divided by this drops nothing to save memory.
+const LINK_MEMORY_SHARE: u64 = 4;
 
 /// The state of the connections that a message would go to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -155,33 +157,29 @@ pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Tick
     })
 }
 
-/// Whether a congested link takes a message of `bytes`. A client's message is always taken, because the client waits next.
+/// Whether a congested link takes a message of `bytes`. It always takes a client's, because that client waits next, and a
+/// consumer's, because a later acknowledgement could cover the gap.
 #[cold]
 pub(crate) fn admit_to_link(
     out: &mut Outbound,
     link: &Connection,
     message: &Message<'_>,
     bytes: usize,
-    has_subscription: bool,
 ) -> bool {
-    if !link.is_shared() || message.origin.kind == OriginKind::Client {
+    if !link.is_shared() || message.origin.kind == OriginKind::Client || message.is_from_consumer()
+    {
         return true;
     }
+    let (pending, all_links) = (out.pending() as u64, out.share());
     let load = Load {
         sent: out.sent(),
-        pending: out.pending() as u64,
+        pending,
         limit: link.max_pending as u64,
-        is_short_of_memory: out.share().is_next_to_be_evicted(),
+        is_short_of_memory: all_links.is_next_to_be_evicted()
+            && pending >= all_links.used(Purpose::Backlogs) / LINK_MEMORY_SHARE,
     };
-    let can_pause = has_subscription && message.origin.kind != OriginKind::System;
     let account = Arc::as_ptr(message.account).addr();
-    (out.overload.get_or_insert_default()).admit(
-        account,
-        bytes as u64,
-        can_pause,
-        load,
-        Instant::now,
-    )
+    (out.overload.get_or_insert_default()).admit(account, bytes as u64, load, Instant::now)
 }
 
 impl Drain for Connection {
@@ -197,12 +195,13 @@ impl Drain for Connection {
 impl Evictable for Connection {
     fn lag(&self) -> Option<(Arc<Share>, u64)> {
         let out = self.out.lock();
-        // Closing a link that accounts share costs all of them messages, so clients go first.
-        if self.is_shared() && !out.is_stalled() && !out.share().holds_most_backlogs() {
-            return None;
+        let (lag, share) = (out.lag()?, out.share().clone());
+        if !self.is_shared() {
+            return Some((share, lag));
         }
-        let lag = out.lag()? * u64::from(!self.is_shared());
-        Some((out.share().clone(), lag))
+        // Closing a link that accounts share costs all of them messages, so clients go first, and then the largest link.
+        let rank = u64::from((out.pending() + 1).ilog2());
+        (out.is_stalled() || share.holds_most_backlogs()).then_some((share, rank))
     }
 
     fn evict(&self) {

@@ -183,9 +183,7 @@ fn send_on<F: MaybeTrace>(
         + queues.iter().map(|queue| queue.len() + 1).sum::<usize>();
     let mut out = connection.out.lock();
     let bytes = size + message.body.len();
-    if out.pending() > CONGESTED_BYTES
-        && !admit_to_link(&mut out, connection, message, bytes, hop.sub.is_some())
-    {
+    if out.pending() > CONGESTED_BYTES && !admit_to_link(&mut out, connection, message, bytes) {
         let ticket = link_ticket(&out, connection);
         drop(out);
         return refuse_overload(message, hop, ticket);

@@ -1,4 +1,6 @@
 //! Decides which messages a route or gateway drops, among those that no client of this server waits for.
+//!
+//! A flow is an account's small or large messages. So a flood of payloads spares the same account's acknowledgements.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -7,11 +9,12 @@ use std::{
 
 use budget::STALL;
 
-/// The precision with which queued bytes are attributed to accounts.
+/// The precision with which queued bytes are attributed to flows.
 const SPAN_BYTES: u64 = 256 * 1024;
-/// An account with less than the backlog divided by this never begins to lose messages.
+const SMALL_MESSAGE_BYTES_MAX: u64 = 4 * 1024;
+/// A flow with less than the backlog divided by this never begins to lose messages.
 const EXEMPT_SHARE: u64 = 16;
-/// What an account may have queued while it goes on flooding. More would only delay the other accounts.
+/// What a flow may have queued while it goes on flooding. More would only delay the others.
 const FLOOD_BYTES_MAX: u64 = 4 << 20;
 
 /// The state of a link's queue.
@@ -19,25 +22,27 @@ const FLOOD_BYTES_MAX: u64 = 4 << 20;
 pub(crate) struct Load {
     pub sent: u64,
     pub pending: u64,
-    /// The limit on the bytes that are counted here, for all accounts together.
+    /// The limit on the bytes of all flows together.
     pub limit: u64,
     pub is_short_of_memory: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Overload {
-    accounts: BTreeMap<usize, Usage>,
+    /// By account, and whether the messages are small.
+    flows: BTreeMap<(usize, bool), Flow>,
 }
 
 #[derive(Default)]
-struct Usage {
-    /// The number of each span of the link's output, and the account's bytes in it.
+struct Flow {
+    /// The number of each span of the link's output, and the flow's bytes in it.
     spans: VecDeque<(u64, u64)>,
     bytes: u64,
-    dropped_at: Option<Instant>,
+    /// The first and last of a series of drops that are less than [`STALL`] apart.
+    drops: Option<(Instant, Instant)>,
 }
 
-impl Usage {
+impl Flow {
     fn queued(&mut self, sent: u64) -> u64 {
         while let Some((_, bytes)) = self.spans.pop_front_if(|it| it.0 < sent / SPAN_BYTES) {
             self.bytes -= bytes;
@@ -52,39 +57,44 @@ impl Usage {
         }
         self.bytes += bytes;
     }
+
+    /// Whether the drops have lasted so long that they are no burst, and a pause would have stopped the senders.
+    fn is_flooding(&mut self, now: impl Fn() -> Instant) -> bool {
+        self.drops.take_if(|(_, last)| now() - *last >= STALL);
+        self.drops
+            .is_some_and(|(first, last)| last - first >= STALL)
+    }
 }
 
 impl Overload {
-    /// Counts a message, unless it must be dropped. `can_pause` says that another server may be able to pause its sender,
-    /// which needs the whole queue for the messages that are already on their way.
+    /// Counts a message, unless it must be dropped.
     pub fn admit(
         &mut self,
         account: usize,
         bytes: u64,
-        can_pause: bool,
         load: Load,
         now: impl Fn() -> Instant,
     ) -> bool {
-        let usage = self.accounts.entry(account).or_default();
-        let queued = usage.queued(load.sent);
-        let is_flooding = usage.dropped_at.is_some_and(|it| now() - it < STALL);
-        let must_drop = is_flooding && !can_pause && queued > FLOOD_BYTES_MAX
-            || self.would_overflow(queued, load);
-        let usage = self.accounts.entry(account).or_default();
+        let key = (account, bytes <= SMALL_MESSAGE_BYTES_MAX);
+        let flow = self.flows.entry(key).or_default();
+        let queued = flow.queued(load.sent);
+        let must_drop =
+            flow.is_flooding(&now) && queued > FLOOD_BYTES_MAX || self.would_overflow(queued, load);
+        let flow = self.flows.entry(key).or_default();
         match must_drop {
-            true => usage.dropped_at = Some(now()),
-            false => usage.add(load.sent + load.pending, bytes),
+            true => flow.drops = Some((flow.drops.map_or_else(&now, |(first, _)| first), now())),
+            false => flow.add(load.sent + load.pending, bytes),
         }
         !must_drop
     }
 
-    /// Whether the link is at a limit, and an account with `queued` bytes is among the main causes.
+    /// Whether the link is at a limit, and a flow with `queued` bytes is among the main causes.
     fn would_overflow(&mut self, queued: u64, load: Load) -> bool {
         let is_full = load.is_short_of_memory || load.pending > load.limit;
         if !is_full || queued < load.pending / EXEMPT_SHARE {
             return false;
         }
-        let all = self.accounts.values_mut().map(|it| it.queued(load.sent));
+        let all = self.flows.values_mut().map(|it| it.queued(load.sent));
         let (total, most) = all.fold((0, 0), |(total, most), it| (total + it, it.max(most)));
         (load.is_short_of_memory || total > load.limit) && queued >= most / 2
     }
@@ -92,85 +102,91 @@ impl Overload {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     const MIB: u64 = 1 << 20;
     const LIMIT: u64 = 256 * MIB;
+    const ROUND: Duration = Duration::from_millis(50);
 
-    /// Each round, the link sends 1 MiB and each account offers its rate. Returns the drops and the last backlog.
-    fn run(rates: &[u64], can_pause: bool) -> (Vec<u64>, u64) {
-        let (mut overload, mut drops) = (Overload::default(), vec![0; rates.len()]);
-        let mut load = Load {
-            sent: 0,
-            pending: 0,
-            limit: LIMIT,
-            is_short_of_memory: false,
-        };
-        let now = Instant::now();
-        for _ in 0..2000 {
-            for (account, bytes) in rates.iter().enumerate() {
-                match overload.admit(account, *bytes, can_pause, load, || now) {
-                    true => load.pending += bytes,
-                    false => drops[account] += 1,
+    /// A link that sends 1 MiB in each round.
+    struct Link {
+        overload: Overload,
+        load: Load,
+        now: Instant,
+    }
+
+    impl Link {
+        fn with_backlog(pending: u64) -> Link {
+            let load = Load {
+                sent: 0,
+                pending,
+                limit: LIMIT,
+                is_short_of_memory: false,
+            };
+            Link {
+                overload: Overload::default(),
+                load,
+                now: Instant::now(),
+            }
+        }
+
+        /// In each round, offers one message for each account and size. Returns how many of each were dropped.
+        fn run(&mut self, rounds: usize, messages: &[(usize, u64)]) -> Vec<u64> {
+            let mut drops = vec![0; messages.len()];
+            for _ in 0..rounds {
+                for ((account, bytes), drops) in messages.iter().zip(&mut drops) {
+                    match self
+                        .overload
+                        .admit(*account, *bytes, self.load, || self.now)
+                    {
+                        true => self.load.pending += bytes,
+                        false => *drops += 1,
+                    }
                 }
+                let written = self.load.pending.min(MIB);
+                self.load.sent += written;
+                self.load.pending -= written;
+                self.now += ROUND;
             }
-            assert!(load.pending < LIMIT + 16 * MIB, "{rates:?}");
-            let written = load.pending.min(MIB);
-            (load.sent, load.pending) = (load.sent + written, load.pending - written);
+            drops
         }
-        (drops, load.pending)
     }
 
     #[test]
-    fn a_neighbour_of_flooding_accounts_loses_nothing_and_the_backlog_recedes() {
+    fn only_flooding_flows_lose_messages_and_the_backlog_recedes() {
         for flooders in 1..=10 {
-            for neighbour in [1000, MIB / 7, MIB / 2] {
-                let rates = [vec![neighbour], vec![3 * MIB / 2; flooders]].concat();
-                let (drops, pending) = run(&rates, false);
-                assert!(drops[0] == 0 && !drops[1..].contains(&0), "{rates:?}");
-                assert!(pending < LIMIT / 2, "{rates:?}");
+            let fair_share = MIB / (flooders as u64 + 1);
+            for neighbour in [(0, 1000), (0, fair_share / 2), (0, fair_share), (1, 1000)] {
+                let mut messages = vec![neighbour];
+                messages.extend((1..=flooders).map(|account| (account, 3 * MIB / 2)));
+                let mut link = Link::with_backlog(0);
+                let drops = link.run(2000, &messages);
+                assert!(drops[0] == 0 && !drops[1..].contains(&0), "{messages:?}");
+                assert!(link.load.pending < LIMIT / 2, "{messages:?}");
             }
         }
     }
 
     #[test]
-    fn senders_that_may_be_paused_keep_the_whole_queue() {
-        let (drops, pending) = run(&[2 * MIB], true);
-        assert!(drops[0] > 0 && pending > LIMIT - 4 * MIB);
+    fn a_flood_of_small_messages_is_limited_too() {
+        let mut link = Link::with_backlog(0);
+        link.run(600, &[(0, 4000); 1000]);
+        assert!(link.load.pending < 2 * FLOOD_BYTES_MAX);
     }
 
     #[test]
-    fn an_account_may_burst_again_after_its_flood() {
-        let (mut overload, start) = (Overload::default(), Instant::now());
-        let load = |is_short_of_memory| Load {
-            sent: 0,
-            pending: 64 * MIB,
-            limit: LIMIT,
-            is_short_of_memory,
-        };
-        assert!(overload.admit(0, 32 * MIB, false, load(false), || start));
-        let attempts = [
-            (true, start),
-            (false, start + STALL / 2),
-            (false, start + 2 * STALL),
-        ];
-        let admitted =
-            attempts.map(|(is_short, now)| overload.admit(0, MIB, false, load(is_short), || now));
-        assert_eq!(admitted, [false, false, true]);
+    fn a_burst_may_fill_the_link_even_after_a_flood() {
+        let mut link = Link::with_backlog(0);
+        assert_ne!(link.run(1000, &[(0, 2 * MIB)]), [0]);
+        link.run(41, &[]);
+        assert_eq!(link.run(1, &[(0, MIB); 256]), [0; 256]);
     }
 
     #[test]
     fn the_backlog_of_paused_clients_does_not_count() {
-        let mut overload = Overload::default();
-        let admitted = (0..).take_while(|count| {
-            let load = Load {
-                sent: 0,
-                pending: 2 * LIMIT + count * MIB,
-                limit: LIMIT,
-                is_short_of_memory: false,
-            };
-            overload.admit(0, MIB, false, load, Instant::now)
-        });
-        assert_eq!(admitted.count(), 257);
+        let drops = Link::with_backlog(2 * LIMIT).run(1, &[(0, MIB); 300]);
+        assert_eq!(drops.iter().position(|it| *it > 0), Some(257));
     }
 }

@@ -145,6 +145,10 @@ impl Handler for Counter {
     fn deliver(&self, _: &Delivery<'_>) {
         self.0.fetch_add(1, Relaxed);
     }
+
+    fn reads_consumers(&self) -> bool {
+        true
+    }
 }
 
 /// Publishers that together are faster than a link, and send more than its limit.
@@ -312,6 +316,42 @@ async fn only_the_accounts_that_overload_a_link_lose_messages() {
             assert_eq!((closed.routes, closed.gateways), (0, 0), "{case}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_flood_spares_its_accounts_deliveries_and_other_links() {
+    const SIZE: usize = 100 * KIB;
+    let (near, far) = linked_pair(false, Some(64 * MIB)).await;
+    let mut options = options("NOTHER");
+    options.cluster = Some(pool::pool(1, &[]));
+    let other = Server::with(options, Users::default()).await;
+    other.join(&[&near]);
+    count_on(&far, &near, "A", None).await;
+    let elsewhere = count_on(&other, &near, "B", None).await;
+    let deliveries = Arc::new(Counter::default());
+    (far.hub.router).subscribe("A", "inbox", None, deliveries.clone());
+    let (router, account) = (&near.hub.router, near.hub.router.account("A"));
+    eventually("the inbox is known", || {
+        router.has_interest(&account, "inbox")
+    })
+    .await;
+
+    send_from_broker(&near, "A", 1000, SIZE);
+    let dropped = share(&near, "A").refusals();
+    assert!(matches!(dropped[..], [(Reason::LinkOverload, _)]));
+    let delivery = Publish {
+        subject: b"inbox",
+        reply: b"$JS.ACK.S.C.1.1.1.1.0",
+        payload: &[0; SIZE],
+        ..Publish::default()
+    };
+    router.publish(&account, &delivery);
+    send_from_broker(&near, "B", 60, SIZE);
+    assert_eq!(share(&near, "A").refusals(), dropped);
+    eventually("both have arrived", || {
+        deliveries.0.load(Relaxed) == 1 && elsewhere.0.load(Relaxed) == 60
+    })
+    .await;
 }
 
 #[tokio::test]
