@@ -3,8 +3,8 @@
 //! As a connection's backlog approaches `max_pending`, consumers wait and publishers are slowed down. Beyond that limit
 //! the connection is closed, as in nats-server. The same happens earlier if all backlogs together use up the free memory.
 //!
-//! Closing a route or gateway loses the messages of every account. So it first pauses its publishers, and then drops the
-//! messages of the accounts that overload it regardless.
+//! Closing a route or gateway loses the messages of every account. So it first pauses its publishers, and then drops
+//! replies to the direct gets of the accounts that overload it regardless.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -13,7 +13,7 @@ use std::{
 
 use budget::{Drain, Evictable, Purpose, Share, Ticket};
 use subject::Location;
-use wire::CloseReason;
+use wire::{CloseReason, headers};
 
 use crate::{
     backpressure::{self, Lag},
@@ -157,8 +157,7 @@ pub(crate) fn link_ticket(out: &Outbound, link: &Arc<Connection>) -> Option<Tick
     })
 }
 
-/// Whether a congested link takes a message of `bytes`. It always takes a client's, because that client waits next, and a
-/// consumer's, because a later acknowledgement could cover the gap.
+/// Whether a congested link takes a message of `bytes`.
 #[cold]
 pub(crate) fn admit_to_link(
     out: &mut Outbound,
@@ -166,8 +165,7 @@ pub(crate) fn admit_to_link(
     message: &Message<'_>,
     bytes: usize,
 ) -> bool {
-    if !link.is_shared() || message.origin.kind == OriginKind::Client || message.is_from_consumer()
-    {
+    if !link.is_shared() || !is_single_get_reply(message) {
         return true;
     }
     let (pending, all_links) = (out.pending() as u64, out.share());
@@ -180,6 +178,17 @@ pub(crate) fn admit_to_link(
     };
     let account = Arc::as_ptr(message.account).addr();
     (out.overload.get_or_insert_default()).admit(account, bytes as u64, load, Instant::now)
+}
+
+/// Only these may be dropped: the loss is a timeout, and the get can be repeated. Any other message may be one of a series,
+/// whose receiver would not notice the gap. A batch's parts and republished messages name their predecessor.
+fn is_single_get_reply(message: &Message<'_>) -> bool {
+    let has = |name| headers::get(&message.body[..message.header_len], name).is_some();
+    message.origin.kind != OriginKind::Client
+        && message.reply.is_none()
+        && !message.is_from_consumer()
+        && has("Nats-Time-Stamp")
+        && !has("Nats-Last-Sequence")
 }
 
 impl Drain for Connection {

@@ -1,6 +1,6 @@
-//! Decides which messages a route or gateway drops, among those that no client of this server waits for.
+//! Decides which replies to direct gets a route or gateway drops.
 //!
-//! A flow is an account's small or large messages. So a flood of payloads spares the same account's acknowledgements.
+//! A flow is an account's small or large replies. So a flood of large values spares the same account's small ones.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -230,11 +230,14 @@ async fn simultaneous_large_messages_do_not_overflow_a_route() {
     SIMULTANEOUS.crosses(&near, "A", &received).await;
 }
 
-/// Both servers run on this thread, so the other one reads nothing meanwhile.
+const GET_HEADERS: &str = "NATS/1.0\r\nNats-Stream: S\r\nNats-Sequence: 2\r\nNats-Time-Stamp: 2026-01-01T00:00:00Z\r\n\r\n";
+
+/// Sends replies to direct gets. Both servers run on this thread, so the other one reads nothing meanwhile.
 fn send_from_broker(server: &Server, account: &str, count: usize, size: usize) {
     let (router, payload) = (&server.hub.router, vec![0; size]);
     let publish = Publish {
         subject: b"full.a",
+        headers: GET_HEADERS.as_bytes(),
         payload: &payload,
         ..Publish::default()
     };
@@ -319,7 +322,7 @@ async fn only_the_accounts_that_overload_a_link_lose_messages() {
 }
 
 #[tokio::test]
-async fn a_flood_spares_its_accounts_deliveries_and_other_links() {
+async fn a_flood_spares_its_accounts_other_messages_and_other_links() {
     const SIZE: usize = 100 * KIB;
     let (near, far) = linked_pair(false, Some(64 * MIB)).await;
     let mut options = options("NOTHER");
@@ -339,17 +342,28 @@ async fn a_flood_spares_its_accounts_deliveries_and_other_links() {
     send_from_broker(&near, "A", 1000, SIZE);
     let dropped = share(&near, "A").refusals();
     assert!(matches!(dropped[..], [(Reason::LinkOverload, _)]));
-    let delivery = Publish {
-        subject: b"inbox",
-        reply: b"$JS.ACK.S.C.1.1.1.1.0",
-        payload: &[0; SIZE],
-        ..Publish::default()
-    };
-    router.publish(&account, &delivery);
+    let in_series = GET_HEADERS.replace("Nats-Stream: S", "Nats-Last-Sequence: 1");
+    let others = [
+        ("$JS.ACK.S.C.1.1.1.1.0", GET_HEADERS),
+        ("request", GET_HEADERS),
+        ("", &in_series),
+        ("", "NATS/1.0\r\nPart: 2\r\n\r\n"),
+        ("", ""),
+    ];
+    for (reply, headers) in others {
+        let message = Publish {
+            subject: b"inbox",
+            reply: reply.as_bytes(),
+            headers: headers.as_bytes(),
+            payload: &[0; SIZE],
+            ..Publish::default()
+        };
+        router.publish(&account, &message);
+    }
     send_from_broker(&near, "B", 60, SIZE);
     assert_eq!(share(&near, "A").refusals(), dropped);
     eventually("both have arrived", || {
-        deliveries.0.load(Relaxed) == 1 && elsewhere.0.load(Relaxed) == 60
+        deliveries.0.load(Relaxed) == others.len() && elsewhere.0.load(Relaxed) == 60
     })
     .await;
 }
