@@ -16,6 +16,9 @@ const SMALL_MESSAGE_BYTES_MAX: u64 = 4 * 1024;
 const EXEMPT_SHARE: u64 = 16;
 /// What a flow may have queued while it goes on flooding. More would only delay the others.
 const FLOOD_BYTES_MAX: u64 = 4 << 20;
+/// That limit applies only while the dropping flows hold more than the backlog divided by this. Otherwise the delay is not
+/// theirs, and a modest flow behind another backlog would never stop losing messages.
+const FLOOD_SHARE: u64 = 3;
 
 /// The state of a link's queue.
 #[derive(Clone, Copy)]
@@ -78,14 +81,19 @@ impl Overload {
         let key = (account, bytes <= SMALL_MESSAGE_BYTES_MAX);
         let flow = self.flows.entry(key).or_default();
         let queued = flow.queued(load.sent);
-        let must_drop =
-            flow.is_flooding(&now) && queued > FLOOD_BYTES_MAX || self.would_overflow(queued, load);
+        let is_excess = flow.is_flooding(&now) && queued > FLOOD_BYTES_MAX;
+        let must_drop = is_excess && self.floods_delay(load) || self.would_overflow(queued, load);
         let flow = self.flows.entry(key).or_default();
         match must_drop {
             true => flow.drops = Some((flow.drops.map_or_else(&now, |(first, _)| first), now())),
             false => flow.add(load.sent + load.pending, bytes),
         }
         !must_drop
+    }
+
+    fn floods_delay(&mut self, load: Load) -> bool {
+        let dropping = self.flows.values_mut().filter(|it| it.drops.is_some());
+        dropping.map(|it| it.queued(load.sent)).sum::<u64>() > load.pending / FLOOD_SHARE
     }
 
     /// Whether the link is at a limit, and a flow with `queued` bytes is among the main causes.
@@ -182,6 +190,20 @@ mod tests {
         assert_ne!(link.run(1000, &[(0, 2 * MIB)]), [0]);
         link.run(41, &[]);
         assert_eq!(link.run(1, &[(0, MIB); 256]), [0; 256]);
+    }
+
+    #[test]
+    fn a_flood_ends_even_if_paused_clients_keep_the_link_busy() {
+        for size in [MIB / 100, MIB / 8, MIB / 4] {
+            let mut link = Link::with_backlog(0);
+            assert_ne!(link.run(400, &[(0, 2 * MIB)]), [0]);
+            for round in 0..1000 {
+                link.load.pending = link.load.pending.max(LIMIT / 2);
+                let is_flood_sent = round >= LIMIT / MIB;
+                let drops = link.run(1, &[(0, size)]);
+                assert!(drops == [0] || !is_flood_sent, "{size}: {round}");
+            }
+        }
     }
 
     #[test]
