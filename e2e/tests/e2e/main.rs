@@ -32,6 +32,7 @@ mod messages;
 mod migrate;
 mod moving;
 mod mqtt_access;
+mod mqtt_backpressure;
 mod mqtt_conformance;
 mod mqtt_devices;
 mod mqtt_failover;

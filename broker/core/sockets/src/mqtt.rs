@@ -5,6 +5,7 @@
 //! - `host`: the state machine's access to routing and permissions.
 //! - `reasons`: MQTT's reason codes and monitoring's close reasons.
 //! - `relay`: the connection to an account's session store.
+//! - `window`: the limit on the requests that wait for the stores.
 //! - `capture`: writes to the streams that capture publishes.
 
 mod capture;
@@ -13,6 +14,7 @@ mod listener;
 mod reasons;
 mod relay;
 mod session;
+mod window;
 
 use std::{
     net::SocketAddr,

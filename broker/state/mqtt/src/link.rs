@@ -17,8 +17,6 @@ use crate::session::{Closure, Event, Outcome, Request};
 
 /// Ops of so many bytes make a frame.
 const FRAME_BYTES: usize = 256 << 10;
-/// Bytes of unanswered ops from which connections should stop reading.
-const MAX_UNANSWERED_BYTES: usize = 16 << 20;
 /// Time between probes, which also tell the store that this edge lives.
 const PROBE_MS: u64 = 1000;
 /// The same, while ops wait for an answer. Also the least time between two retransmissions.
@@ -124,8 +122,9 @@ impl Link {
         }
     }
 
-    pub fn is_congested(&self) -> bool {
-        self.unanswered_bytes >= MAX_UNANSWERED_BYTES
+    /// The size of the ops that are kept for retransmission.
+    pub fn unanswered_bytes(&self) -> usize {
+        self.unanswered_bytes
     }
 
     /// Whether a connection is open, or the store has yet to confirm its end.

@@ -20,6 +20,8 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::window::Window;
+
 /// Replicas of a new store's stream, unless configured.
 const DEFAULT_REPLICAS: usize = 3;
 /// Time between two attempts to create the stream.
@@ -54,7 +56,11 @@ pub(crate) struct RelayOptions {
 }
 
 #[derive(Default)]
-pub(crate) struct Relays(Mutex<HashMap<String, Weak<Relay>>>);
+pub(crate) struct Relays {
+    by_account: Mutex<HashMap<String, Weak<Relay>>>,
+    /// Shared by their [`Window`]s.
+    window_bytes: Arc<AtomicUsize>,
+}
 
 /// One connection's handle to its session store.
 pub(crate) struct StoreHandle {
@@ -75,7 +81,7 @@ struct Mailbox {
 struct Relay {
     started: Instant,
     state: Mutex<State>,
-    /// A copy of [`Link::is_congested`], which connections read for each packet.
+    /// The last result of [`Window::update`], which connections read for each packet.
     is_congested: AtomicBool,
     /// The size of the publishes that wait for streams.
     write_bytes: AtomicUsize,
@@ -94,6 +100,7 @@ struct Arrivals {
 
 struct State {
     link: Link,
+    window: Window,
     mailboxes: Mailboxes,
     /// The replica count for creating the stream, and whether it may be reduced.
     replicas: usize,
@@ -129,7 +136,7 @@ impl Mailbox {
 impl Relays {
     /// See [`Link::has_connections`].
     pub fn have_connections(&self) -> bool {
-        let relays = self.0.lock();
+        let relays = self.by_account.lock();
         let mut relays = relays.values().filter_map(Weak::upgrade);
         relays.any(|relay| relay.state.lock().link.has_connections())
     }
@@ -142,11 +149,12 @@ impl Relays {
         options: &RelayOptions,
         wake: Box<dyn Fn() + Send + Sync>,
     ) -> StoreHandle {
-        let mut relays = self.0.lock();
+        let mut relays = self.by_account.lock();
         let known = relays.get(account.name()).and_then(Weak::upgrade);
         let usable = known.filter(|it| !it.state.lock().link.has_ended(it.now_ms()));
         let relay = usable.unwrap_or_else(|| {
-            let relay = start(router, account, options);
+            let window = Window::new(&self.window_bytes, account.share().pool().limit());
+            let relay = start(router, account, options, window);
             relays.insert(account.name().to_owned(), Arc::downgrade(&relay));
             relay
         });
@@ -251,7 +259,7 @@ impl Relay {
         let mut state = self.state.lock();
         let had_unsent = state.link.has_unsent();
         let result = change(&mut state);
-        self.note_congestion(&state.link);
+        self.note_congestion(&mut state);
         if !had_unsent && state.link.has_unsent() {
             drop(state);
             self.has_work.notify_one();
@@ -259,8 +267,9 @@ impl Relay {
         result
     }
 
-    fn note_congestion(&self, link: &Link) {
-        self.is_congested.store(link.is_congested(), Relaxed);
+    fn note_congestion(&self, state: &mut State) {
+        let is_congested = state.window.update(state.link.unanswered_bytes());
+        self.is_congested.store(is_congested, Relaxed);
     }
 
     fn receive(&self, delivery: &Delivery<'_>) {
@@ -325,12 +334,18 @@ impl Relay {
     }
 }
 
-fn start(router: &Arc<Router>, account: &Arc<Account>, options: &RelayOptions) -> Arc<Relay> {
+fn start(
+    router: &Arc<Router>,
+    account: &Arc<Account>,
+    options: &RelayOptions,
+    window: Window,
+) -> Arc<Relay> {
     let edge = rand::random();
     let relay = Arc::new(Relay {
         started: Instant::now(),
         state: Mutex::new(State {
             link: Link::new(edge, options.timeout.as_millis() as u64, 0),
+            window,
             mailboxes: Mailboxes::default(),
             replicas: match options.replicas {
                 0 => DEFAULT_REPLICAS,
@@ -419,7 +434,7 @@ impl Task {
                 if is_tick {
                     state.link.tick(now_ms, &mut state.mailboxes.dispatcher());
                 }
-                self.relay.note_congestion(&state.link);
+                self.relay.note_congestion(state);
                 (
                     state.link.take_frames(now_ms),
                     state.link.misses_store(now_ms),

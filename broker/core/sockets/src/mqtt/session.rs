@@ -82,7 +82,10 @@ impl Protocol for Session {
             Step::Read(needed) => Next::Read { needed },
             Step::Login(credentials) => Next::Login(self.record_credentials(*credentials)),
             Step::Pause => Next::Pause,
-            Step::Congested => Next::Wait(CONGESTION_PAUSE),
+            Step::Congested => {
+                (self.host.connection.out.lock().share()).add_paused(CONGESTION_PAUSE);
+                Next::Wait(CONGESTION_PAUSE)
+            }
             Step::Throttled(pause) => Next::Wait(pause),
             Step::Disconnected => self.close(CloseReason::ClientClosed),
             Step::Failed(error) => self.fail(error),
