@@ -19,7 +19,7 @@ pub const LAYERS: &[Layer] = &[
     layer("broker/settings", &["protocol"], Some(9_300)),
     layer("broker/store", &["base"], Some(9_905)),
     layer("broker/auth", &["settings", "store"], Some(8_185)),
-    layer("broker/state", &["protocol", "store"], Some(54_455)),
+    layer("broker/state", &["protocol", "store"], Some(54_470)),
     layer("broker/core", &["auth", "state"], Some(27_930)),
     layer("broker/streams", &["state"], Some(54_815)),
     layer("broker/services", &["core", "streams"], Some(11_025)),

@@ -21,6 +21,10 @@ const FRAME_BYTES: usize = 256 << 10;
 const PROBE_MS: u64 = 1000;
 /// The same, while ops wait for an answer. Also the least time between two retransmissions.
 pub const RETRY_MS: u64 = 200;
+/// A retransmission also gets the time to arrive at this rate, because the store reports the same gap for every frame that
+/// is ahead of it. That time doubles with each one that brings no answer, up to the maximum.
+const RESEND_BYTES_PER_MS: u64 = 2000;
+const RESEND_PAUSE_MAX_MS: u64 = 10_000;
 /// A link without connections ends after hearing no outcome for so long.
 const LINGER_MS: u64 = 20_000;
 /// Stands for the connection of an op whose outcome nobody is told.
@@ -48,7 +52,10 @@ pub struct Link {
     must_probe: bool,
     must_resend: bool,
     probed_ms: u64,
-    resent_ms: Option<u64>,
+    /// The earliest time of the next retransmission.
+    resend_ms: u64,
+    /// Retransmissions since the last answer.
+    resends: u32,
     heard_ms: u64,
     answered_ms: u64,
     is_silent: bool,
@@ -149,8 +156,11 @@ impl Link {
 
     /// The frames to send now.
     pub fn take_frames(&mut self, now_ms: u64) -> Vec<Bytes> {
-        if self.must_resend && self.resent_ms.is_none_or(|at| now_ms >= at + RETRY_MS) {
-            (self.must_resend, self.resent_ms) = (false, Some(now_ms));
+        if self.must_resend && now_ms >= self.resend_ms {
+            let pause_ms = (self.unanswered_bytes as u64 / RESEND_BYTES_PER_MS)
+                .saturating_mul(2u64.saturating_pow(self.resends));
+            self.resend_ms = now_ms + RETRY_MS + pause_ms.min(RESEND_PAUSE_MAX_MS);
+            (self.must_resend, self.resends) = (false, self.resends.saturating_add(1));
             self.unsent = self.batches.len();
         }
         let frame = |first: u64, is_probe: bool, ops: &[u8]| {
@@ -246,8 +256,14 @@ impl Link {
         if head.is_unknown {
             return self.end(tell);
         }
-        self.must_resend |= head.has_gap;
+        let confirmed = self.confirmed;
         self.take_outcomes(&head, now_ms, tell);
+        if self.confirmed > confirmed {
+            // If a gap remains, the next probe reports it again.
+            (self.must_resend, self.resends) = (false, 0);
+            self.resend_ms = self.resend_ms.min(now_ms + RETRY_MS);
+        }
+        self.must_resend |= head.has_gap;
         let is_open = self.confirmed >= self.channel;
         if head.channel == self.channel && head.serial == self.serial {
             self.serial += u64::from(!pushes.is_empty());
@@ -407,5 +423,52 @@ impl Link {
         }
         let asker = |is_answered: &bool| if *is_answered { connection } else { NOBODY };
         self.askers.extend(is_answered.iter().map(asker));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn send(link: &mut Link, bytes: usize, now_ms: u64) {
+        link.append(NOBODY, &[false], |out| out.resize(bytes, 0));
+        link.take_frames(now_ms);
+    }
+
+    /// Returns how many bytes the link sends when the store reports a gap.
+    fn report_gap(link: &mut Link, outcomes: Vec<Outcome>, now_ms: u64) -> usize {
+        let head = EventHead {
+            version: VERSION,
+            has_gap: true,
+            channel: link.channel,
+            first: link.confirmed,
+            outcomes,
+            ..EventHead::default()
+        };
+        let mut frame = Vec::new();
+        head.put(&mut frame);
+        link.receive(&frame.into(), now_ms, &mut |_, _| {});
+        link.take_frames(now_ms).iter().map(Bytes::len).sum()
+    }
+
+    #[test]
+    fn repeated_reports_of_a_gap_do_not_flood_a_slow_link() {
+        // The unanswered bytes, and how often they are sent again in 8 s.
+        for (bytes, copies) in [(100, 40), (MIB / 4, 6), (4 * MIB, 3), (16 * MIB, 1)] {
+            let mut link = Link::new(1, 60_000, 0);
+            link.take_frames(0);
+            send(&mut link, bytes, 0);
+            let reports = (0..8000).step_by(50);
+            let resent = reports.filter(|now_ms| report_gap(&mut link, Vec::new(), *now_ms) > 0);
+            assert_eq!(resent.count(), copies, "{bytes}");
+
+            let later_ms = 8000 + RETRY_MS + RESEND_PAUSE_MAX_MS;
+            assert!(report_gap(&mut link, Vec::new(), later_ms) > bytes);
+            // An answer ends the long pause.
+            report_gap(&mut link, vec![Outcome::Done], later_ms);
+            assert!(report_gap(&mut link, Vec::new(), later_ms + RETRY_MS) > bytes);
+        }
     }
 }
