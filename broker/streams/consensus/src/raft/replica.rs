@@ -10,7 +10,7 @@ use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::linearizable_read::LinearizerOption;
-use openraft::raft::{AppendEntriesRequest, AppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use openraft::{Raft, ServerState};
 use storage::wal::Log;
 use tokio::sync::{Mutex, Notify};
@@ -76,6 +76,8 @@ pub(crate) struct Replica {
     votes_from: Instant,
     /// Where the log of this server's former replica ended; see [`super::tombstone`].
     former_end: Option<LogId>,
+    /// The last entry of the stored log when this replica was opened.
+    end_at_open: Option<LogId>,
     /// Held during an early election, whether this replica votes or campaigns.
     electing: Mutex<()>,
     /// Held while members are changed.
@@ -242,13 +244,18 @@ impl Replica {
                     Err(_) => stopped(),
                 }
             }
-            Request::Transfer(rpc) => {
+            Request::Transfer(mut rpc) => {
                 // In an idle group, openraft's timeout passed long ago. Another follower that resumed its timer now would
                 // campaign against the target at once, so it waits for the leader's silence.
                 if *rpc.to_node_id() == self.options.node {
                     self.note_campaign("the former leader handed over");
                     self.forget_idle_leader();
                     self.resume_election_timer();
+                }
+                // openraft waits for this entry to be flushed. After a restart it learns that only from an append, and an
+                // idle group sends none.
+                if rpc.last_log_id() == self.end_at_open.as_ref() {
+                    rpc = TransferLeaderRequest::new(*rpc.from_leader(), *rpc.to_node_id(), None);
                 }
                 self.follower_lease
                     .release(rpc.from_leader().leader_id.term);

@@ -186,3 +186,36 @@ async fn a_transfer_that_never_reaches_its_target_ends_in_an_election() {
     let new = cluster.leader_among(&[old, target % 3 + 1]).await;
     cluster.commit(new, 3).await;
 }
+
+/// A restarted follower that misses no entry gets only coalesced heartbeats.
+#[tokio::test(start_paused = true)]
+async fn a_transfer_reaches_a_follower_that_has_restarted() {
+    let pauses = [Duration::ZERO, Duration::from_millis(300), REST];
+    for (seed, members) in [(12, 3), (13, 5)] {
+        let mut cluster = Cluster::start(members, seed).await;
+        let mut leader = cluster.leader().await;
+        for round in 0..18 {
+            let (crashes, downtime, uptime) =
+                (round >= 9, pauses[round / 3 % 3], pauses[round % 3]);
+            let next = leader % members + 1;
+            cluster.commit(leader, 3).await;
+            sleep(REST).await;
+            match crashes {
+                true => cluster.crash(next).await,
+                false => cluster.server_mut(next).stop().await,
+            }
+            sleep(downtime).await;
+            cluster.boot(next).await;
+            sleep(uptime).await;
+            let group = cluster.server(leader).group();
+            let term = group.term();
+            let elected = group.transfer_leader(Some(node(next))).await;
+            assert_eq!(
+                (elected.ok(), group.term()),
+                (Some(node(next)), term + 1),
+                "{members} members, crash: {crashes}, down for {downtime:?}, up for {uptime:?}"
+            );
+            leader = cluster.leader_among(&[next]).await;
+        }
+    }
+}

@@ -75,6 +75,7 @@ impl Replica {
         };
         let raft = run_raft(options, network.clone(), store, state).await?;
         let (follower_lease, votes_from) = restore_lease(&raft, options);
+        let end_at_open = raft.data_metrics().borrow_watched().last_log;
         let limits = &options.limits;
         let replica = Arc::new(Self {
             group,
@@ -87,6 +88,7 @@ impl Replica {
             in_flight: InFlight::new(limits.in_flight_count_max, limits.in_flight_bytes_max),
             requests: InFlight::new(config::REQUESTS_MAX, config::REQUEST_BYTES_MAX),
             former_end,
+            end_at_open,
             log,
             reachable: resources.reachable.clone(),
             election_slots: resources.election_slots.clone(),

@@ -1,6 +1,6 @@
 //! Elections that do not wait for the timeout, and the reporting of role changes to the machine.
 
-use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::raft::{VoteRequest, VoteResponse};
 use task_cpu::when_woken;
 
 use super::super::frame::read_vote_answer;
