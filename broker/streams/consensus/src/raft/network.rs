@@ -114,6 +114,9 @@ const APPEND_TIMEOUT: Duration = Duration::from_millis(2400);
 /// Pauses between requests for a new group's first vote. The voter usually opens its replica a moment after the candidate.
 const FIRST_VOTE_PAUSES_MS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 
+/// The pause between attempts to deliver a leadership transfer to its target.
+const TRANSFER_PAUSE: Duration = Duration::from_millis(50);
+
 impl Peer {
     /// Sends a request. It is queued when this returns, not when the future is first polled, so requests keep the order
     /// of the calls.
@@ -319,16 +322,25 @@ impl RaftNetworkV2<Types> for Peer {
         req: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let request = Request::Transfer(req);
-        // Use the append lane, so that this follows the entries that the next leader needs.
-        self.call(
-            Lane::Append(self.network.group),
-            &request,
-            option.hard_ttl(),
-            read_transfer_answer,
-        )
-        .await?;
-        Ok(Ok(()))
+        let (is_target, group) = (*req.to_node_id() == self.to, self.network.group);
+        let (request, timeout) = (Request::Transfer(req), option.hard_ttl());
+        let deadline = tokio::time::Instant::now() + timeout;
+        loop {
+            // Use the append lane, so that this follows the entries that the next leader needs.
+            let sent = self.call(Lane::Append(group), &request, timeout, read_transfer_answer);
+            match sent.await {
+                // A server that has just started is reachable before its replica is open. The group takes no writes
+                // until the target has this request, and openraft sends it only once.
+                Err(RPCError::Unreachable(error)) if is_target => {
+                    if tokio::time::Instant::now() + TRANSFER_PAUSE >= deadline {
+                        tracing::warn!(%group, target = %self.to, %error, "cannot reach the next leader");
+                        return Err(RPCError::Unreachable(error));
+                    }
+                    tokio::time::sleep(TRANSFER_PAUSE).await;
+                }
+                result => return result.map(Ok),
+            }
+        }
     }
 }
 

@@ -219,3 +219,34 @@ async fn a_transfer_reaches_a_follower_that_has_restarted() {
         }
     }
 }
+
+/// A server is reachable before it has opened all its replicas.
+#[tokio::test(start_paused = true)]
+async fn a_transfer_waits_for_its_target_to_open_the_replica() {
+    let (mut cluster, mut leader) = at_rest(14).await;
+    for missed in [0, 50] {
+        for delay in [1, 30, 300, 600].map(Duration::from_millis) {
+            let next = leader % 3 + 1;
+            cluster.server_mut(next).stop().await;
+            cluster.commit(leader, missed).await;
+            cluster.server_mut(next).boot();
+            let group = cluster.server(leader).group().clone();
+            let (term, begun) = (group.term(), Instant::now());
+            let (elected, ()) = tokio::join!(group.transfer_leader(Some(node(next))), async {
+                sleep(delay).await;
+                cluster.found(next).await;
+            });
+            assert_eq!(
+                (elected.ok(), group.term()),
+                (Some(node(next)), term + 1),
+                "missed {missed} entries, opened after {delay:?}"
+            );
+            // Without the transfer, the target may win too, but only after an election timeout.
+            let timeout = Duration::from_millis(timing(Blocking::Inline).election_min_ms);
+            assert!(begun.elapsed() < delay + timeout, "{missed}, {delay:?}");
+            leader = cluster.leader_among(&[next]).await;
+            cluster.commit(leader, 3).await;
+            sleep(REST).await;
+        }
+    }
+}
