@@ -6,11 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Purpose};
 use sockets::{Hub, SOCKET_BYTES};
 
-/// The account name under which metrics show this charge.
-const ACCOUNT: &str = "(process)";
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The check interval while less than a quarter of the limit is resident.
 const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,7 +27,7 @@ impl Excess {
     }
 }
 
-/// Never ends, unless the system does not report resident memory.
+/// Never ends. Nothing is charged while resident memory cannot be read.
 pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
     let pool = hub.router.memory();
     let mut excess = Excess {
@@ -38,9 +35,14 @@ pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
         slack_bytes: limit_bytes.saturating_sub(pool.limit()) / 8 * 5,
         explained_bytes: 0,
     };
-    let mut holding: Option<Holding> = None;
     let mut was_overrun = false;
-    while let Some(process_bytes) = anonymous_bytes() {
+    loop {
+        // This fails while the process is out of descriptors.
+        let Some(process_bytes) = anonymous_bytes() else {
+            pool.charge_unexplained(|_| 0);
+            tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
+            continue;
+        };
         if !std::mem::replace(&mut was_overrun, pool.is_overrun()) && was_overrun {
             tracing::warn!(
                 limit_bytes,
@@ -51,15 +53,8 @@ pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
         let socket_bytes = hub.router.clients.lock().len() as u64 * SOCKET_BYTES;
         let resident_bytes = process_bytes + socket_bytes;
         // The overflow explains only sockets. The rest of it has to fit into the slack.
-        let charged_bytes = (pool.used() + pool.overflow().min(socket_bytes))
-            .saturating_sub(holding.as_ref().map_or(0, Holding::amount));
-        match excess.update(resident_bytes, charged_bytes) {
-            0 => holding = None,
-            bytes => {
-                let new = || pool.share(ACCOUNT).holding(Purpose::Caches);
-                holding.get_or_insert_with(new).set(bytes);
-            }
-        }
+        let overflow_bytes = pool.overflow().min(socket_bytes);
+        pool.charge_unexplained(|used| excess.update(resident_bytes, used + overflow_bytes));
         pool.set_process_short(resident_bytes >= limit_bytes / 8 * 7);
         // State can grow quickly into memory that idle backlogs hold.
         pool.reclaim();

@@ -24,6 +24,7 @@ use counter::{Counter, Padded};
 mod backlogs;
 mod counter;
 mod refusals;
+mod unexplained;
 
 pub use backlogs::{Evictable, Registration};
 
@@ -97,6 +98,8 @@ pub struct Pool {
     /// The sum of the accounts' overflow.
     overflow: AtomicU64,
     is_process_short: AtomicBool,
+    /// See [`Pool::charge_unexplained`]. Its lock is taken before that of `shares`.
+    unexplained: Mutex<Option<Holding>>,
     /// The sum of the intervals passed to [`Pool::tick`].
     clock_ms: AtomicU64,
     evictable: backlogs::Registry,
@@ -610,12 +613,21 @@ impl Holding {
 
     /// Like [`Holding::set`], for state that was admitted before a restart. It does not count as overdraft, because the
     /// order in which streams open does not show which account has grown.
+    ///
+    /// State is resident while it loads, so it may be [charged](Pool::charge_unexplained) already. It takes that over.
     pub fn restore(&self, amount: u64) {
-        let overdraft = self.share.overdraft.load(Relaxed);
-        let of_state = self.share.state_overdraft.load(Relaxed);
-        self.set(amount);
-        self.share.overdraft.fetch_min(overdraft, Relaxed);
-        self.share.state_overdraft.fetch_min(of_state, Relaxed);
+        debug_assert_eq!(self.purpose, Purpose::State);
+        let added = amount.saturating_sub(self.amount());
+        if added == 0 {
+            return self.set(amount);
+        }
+        let unexplained = self.share.pool.unexplained.lock();
+        if let Some(holding) = &*unexplained {
+            holding.set(holding.amount().saturating_sub(added));
+        }
+        self.amount.fetch_add(added, Relaxed);
+        self.share.used.0[Purpose::State as usize].fetch_add(added, Relaxed);
+        self.share.pool.retained.0.fetch_add(added, Relaxed);
         self.share.pool.count_settled();
     }
 }

@@ -14,16 +14,16 @@ pub struct Layer {
 
 /// Lowest first.
 pub const LAYERS: &[Layer] = &[
-    layer("broker/base", &[], Some(2_505)),
+    layer("broker/base", &[], Some(2_545)),
     layer("broker/protocol", &["base"], Some(8_985)),
     layer("broker/settings", &["protocol"], Some(9_300)),
     layer("broker/store", &["base"], Some(9_905)),
     layer("broker/auth", &["settings", "store"], Some(8_185)),
     layer("broker/state", &["protocol", "store"], Some(54_470)),
     layer("broker/core", &["auth", "state"], Some(27_930)),
-    layer("broker/streams", &["state"], Some(54_835)),
+    layer("broker/streams", &["state"], Some(54_855)),
     layer("broker/services", &["core", "streams"], Some(11_025)),
-    layer("broker/server", &["services"], Some(9_725)),
+    layer("broker/server", &["services"], Some(9_715)),
     layer("operator", &["auth", "state"], None),
     layer("operator/weir", &["server", "operator"], None),
     layer("broker/sim", &["streams"], None),

@@ -181,6 +181,19 @@ fn neither_a_restart_nor_an_earlier_shortage_leaves_an_overdraft() {
 }
 
 #[test]
+fn state_that_was_measured_while_it_loaded_is_charged_once() {
+    for (measured, expected) in [(0, 150), (100, 150), (150, 150), (160, 160)] {
+        let pool = pool();
+        let state = pool.share("A").holding(Purpose::State);
+        pool.charge_unexplained(|_| measured * MIB);
+        state.restore(150 * MIB);
+        assert_eq!(pool.used(), expected * MIB);
+        pool.charge_unexplained(|others| others - 150 * MIB);
+        assert_eq!(pool.used(), 150 * MIB);
+    }
+}
+
+#[test]
 fn caches_give_way_before_state_is_refused() {
     let pool = pool();
     let cache = filled(&pool, "A", Purpose::Caches);
