@@ -109,9 +109,12 @@ impl Replica {
         let directory = Directory::new(&env.options.store_dir, assignment.group_id());
         let machine = directory.load(&*env.fs, &env, &assignment)?;
         let activity = Arc::<Activity>::default();
+        let next_index = env.wal.log(assignment.group_id()).next_index();
+        let replay_end = next_index.max(directory.seal_at_open().is_some().into());
+        let name = assignment.config.name.clone();
         let replica = Arc::new_cyclic(|this| Replica {
             this: this.clone(),
-            admission: Admission::new(&env, &assignment.account, assignment.config.name.clone()),
+            admission: Admission::new(&env, &assignment.account, name, replay_end),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             assignment: Assigned::new(assignment),
             owner: Owner::new(machine, activity.clone()),
@@ -125,10 +128,6 @@ impl Replica {
             env: env.common.clone(),
             storage: env,
         });
-        replica
-            .admission
-            .memory
-            .restore(replica.read(StreamMachine::memory_bytes));
         replica.update_memory();
         replica.read(|it| replica.load_live_bytes(it));
         Ok(replica)

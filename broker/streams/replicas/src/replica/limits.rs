@@ -1,6 +1,7 @@
 //! Decides whether a stream may grow, and turns the limit that stops it into a counted error.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use budget::{Holding, Lease, Pressure, Priority, Purpose, Reason};
 use jetstream::stream::Growth;
@@ -36,7 +37,10 @@ fn is_journal(machine: &StreamMachine) -> bool {
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
     /// The memory charged for the replica's state.
-    pub(super) memory: Arc<Holding>,
+    memory: Arc<Holding>,
+    /// The index after the log that the replica was opened with. It is zero for a new replica, and once that index is
+    /// applied. Until then, all state is from before the restart, and so is no overdraft.
+    replay_end: AtomicU64,
     /// Charges a token index before it is built, so that searches of several streams cannot take the same memory.
     take_spare: messages::TakeSpareMemory,
     /// The store's write buffer. The server chooses its size, so the account is not charged.
@@ -51,10 +55,11 @@ pub struct Admission {
 }
 
 impl Admission {
-    pub(super) fn new(env: &Env, account: &str, stream: String) -> Admission {
+    pub(super) fn new(env: &Env, account: &str, stream: String, replay_end: u64) -> Admission {
         let memory = Arc::new(env.memory.pool.share(account).holding(Purpose::State));
         Admission {
             memory: memory.clone(),
+            replay_end: AtomicU64::new(replay_end),
             take_spare: Arc::new(move |bytes| {
                 let fits = bytes < memory.share().spare();
                 if fits {
@@ -149,13 +154,24 @@ impl Replica {
     }
 
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
-        let bytes = memory::idle_stream_bytes(self.env.is_clustered());
-        self.admission.memory.set(bytes + machine.memory_bytes());
+        let bytes = memory::idle_stream_bytes(self.env.is_clustered()) + machine.memory_bytes();
+        match self.admission.replay_end.load(Relaxed) {
+            0 => self.admission.memory.set(bytes),
+            _ => self.admission.memory.restore(bytes),
+        }
         self.admission.charge_buffer(machine);
         machine
             .store()
             .limit_token_index(&self.admission.take_spare);
         self.env.memory.watch(self.memory_share());
+    }
+
+    /// Ends the replay at the first new command. Memory is charged in steps, so the last step is charged first.
+    pub(super) fn check_replay_end(&self, applied_index: u64, machine: &StreamMachine) {
+        if (1..=applied_index).contains(&self.admission.replay_end.load(Relaxed)) {
+            self.charge_memory(machine);
+            self.admission.replay_end.store(0, Relaxed);
+        }
     }
 
     /// The account's highest memory pressure on any server with a replica of this stream, and the limit that causes it.
@@ -257,3 +273,6 @@ impl Replica {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
