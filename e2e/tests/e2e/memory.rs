@@ -29,11 +29,18 @@ fn bucket(replicas: usize) -> Value {
 
 /// Adds `batches` times 100 keys of 3 KB. Returns the error of the first batch whose last key is refused.
 async fn add_keys(client: &Client, batches: usize) -> Option<Value> {
+    add_keys_below(client, "key", batches).await
+}
+
+async fn add_keys_below(client: &Client, prefix: &str, batches: usize) -> Option<Value> {
     let name = "k".repeat(3000);
     for batch in 0..batches {
-        let lines = (0..100).map(|it| format!("PUB key.{batch}.{it}.{name} 0\r\n\r\n"));
+        let lines = (0..100).map(|it| format!("PUB {prefix}.{batch}.{it}.{name} 0\r\n\r\n"));
         client.send(lines.collect::<String>()).await;
-        let mut answer = client.request(&format!("key.{batch}"), "", "").await.json();
+        let mut answer = client
+            .request(&format!("{prefix}.{batch}"), "", "")
+            .await
+            .json();
         if answer["error"].is_object() {
             return Some(answer["error"].take());
         }
@@ -57,7 +64,14 @@ async fn a_large_account_works_on_after_a_growing_one_is_refused() {
     for client in [&large, &growing] {
         client.create_stream(bucket(1)).await;
     }
-    assert_eq!(add_keys(&large, 80).await, None);
+    // Each bucket stays below one segment. Beyond that, its charge depends on when its checkpoints are written.
+    assert_eq!(add_keys(&large, 20).await, None);
+    for name in ["second", "third", "fourth"] {
+        let config =
+            json!({"name": name, "subjects": [format!("{name}.>")], "max_msgs_per_subject": 1});
+        large.create_stream(config).await;
+        assert_eq!(add_keys_below(&large, name, 20).await, None);
+    }
     let error = add_keys(&growing, 200).await.expect("a refusal");
     assert_eq!(error["err_code"], 10028);
     assert!(stores(&growing, "key.0").await, "an update adds no state");
