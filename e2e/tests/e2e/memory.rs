@@ -83,6 +83,66 @@ async fn a_large_account_works_on_after_a_growing_one_is_refused() {
     assert!(broker.metric("weir_memory_used_bytes").await > Some(pool / 4 * 3));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_neighbour_is_not_refused_while_a_full_follower_restarts() {
+    let files = TempDir::new().unwrap();
+    let mut setups = Cluster::setups(3, files.path());
+    for setup in &mut setups {
+        setup.extra = accounts("jetstream: on") + "no_auth_user: b\n";
+        setup.memory_bytes = Some(256 * MIB);
+    }
+    let mut cluster = Cluster::start_with(setups).await;
+    let port = cluster.broker(0).setup.client_port;
+    let growing = Client::connect(port, "a").await;
+    let neighbour = Client::connect(port, "b").await;
+    growing.create_stream(bucket(3)).await;
+    // With this much state, they have checkpoints, and so wait for the large stream when they are opened.
+    let names = Vec::from_iter((0..6).map(|it| format!("S{it}")));
+    for name in &names {
+        let subjects = [format!("{name}.>")];
+        let config = json!({"name": name, "subjects": subjects, "num_replicas": 3,
+            "duplicate_window": 1_000_000_000});
+        neighbour.create_stream(config).await;
+        cluster.lead(name, 0).await;
+        assert_eq!(add_keys_below(&neighbour, name, 1).await, None);
+    }
+    add_keys(&growing, 1000).await.expect("a refusal");
+
+    let restart = async {
+        let context = cluster.jetstream().await;
+        for is_killed in [false, true, false, true] {
+            match is_killed {
+                true => cluster.kill(2).await,
+                false => cluster.stop(2).await,
+            }
+            cluster.restart(2).await;
+            e2e::until("the large stream is open", async || {
+                let name = r#"weir_account_memory_bytes{account="A",purpose="state"}"#;
+                let used = cluster.broker(2).metric(name).await;
+                used.filter(|bytes| *bytes > 100 * MIB).ok_or(used)
+            })
+            .await;
+            for name in &names {
+                cluster.settled(&context, name).await;
+            }
+        }
+    };
+    // Each ID is new state, but the short window bounds their total.
+    let publish = async {
+        for (number, name) in names.iter().cycle().enumerate() {
+            let subject = format!("{name}.new");
+            let headers = format!("NATS/1.0\r\nNats-Msg-Id: {number}\r\n\r\n");
+            let ack = neighbour.request(&subject, &headers, "").await.json();
+            assert!(ack["error"].is_null(), "{subject}: {ack}");
+        }
+    };
+    tokio::select! {
+        () = restart => {}
+        () = publish => {}
+    }
+}
+
 #[tokio::test]
 async fn a_quota_for_state_is_enforced_and_named() {
     let files = TempDir::new().unwrap();
