@@ -246,7 +246,7 @@ impl Mounted {
         if self.fs.exists(&path)? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        self.fs.create_dir_all(&path)?;
+        self.fs.create_dir(&path)?;
         self.look(parent, name)
     }
 
@@ -260,6 +260,8 @@ impl Mounted {
         if !self.fs.read_dir(&path)?.is_empty() {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
+        // The disk knows names by their paths, so a later directory of this name would inherit unsynced changes.
+        self.fs.sync_dir(&path)?;
         self.fs.remove_dir_all(&path)?;
         nodes.numbers.remove(&path);
         Ok(())
