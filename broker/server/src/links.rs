@@ -87,8 +87,10 @@ impl PeerTable {
         known
     }
 
-    fn address(&self, node: NodeId) -> Option<String> {
-        Some(self.connected.get(&node)?.address.clone())
+    /// The address and the server id of a peer.
+    fn location(&self, node: NodeId) -> Option<(String, String)> {
+        let entry = self.connected.get(&node)?;
+        Some((entry.address.clone(), entry.server_id.clone()))
     }
 
     /// Removes the node of a server id whose process or route has ended. `None` if the id is of an earlier process: the
@@ -397,14 +399,15 @@ impl Dialer for Links {
     fn dial(&self, to: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
         let links = self.clone();
         Box::pin(async move {
-            let Some(address) = links.table.read().address(to) else {
+            let Some((address, server_id)) = links.table.read().location(to) else {
                 return Err(io::Error::new(
                     io::ErrorKind::NotConnected,
                     "no route to the server",
                 ));
             };
-            let hello = links.hello();
-            let stream = links.hub.routes.dial_peer(&address, &hello).await?;
+            // Another store may have the address by now. Its votes and acknowledgements must not count as this node's.
+            let (routes, hello) = (&links.hub.routes, links.hello());
+            let stream = routes.dial_peer(&address, &server_id, &hello).await?;
             Ok(Box::new(stream) as Box<dyn PeerStream>)
         })
     }

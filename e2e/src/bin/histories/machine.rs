@@ -175,9 +175,11 @@ impl Machine {
         page.ok_or_else(|| format!("n{broker} does not answer {path}"))
     }
 
-    /// The panics in the brokers' logs.
-    pub async fn crashes(&self) -> Vec<String> {
-        self.log_lines(|line| line.contains("panicked at")).await
+    /// The log lines that no fault excuses. A replica that has lost entries must stay silent, also on a new store.
+    pub async fn logged_violations(&self) -> Vec<String> {
+        const TEXTS: [&str; 2] = ["panicked at", "follower has lost acknowledged entries"];
+        self.log_lines(|line| TEXTS.iter().any(|text| line.contains(text)))
+            .await
     }
 
     pub async fn meta_snapshots(&self) -> usize {

@@ -57,7 +57,7 @@ async fn run(options: &Options, isolated: Result<(), String>) -> ExitCode {
     println!("seed {seed}, {} brokers", options.brokers);
     let machine = Machine::start(isolated, options.brokers.into(), seed).await;
     let mut violations = campaign::run(&machine, options, seed).await;
-    violations.extend(machine.crashes().await);
+    violations.extend(machine.logged_violations().await);
     for missing in &machine.missing {
         println!("NOT TESTED: {missing}");
     }

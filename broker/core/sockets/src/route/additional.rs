@@ -107,10 +107,5 @@ async fn maintain_one(
 async fn open_to(routes: &Routes, location: &PeerLocation, address: &str) -> io::Result<Opened> {
     let host = handshake::host_of(&location.target.address);
     let opened = routes.open(address, host).await?;
-    match opened.info.server_id == location.server_id {
-        true => Ok(opened),
-        false => Err(io::Error::other(
-            "a different server responded at this address",
-        )),
-    }
+    opened.require_server(&location.server_id)
 }

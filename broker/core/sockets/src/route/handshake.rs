@@ -117,6 +117,16 @@ impl Opened {
         })
     }
 
+    /// Fails unless this is the given server. Its address may have passed to another one while its route is still open.
+    pub fn require_server(self, server_id: &str) -> io::Result<Opened> {
+        match self.info.server_id == server_id {
+            true => Ok(self),
+            false => Err(io::Error::other(
+                "a different server responded at this address",
+            )),
+        }
+    }
+
     pub fn into_stream(self) -> Box<dyn AsyncStream> {
         self.io.into_stream()
     }

@@ -84,14 +84,15 @@ impl Routes {
     }
 
     /// Opens a stream to the cluster port at `address` (`host:port`) and sends the `PEER` line. Subsequent writes reach
-    /// the other server's [`Routes::on_peer_stream`] handler.
+    /// the other server's [`Routes::on_peer_stream`] handler. Fails unless that server is `server_id`.
     pub async fn dial_peer(
         &self,
         address: &str,
+        server_id: &str,
         hello: &Value,
     ) -> io::Result<Box<dyn AsyncStream>> {
         let host = handshake::host_of(address);
-        let opened = self.open(address, host).await?;
+        let opened = self.open(address, host).await?.require_server(server_id)?;
         let cluster = self.options().unwrap_or_default();
         let (user, pass) = self.credentials_for(address);
         let request = PeerRequest {

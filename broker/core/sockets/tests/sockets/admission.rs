@@ -67,7 +67,7 @@ async fn a_password_may_be_configured_as_a_hash() {
     let stream = c
         .hub
         .routes
-        .dial_peer(&address, &serde_json::json!({}))
+        .dial_peer(&address, "NB", &serde_json::json!({}))
         .await;
     assert_eq!(ask(&mut stream.unwrap()).await.unwrap(), 7);
     let stranger = member("ND", "guess").await;
@@ -75,7 +75,7 @@ async fn a_password_may_be_configured_as_a_hash() {
     let stream = stranger
         .hub
         .routes
-        .dial_peer(&a.routes.unwrap().to_string(), &serde_json::json!({}))
+        .dial_peer(&a.routes.unwrap().to_string(), "NA", &serde_json::json!({}))
         .await;
     assert!(ask(&mut stream.unwrap()).await.is_err());
     assert!(stranger.hub.routes.peers().is_empty());
@@ -91,7 +91,7 @@ async fn who_would_not_be_let_in_any_more_has_to_go() {
     let stream = b
         .hub
         .routes
-        .dial_peer(&address, &serde_json::json!({}))
+        .dial_peer(&address, "NA", &serde_json::json!({}))
         .await;
     let mut stream = stream.unwrap();
     assert_eq!(ask(&mut stream).await.unwrap(), 7);

@@ -604,7 +604,7 @@ async fn a_peer_may_open_a_stream_of_its_own() {
     let mut stream = b
         .hub
         .routes
-        .dial_peer(&address, &serde_json::json!({"lane": 3}))
+        .dial_peer(&address, "NA", &serde_json::json!({"lane": 3}))
         .await
         .unwrap();
     stream.write_all(b"*abc").await.unwrap();
@@ -614,6 +614,16 @@ async fn a_peer_may_open_a_stream_of_its_own() {
         .unwrap()
         .unwrap();
     assert_eq!(answer, "NB 3 42");
+}
+
+#[tokio::test]
+async fn no_peer_stream_is_opened_to_another_server_at_the_same_address() {
+    let a = Server::member("NA", &[]).await;
+    let b = Server::member("NB", &[]).await;
+    let (address, hello) = (a.routes.unwrap().to_string(), serde_json::Value::Null);
+    let dialed = b.hub.routes.dial_peer(&address, "FORMER", &hello).await;
+    let error = dialed.err().expect("a refusal").to_string();
+    assert_eq!(error, "a different server responded at this address");
 }
 
 #[tokio::test]
@@ -631,12 +641,21 @@ async fn streams_of_peers_end_when_they_are_not_served_any_more() {
     ));
     let address = a.routes.unwrap().to_string();
     let hello = serde_json::Value::Null;
-    let mut stream = b.hub.routes.dial_peer(&address, &hello).await.unwrap();
+    let mut stream = b
+        .hub
+        .routes
+        .dial_peer(&address, "NA", &hello)
+        .await
+        .unwrap();
     assert_eq!(stream.read_u8().await.unwrap(), b'!');
     a.hub.routes.end_peer_streams();
     for mut stream in [
         stream,
-        b.hub.routes.dial_peer(&address, &hello).await.unwrap(),
+        b.hub
+            .routes
+            .dial_peer(&address, "NA", &hello)
+            .await
+            .unwrap(),
     ] {
         let ended = tokio::time::timeout(DEADLINE, stream.read_u8()).await;
         assert!(ended.unwrap().is_err());
