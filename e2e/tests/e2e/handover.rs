@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_nats::jetstream::{self, stream};
 use e2e::{Cluster, create_stream, stream_config, until};
 use futures::future::join_all;
+use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 const CLIENTS: usize = 9;
@@ -70,4 +71,30 @@ async fn a_purge_never_removes_what_was_published_after_its_response() {
         .state;
     assert!(acked.concat().iter().all(|seq| *seq <= state.last_sequence));
     assert_eq!(state.messages, state.last_sequence, "messages were purged");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_successor_does_not_execute_the_step_down_that_elected_it() {
+    let cluster = Cluster::start(3).await;
+    let step_down = async |number: usize| {
+        let client = cluster.broker(number % 3).client().await;
+        let (context, name) = (jetstream::new(client.clone()), format!("S{number}"));
+        create_stream(&context, &stream_config(&name, 3)).await;
+        for turn in 0..50 {
+            let successor = (cluster.settled(&context, &name).await + 1 + turn % 2) % 3;
+            let preferred = &cluster.broker(successor).setup.name;
+            let body = json!({"placement": {"preferred": preferred}});
+            // These requests queue ahead of each broker's copy.
+            for _ in 0..30 {
+                let info = format!("$JS.API.STREAM.INFO.{name}");
+                let sent = client.publish_with_reply(info, client.new_inbox(), "".into());
+                sent.await.expect("a connection");
+            }
+            let call = format!("STREAM.LEADER.STEPDOWN.{name}");
+            let response: Value = context.request(call, &body).await.expect("a response");
+            assert_eq!(response["success"], true, "{response}");
+        }
+    };
+    join_all((0..CLIENTS).map(step_down)).await;
 }

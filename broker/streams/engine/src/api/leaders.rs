@@ -11,6 +11,7 @@ use jetstream::ApiError;
 use jetstream::api::{ApiRequest, SUCCESS, StepDownRequest, Verb};
 use jetstream::config::Placement;
 use replicas::leader::LocalStream;
+use tokio::time::Instant;
 
 use super::{Handled, Job, Outcome};
 
@@ -29,6 +30,9 @@ pub(crate) async fn step_down(
     if group.members().voters.len() == 1 {
         // There is no other voter. Clients expect success in that case.
         return Ok(Outcome::respond(request.verb, &SUCCESS));
+    }
+    if precedes_election(job, local.replica.leader_since()) {
+        return Ok(Outcome::Silent);
     }
     let body: StepDownRequest = job.read_if_any()?;
     let target = target(meta, servers, body.placement, group)?;
@@ -51,10 +55,18 @@ pub(crate) async fn step_down(
 
 pub(crate) async fn meta_step_down(meta: &MetaGroup, servers: &Servers, job: &Job) -> Handled {
     let group = meta.group().ok_or(ApiError::CLUSTER_REQUIRED)?;
+    if precedes_election(job, meta.leader_since()) {
+        return Ok(Outcome::Silent);
+    }
     let body: StepDownRequest = job.read_if_any()?;
     let target = target(meta, servers, body.placement, &group)?;
     let transfer = group.transfer_leader(target).await;
     Ok(respond(transfer, Verb::MetaLeaderStepDown))
+}
+
+/// Every server gets a copy of a request to step down. The successor must ignore its copy if that is still queued.
+fn precedes_election(job: &Job, elected: Option<Instant>) -> bool {
+    elected.is_some_and(|elected| job.routing.arrived < elected)
 }
 
 fn respond(transfer: Result<NodeId, ChangeError>, verb: Verb) -> Outcome {
