@@ -23,6 +23,19 @@ async fn start(files: &TempDir, of_first: &str, memory_bytes: u64) -> (Broker, C
     (broker, first, second)
 }
 
+async fn start_cluster(files: &TempDir) -> (Cluster, Client, Client) {
+    let mut setups = Cluster::setups(3, files.path());
+    for setup in &mut setups {
+        setup.extra = accounts("jetstream: on") + "no_auth_user: b\n";
+        setup.memory_bytes = Some(256 * MIB);
+    }
+    let cluster = Cluster::start_with(setups).await;
+    let port = cluster.broker(0).setup.client_port;
+    let growing = Client::connect(port, "a").await;
+    let neighbour = Client::connect(port, "b").await;
+    (cluster, growing, neighbour)
+}
+
 fn bucket(replicas: usize) -> Value {
     json!({"name": "KEYS", "subjects": ["key.>"], "max_msgs_per_subject": 1, "num_replicas": replicas})
 }
@@ -85,17 +98,45 @@ async fn a_large_account_works_on_after_a_growing_one_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/full test-slow"]
+async fn pending_messages_are_no_overdraft_for_a_new_leader() {
+    const CONSUMERS: u64 = 8;
+    const MESSAGES: u64 = 20_000;
+    let files = TempDir::new().unwrap();
+    let (cluster, growing, neighbour) = start_cluster(&files).await;
+    growing.create_stream(bucket(3)).await;
+    let jobs = json!({"name": "JOBS", "subjects": ["job", "job.*"], "num_replicas": 3});
+    neighbour.create_stream(jobs).await;
+    let lines = "PUB job 0\r\n\r\n".repeat(MESSAGES as usize - 1);
+    neighbour.send(lines).await;
+    assert!(stores(&neighbour, "job").await);
+    for name in (0..CONSUMERS).map(|it| format!("C{it}")) {
+        let config = json!({"durable_name": name, "ack_policy": "explicit", "max_ack_pending": -1,
+            "ack_wait": 3_600_000_000_000_u64, "deliver_subject": format!("out.{name}")});
+        let body = json!({"stream_name": "JOBS", "config": config});
+        let worker = Client::connect(cluster.broker(0).setup.client_port, "b").await;
+        worker.send(format!("SUB out.{name} 77\r\n")).await;
+        let call = format!("CONSUMER.CREATE.JOBS.{name}");
+        worker.api(&call, body).await;
+        e2e::until("all are pending", async || {
+            let call = format!("CONSUMER.INFO.JOBS.{name}");
+            let pending = neighbour.api(&call, json!({})).await["num_ack_pending"].take();
+            (pending == MESSAGES).then_some(()).ok_or(pending)
+        })
+        .await;
+    }
+    add_keys(&growing, 1000).await.expect("a refusal");
+
+    let leader = cluster.settled(&cluster.jetstream().await, "JOBS").await;
+    cluster.lead("JOBS", (leader + 1) % 3).await;
+    neighbour.api("CONSUMER.INFO.JOBS.C0", json!({})).await;
+    assert!(stores(&neighbour, "job.new").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_neighbour_is_not_refused_while_a_full_follower_restarts() {
     let files = TempDir::new().unwrap();
-    let mut setups = Cluster::setups(3, files.path());
-    for setup in &mut setups {
-        setup.extra = accounts("jetstream: on") + "no_auth_user: b\n";
-        setup.memory_bytes = Some(256 * MIB);
-    }
-    let mut cluster = Cluster::start_with(setups).await;
-    let port = cluster.broker(0).setup.client_port;
-    let growing = Client::connect(port, "a").await;
-    let neighbour = Client::connect(port, "b").await;
+    let (mut cluster, growing, neighbour) = start_cluster(&files).await;
     growing.create_stream(bucket(3)).await;
     // With this much state, they have checkpoints, and so wait for the large stream when they are opened.
     let names = Vec::from_iter((0..6).map(|it| format!("S{it}")));

@@ -77,6 +77,7 @@ impl Rounds {
     }
 
     async fn run(mut self, rounds: &mpsc::Sender<Computed>) -> Option<Infallible> {
+        self.replica.takeover_charge()(&self.memory, self.store.stats().state_bytes);
         loop {
             let round = self.finish();
             let stats = self.store.stats();

@@ -164,7 +164,7 @@ impl Consumers {
         let names: Vec<String> =
             replica.read(|machine| machine.consumers().keys().cloned().collect());
         for name in names {
-            self.open(replica, &name);
+            self.open(replica, &name, replica.takeover_charge());
             if let Some((_, consumer)) = self.all.id(&name).and_then(|id| self.all.get_mut(id)) {
                 consumer.delivery.take_over(replica.now_ns());
             }
@@ -207,7 +207,7 @@ impl Consumers {
                         consumer.is_some_and(|one| one.config.has_wildcards())
                     });
                     crate::blocking::run(is_wide && replica.is_large(), || {
-                        self.open(replica, &name)
+                        self.open(replica, &name, Holding::set)
                     });
                     self.announce_pause(replica, &name, before, &mut out);
                 }
@@ -235,10 +235,10 @@ impl Consumers {
         }
     }
 
-    fn open(&mut self, replica: &Replica, name: &str) {
+    fn open(&mut self, replica: &Replica, name: &str, charge: fn(&Holding, u64)) {
         let now_ns = replica.now_ns();
         let Some(id) = self.with_machine(replica, |this, machine| {
-            this.attach(replica, machine, name, now_ns)
+            this.attach(replica, machine, name, now_ns, charge)
         }) else {
             return;
         };

@@ -166,6 +166,15 @@ impl Replica {
         self.env.memory.watch(self.memory_share());
     }
 
+    /// How a new leader charges the state that it takes over, such as its consumers' deliveries. In the replica's first
+    /// leadership that is no overdraft. Later it is, because stepping down has repaid as much.
+    pub fn takeover_charge(&self) -> fn(&Holding, u64) {
+        match self.leadership_ended() {
+            None => Holding::restore,
+            Some(_) => Holding::set,
+        }
+    }
+
     /// Ends the replay at the first new command. Memory is charged in steps, so the last step is charged first.
     pub(super) fn check_replay_end(&self, applied_index: u64, machine: &StreamMachine) {
         if (1..=applied_index).contains(&self.admission.replay_end.load(Relaxed)) {

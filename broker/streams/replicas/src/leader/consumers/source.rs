@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use budget::Purpose;
+use budget::{Holding, Purpose};
 use jetstream::StreamMachine;
 use jetstream::consumer::feed::Feed;
 use jetstream::consumer::source::{Gaps, Reach, StoreSource};
@@ -117,6 +117,7 @@ impl Consumers {
         machine: &StreamMachine,
         name: &str,
         now_ns: i64,
+        charge: fn(&Holding, u64),
     ) -> Option<u32> {
         let (replicated, store) = (machine.consumers().get(name)?, machine.store());
         let config = Arc::new(replicated.config.clone());
@@ -180,7 +181,7 @@ impl Consumers {
         };
         consumer.allow_scheduling(replica, machine, now_ns);
         consumer.delivery.set_clock_offset(offset_ns);
-        consumer.memory.set(consumer.delivery.memory_bytes());
+        charge(&consumer.memory, consumer.delivery.memory_bytes());
         self.feed.set_interest(
             &mut consumer.subscription,
             false,
