@@ -305,6 +305,52 @@ fn a_stream_that_lost_a_part_of_its_log_does_not_keep_the_log_of_all() {
     });
 }
 
+/// The log is cut to before the stream was scaled up. Only a stream that never had other voters may continue from it.
+#[test]
+fn a_truncated_log_is_used_only_if_no_other_broker_has_voted() {
+    for (replicas, is_outage) in [1, 3].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        play(async |cluster| {
+            let mut client = client(cluster, "one");
+            let config =
+                |replicas| json!({ "name": STREAM, "subjects": ["s"], "num_replicas": replicas });
+            perform(&mut client, "STREAM.CREATE.S", &config(1)).await;
+            publish(&mut client, "s", "", b"before").await;
+            publish(&mut client, "s", "", b"a needle").await;
+            let node = holders(cluster)[0];
+            perform(&mut client, "STREAM.UPDATE.S", &config(replicas)).await;
+            publish(&mut client, "s", "", b"after").await;
+            let has_voters = |it: &consensus::Group| it.members().voters.len() == replicas;
+            let local = engine(cluster, node)
+                .replica(ACCOUNT, STREAM)
+                .expect("open");
+            until("all vote", || local.replica.group().is_some_and(has_voters)).await;
+            let group = GroupId(local.replica.id());
+            drop(local);
+            tokio::time::sleep(LOOK).await;
+            let mut stopped = cluster.nodes();
+            stopped.retain(|it| is_outage || *it == node);
+            for node in &stopped {
+                cluster.crash(*node).await;
+            }
+            let fs = cluster.brokers[&node].fs.clone();
+            let (segment, at) = find_in_log(&fs, b"a needle").expect("it is in the log");
+            let file = fs.open(&segment, OpenMode::Write).expect("opened");
+            file.set_len(at - 200).expect("cut");
+            stopped.into_iter().for_each(|node| cluster.start(node));
+
+            let has_led = sim::scenario::until("it has caught up or leads", || {
+                let local = engine(cluster, node).replica(ACCOUNT, STREAM)?;
+                let has_led =
+                    local.replica.is_leader() || local.replica.leadership_ended().is_some();
+                (has_led || last_seq(cluster, node) == 3).then_some(has_led)
+            });
+            assert_eq!(has_led.await, replicas == 1, "{replicas} {is_outage}");
+            let loss = || engine(cluster, node).env().wal.loss(group);
+            until("no loss is left", || loss() == Loss::Nothing).await;
+        });
+    }
+}
+
 #[test]
 fn what_a_crash_left_of_a_removed_stream_is_deleted() {
     play(async |cluster| {

@@ -135,10 +135,15 @@ impl MembershipChanges {
         {
             return Ok(());
         }
+        let was_alone = voters.len() == 1;
         voters.retain(|voter| !namesakes.contains(voter));
         voters.insert(node);
         group.change_members(voters).await?;
         tracing::info!(server = name, "server admitted to the JetStream cluster");
+        if was_alone {
+            // A sole voter continues after WAL corruption, so the log must not be the only record of the others.
+            group.checkpoint().await?;
+        }
         self.resume().await
     }
 

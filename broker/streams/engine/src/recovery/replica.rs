@@ -1,24 +1,31 @@
 //! Reopens failed replicas. One with a corrupt log or corrupt files is rebuilt from the other replicas.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{GroupId, NodeId, OpenError, Release, Start};
+use consensus::{Group, GroupId, NodeId, OpenError, Release, Start};
 use coordination::meta_group::MetaGroup;
 use coordination::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
-use coordination::{Cluster, Registry, Servers};
+use coordination::{Cluster, Registry, Servers, read_index};
+use futures::future::join_all;
 use replicas::activity::Duty;
 use replicas::env::{Env, StorageEnv};
 use replicas::meta::{Assignment, META_GROUP};
-use replicas::peer::rpc;
+use replicas::peer::{LogEnd, rpc};
 use replicas::replica::{self, Replica, repair};
 use replicas::tasks::Tasks;
+use storage::wal::Loss;
 
 use super::standalone;
 
 /// How long a leader may take to release a replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a server may take to report its replica's voters.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const UNCONFIRMED: &str =
+    "WAL corruption may have affected it; waiting for a meta leader to confirm its replicas";
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECKS_PER_REPAIR: u32 = 8;
@@ -70,7 +77,7 @@ impl ReplicaRecovery {
     /// Reopens the meta group's replica if it has stopped.
     async fn reopen_meta(&self) {
         let meta = &self.meta;
-        let Some(group) = meta.group().filter(consensus::Group::is_stopped) else {
+        let Some(group) = meta.group().filter(Group::is_stopped) else {
             return;
         };
         tracing::error!("meta group replica stopped; reopening it");
@@ -152,7 +159,7 @@ impl ReplicaRecovery {
             }
         }
         let start = start.unwrap_or_else(|| start_of(&self.env, &assignment));
-        let group = match consensus.replicated(group, start, replica.clone()).await {
+        let group = match self.open_group(&replica, start).await? {
             Err(OpenError::Damaged(group)) if others => {
                 let release = self.request_release( group)
                 .await
@@ -164,6 +171,45 @@ impl ReplicaRecovery {
         };
         replica.attach(group.map_err(|error| error.to_string())?);
         Ok(replica)
+    }
+
+    /// Opens a stream's replicated group. Consensus lets a sole voter continue after WAL corruption, but the corruption may
+    /// have removed the entries that added other voters. The outer error means that this cannot be checked yet.
+    pub(crate) async fn open_group(
+        &self,
+        replica: &Arc<Replica>,
+        start: Start,
+    ) -> Result<Result<Group, OpenError>, Reason> {
+        let group = GroupId(replica.id());
+        if self.env.wal.loss(group) == Loss::Possible {
+            if !read_index::catch_up(&self.servers).await {
+                return Err(UNCONFIRMED.into());
+            }
+            if !self.is_sole_voter(replica).await {
+                return Ok(Err(OpenError::Damaged(group)));
+            }
+        }
+        let consensus = &self.env.consensus;
+        Ok(consensus.replicated(group, start, replica.clone()).await)
+    }
+
+    /// Whether every other server that holds the stream confirms that it knows of no voter but this one. The meta state
+    /// must be current.
+    async fn is_sole_voter(&self, replica: &Replica) -> bool {
+        let (here, group) = (self.env.node(), replica.id());
+        let stream = self.meta.assignment(&replica.key());
+        let Some(stream) = stream.filter(|it| it.group == group && it.is_held_by(here)) else {
+            return false;
+        };
+        let request = rpc::LogEnds {
+            groups: vec![group],
+            fenced: BTreeSet::new(),
+        };
+        let others = stream.holders().filter(|node| *node != here);
+        let calls = others.map(|node| rpc::call(&*self.env.peers, node, &request, QUERY_TIMEOUT));
+        let knows_no_other = |end: &LogEnd| end.voter_sets.iter().flatten().all(|it| *it == here);
+        let mut answers = join_all(calls).await.into_iter();
+        answers.all(|ends| matches!(ends.as_deref(), Some([(_, end)]) if knows_no_other(end)))
     }
 
     /// Deletes a replica's files and rejoins its group with an empty one.
@@ -233,9 +279,10 @@ impl ReplicaRecovery {
     fn is_corruption_handled(&self) -> bool {
         let expected = self.meta.streams(|it| it.is_held_by(self.env.node()));
         expected.iter().all(|stream| {
-            if self.registry.offline.is_known(&stream.key()) {
-                let written = self.env.wal.remember_loss(stream.group_id());
-                return written.unwrap_or(false);
+            if let Some(reason) = self.registry.offline.reason(&stream.key()) {
+                // A recorded loss would outlast the next attempt, which may let the replica continue.
+                let remember = || self.env.wal.remember_loss(stream.group_id());
+                return reason.text != UNCONFIRMED && remember().unwrap_or(false);
             }
             let local = self.registry.of_group(stream.group);
             local.is_some_and(|local| local.replica.is_attached())

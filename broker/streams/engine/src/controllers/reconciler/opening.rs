@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordination::Registry;
+use coordination::Cluster;
 use coordination::offline::Reason;
 use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
@@ -15,6 +15,7 @@ use crate::api::Api;
 use crate::controllers::usage::Quotas;
 use crate::controllers::{responses, supervisor};
 use crate::recovery;
+use crate::recovery::replica::ReplicaRecovery;
 
 /// Creating a stream takes a core for about this long. While [another account is interactive](replicas::turns), each
 /// creation is followed by a pause of the same length.
@@ -33,7 +34,7 @@ pub(super) async fn open(
     if api.cluster.member.exclusion().is_some() {
         return;
     }
-    match register(&env, registry, &stream).await {
+    match register(&env, &api.cluster, &stream).await {
         Ok(local) => {
             let (is_new, share) = (creation.is_some(), local.replica.memory_share().clone());
             if let Some(reply) = creation {
@@ -59,7 +60,7 @@ pub(super) fn serve(api: &Arc<Api>, quotas: &Quotas, local: Arc<LocalStream>) {
 
 async fn register(
     env: &Arc<StorageEnv>,
-    registry: &Registry,
+    cluster: &Cluster,
     stream: &Assignment,
 ) -> Result<Arc<LocalStream>, Reason> {
     let group = stream.group_id();
@@ -71,16 +72,16 @@ async fn register(
         Replica::open(env.clone(), stream.clone())?
     };
     let local = LocalStream::new(replica.clone());
-    registry.insert(&local);
+    cluster.registry.insert(&local);
     if is_volatile(env, stream) {
         replica.attach_volatile();
         return Ok(local);
     }
     let start = recovery::replica::start_of(env, stream);
-    let consensus = &env.consensus;
+    let recovery = ReplicaRecovery::new(env, cluster);
     let opened = match env.is_clustered() {
-        true => consensus.replicated(group, start, replica.clone()).await,
-        false => consensus.local(group, replica.clone()).await,
+        true => recovery.open_group(&replica, start).await?,
+        false => env.consensus.local(group, replica.clone()).await,
     };
     replica.attach(opened.map_err(|error| error.to_string())?);
     Ok(local)
