@@ -10,9 +10,9 @@ use storage::wal::{Log, Loss};
 use tokio::sync::oneshot;
 
 use super::log_store::key;
-use super::record::{decode_entry, encode_vote};
+use super::record::{decode_entry, encode_log_id_option, encode_vote};
 use super::state::State;
-use super::types::{LeaderId, Vote};
+use super::types::{LeaderId, LogId, Vote};
 use crate::codec::{put_varint, take_varint};
 use crate::{GroupId, NodeId, OpenError, Options, Release, Start, StorageError};
 
@@ -51,12 +51,15 @@ async fn begin_anew(log: &Log, release: &Release, next_index: u64) -> Result<(),
         },
         committed: true,
     };
-    let (done, durable) = oneshot::channel();
+    // Like a replica that returns to its group, this one may replay memberships in which it was the sole voter.
+    let former_end = LogId::new_term_index(release.term, 0);
     let values = [
         (key::VOTE, encode_vote(&vote)),
-        (key::JOINED, position.freeze()),
+        (key::FORMER_END, encode_log_id_option(Some(&former_end))),
     ];
-    log.replace_with_state(values, move |result| {
+    log.replace_with_state(values, drop).map_err(failed)?;
+    let (done, durable) = oneshot::channel();
+    log.set_state(key::JOINED, position.freeze(), move |result| {
         let _ = done.send(result);
     })
     .map_err(failed)?;
@@ -101,7 +104,8 @@ fn is_alone(log: &Log, start: &Start, state: &State, node: NodeId) -> bool {
         (None, Start::Founding(members)) => alone(&mut members.iter().copied()),
         (None, Start::Join | Start::Rejoin(_) | Start::Alone(_)) => false,
     };
-    let mut index = log.first_index();
+    // The log may have been cut to before the checkpoint, whose membership is then the later one.
+    let mut index = log.first_index().max(state.next_index());
     while index < log.next_index() {
         let Some(entries) = entries_from(log, index) else {
             return false;

@@ -199,6 +199,82 @@ async fn members_of_an_old_checkpoint_do_not_count() {
     cluster.end().await;
 }
 
+/// Wherever its log is cut, the former sole voter must not lead beside the group's new leader.
+#[tokio::test(start_paused = true)]
+async fn a_truncated_log_does_not_override_the_members_of_a_checkpoint() {
+    for seed in 0..24 {
+        let mut cluster = Cluster::start(3, seed).await;
+        let leader = cluster.leader().await;
+        let group = cluster.server(leader).group().clone();
+        group.change_members(nodes(&[leader])).await.expect("alone");
+        cluster.commit(leader, 50).await;
+        if seed % 2 == 0 {
+            group.checkpoint().await.expect("a checkpoint");
+        }
+        let all = nodes(&[1, 2, 3]);
+        group.change_members(all).await.expect("all again");
+        group.checkpoint().await.expect("a checkpoint");
+        cluster.commit(leader, 20).await;
+        cluster.agree().await;
+        cluster.crash(leader).await;
+
+        let server = cluster.server(leader);
+        let path = segments(server).remove(0);
+        let content = storage::fs::read_file(&server.fs, &path, u64::MAX).expect("a segment");
+        let end = content.iter().rposition(|it| *it != 0).expect("records") as u64;
+        let file = server.fs.open(&path, OpenMode::Write).expect("a segment");
+        let len = FIRST_RECORD + (end - FIRST_RECORD) * seed / 24;
+        file.set_len(len).expect("cut");
+        file.sync_data().expect("synced");
+        cluster.server_mut(leader).boot();
+        expect_damaged(&cluster, leader).await;
+
+        let others = Vec::from_iter((1..=3).filter(|id| *id != leader));
+        let next = cluster.leader_among(&others).await;
+        rejoin(&mut cluster, next, leader).await;
+        cluster.commit(next, 10).await;
+        cluster.agree().await;
+        cluster.end().await;
+    }
+}
+
+/// Its catch-up is interrupted after an entry that names it as the sole voter.
+#[tokio::test(start_paused = true)]
+async fn a_rejoining_replica_does_not_lead_by_a_replayed_membership() {
+    let mut cluster = Cluster::start(3, 7).await;
+    let victim = cluster.leader().await;
+    let group = cluster.server(victim).group().clone();
+    group.change_members(nodes(&[victim])).await.expect("alone");
+    cluster.commit(victim, 50).await;
+    let log = cluster.server(victim).wal().log(GROUP);
+    let until_alone = log.read(0..log.next_index(), u64::MAX).expect("entries");
+    let all = nodes(&[1, 2, 3]);
+    group.change_members(all).await.expect("all again");
+    cluster.agree().await;
+    cluster.crash(victim).await;
+    damage(cluster.server(victim));
+    let leader = cluster.leader().await;
+    let release = cluster.server(leader).group().release(node(victim)).await;
+    cluster.server_mut(victim).boot();
+    let start = Start::Rejoin(release.expect("a majority"));
+    cluster.server_mut(victim).open(start).await;
+    cluster.server(victim).group().halt().await;
+
+    // As if the leader had sent only the entries from before the group grew.
+    let (done, durable) = tokio::sync::oneshot::channel();
+    let log = cluster.server(victim).wal().log(GROUP);
+    let appended = log.append(0, until_alone, move |result| _ = done.send(result));
+    appended.expect("queued");
+    durable.await.expect("a result").expect("durable");
+    cluster.crash(victim).await;
+    cluster.boot(victim).await;
+    cluster.sends(HEARTBEATS).await;
+    let replica = cluster.server(victim).group();
+    assert_eq!(replica.members().voters, nodes(&[victim]));
+    assert!(!cluster.server(victim).leads());
+    cluster.end().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn nobody_is_released_by_a_leader_without_a_majority() {
     let mut cluster = Cluster::start(3, 4).await;
