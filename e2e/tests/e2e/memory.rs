@@ -99,7 +99,7 @@ async fn a_large_account_works_on_after_a_growing_one_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/full test-slow"]
 async fn pending_messages_are_no_overdraft_for_a_new_leader() {
-    const CONSUMERS: u64 = 8;
+    const CONSUMERS: u64 = 16;
     const MESSAGES: u64 = 20_000;
     let files = TempDir::new().unwrap();
     let (cluster, growing, neighbour) = start_cluster(&files).await;
