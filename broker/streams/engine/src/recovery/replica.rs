@@ -9,11 +9,10 @@ use consensus::{Group, GroupId, NodeId, OpenError, Release, Start};
 use coordination::meta_group::MetaGroup;
 use coordination::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
 use coordination::{Cluster, Registry, Servers, read_index};
-use futures::future::join_all;
 use replicas::activity::Duty;
 use replicas::env::{Env, StorageEnv};
 use replicas::meta::{Assignment, META_GROUP};
-use replicas::peer::{LogEnd, rpc};
+use replicas::peer::rpc;
 use replicas::replica::{self, Replica, repair};
 use replicas::tasks::Tasks;
 use storage::wal::Loss;
@@ -193,7 +192,7 @@ impl ReplicaRecovery {
         Ok(consensus.replicated(group, start, replica.clone()).await)
     }
 
-    /// Whether every other server that holds the stream confirms that it knows of no voter but this one. The meta state
+    /// Whether every other member that holds the stream confirms that it knows of no voter but this one. The meta state
     /// must be current.
     async fn is_sole_voter(&self, replica: &Replica) -> bool {
         let (here, group) = (self.env.node(), replica.id());
@@ -205,11 +204,23 @@ impl ReplicaRecovery {
             groups: vec![group],
             fenced: BTreeSet::new(),
         };
-        let others = stream.holders().filter(|node| *node != here);
-        let calls = others.map(|node| rpc::call(&*self.env.peers, node, &request, QUERY_TIMEOUT));
-        let knows_no_other = |end: &LogEnd| end.voter_sets.iter().flatten().all(|it| *it == here);
-        let mut answers = join_all(calls).await.into_iter();
-        answers.all(|ends| matches!(ends.as_deref(), Some([(_, end)]) if knows_no_other(end)))
+        let is_asked = |node: &NodeId| *node != here && self.meta.is_listed(*node);
+        for node in Vec::from_iter(stream.holders().filter(is_asked)) {
+            let ends = rpc::call(&*self.env.peers, node, &request, QUERY_TIMEOUT).await;
+            let Some([(_, end)]) = ends.as_deref() else {
+                let server = self.servers.server_name(node);
+                tracing::warn!(
+                    group,
+                    server,
+                    "server has not reported the voters of a group with a corrupt log; remove it if it is lost for good"
+                );
+                return false;
+            };
+            if end.voter_sets.iter().flatten().any(|voter| *voter != here) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Deletes a replica's files and rejoins its group with an empty one.
