@@ -31,4 +31,7 @@ pub struct Release {
     pub term: u64,
     /// The leader of that term.
     pub leader: NodeId,
+    /// An index at or after the removal. Earlier releases do not send it.
+    #[serde(default)]
+    pub index: u64,
 }

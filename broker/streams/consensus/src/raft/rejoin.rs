@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use super::log_store::key;
 use super::record::{decode_entry, encode_log_id_option, encode_vote};
 use super::state::State;
+use super::tombstone;
 use super::types::{LeaderId, LogId, Vote};
 use crate::codec::{put_varint, take_varint};
 use crate::{GroupId, NodeId, OpenError, Options, Release, Start, StorageError};
@@ -51,15 +52,16 @@ async fn begin_anew(log: &Log, release: &Release, next_index: u64) -> Result<(),
         },
         committed: true,
     };
-    // Like a replica that returns to its group, this one may replay memberships in which it was the sole voter.
-    let former_end = LogId::new_term_index(release.term, 0);
+    // Like a replica that returns to its group, this one may replay old memberships in which it was a voter.
+    let removal = LogId::new_term_index(release.term, release.index);
+    let former_end = encode_log_id_option(tombstone::former_end(log).max(Some(removal)).as_ref());
     let values = [
         (key::VOTE, encode_vote(&vote)),
-        (key::FORMER_END, encode_log_id_option(Some(&former_end))),
+        (key::JOINED, position.freeze()),
     ];
     log.replace_with_state(values, drop).map_err(failed)?;
     let (done, durable) = oneshot::channel();
-    log.set_state(key::JOINED, position.freeze(), move |result| {
+    log.set_state(key::FORMER_END, former_end, move |result| {
         let _ = done.send(result);
     })
     .map_err(failed)?;

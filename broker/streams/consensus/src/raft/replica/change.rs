@@ -246,7 +246,11 @@ impl Replica {
             .await?;
         let (term, leader) = (self.term(), self.options.node);
         self.ensure_leader()?;
-        Ok(Release { term, leader })
+        Ok(Release {
+            term,
+            leader,
+            index: self.applied_index(),
+        })
     }
 
     /// Waits until a joining replica has nearly caught up, as long as it makes progress. Once it votes, commits may
