@@ -127,8 +127,15 @@ async fn pending_messages_are_no_overdraft_for_a_new_leader() {
     add_keys(&growing, 1000).await.expect("a refusal");
 
     let leader = cluster.settled(&cluster.jetstream().await, "JOBS").await;
-    cluster.lead("JOBS", (leader + 1) % 3).await;
+    let successor = (leader + 1) % 3;
+    cluster.lead("JOBS", successor).await;
     neighbour.api("CONSUMER.INFO.JOBS.C0", json!({})).await;
+    let state = async |name: &str| {
+        let name = format!(r#"weir_account_memory_{name}{{account="B",purpose="state"}}"#);
+        cluster.broker(successor).metric(&name).await.unwrap()
+    };
+    let (used, limit) = (state("bytes").await, state("limit_bytes").await);
+    assert!(used + MIB < limit, "{used} {limit}");
     assert!(stores(&neighbour, "job.new").await);
 }
 
