@@ -204,8 +204,8 @@ impl ReplicaRecovery {
             groups: vec![group],
             fenced: BTreeSet::new(),
         };
-        let is_asked = |node: &NodeId| *node != here && self.meta.is_listed(*node);
-        for node in Vec::from_iter(stream.holders().filter(is_asked)) {
+        let is_witness = |node: &NodeId| *node != here && self.meta.is_listed(*node);
+        for node in Vec::from_iter(stream.holders().filter(is_witness)) {
             let ends = rpc::call(&*self.env.peers, node, &request, QUERY_TIMEOUT).await;
             let Some([(_, end)]) = ends.as_deref() else {
                 let server = self.servers.server_name(node);
