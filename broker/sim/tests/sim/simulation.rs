@@ -170,3 +170,9 @@ fn forgetting_votes_is_caught() {
     };
     (1..4).for_each(|seed| play(&right(seed)).expect_no_violation());
 }
+
+/// In this run, a stream's leader crashes halfway through a scale-down, and the stream is then scaled up again.
+#[test]
+fn a_joint_membership_ends_when_its_change_is_reverted() {
+    play(&mix::plan(178_621_947)).expect_no_violation();
+}

@@ -130,7 +130,7 @@ impl Replica {
             // A replica was released meanwhile, or another server led.
             return Err(ChangeError::InProgress);
         }
-        if voters != present.voters {
+        if self.voter_sets() != std::slice::from_ref(&voters) {
             self.commit(self.raft.change_membership(voters.clone(), false))
                 .await?;
         }
