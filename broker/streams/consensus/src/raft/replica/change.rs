@@ -106,9 +106,6 @@ impl Replica {
             .try_lock()
             .map_err(|_| ChangeError::InProgress)?;
         self.ensure_leader()?;
-        if self.voter_sets().len() > 1 {
-            self.commit_members().await?;
-        }
         let present = self.members();
         for node in voters.difference(&present.voters) {
             self.add_learner(*node).await?;
@@ -130,6 +127,7 @@ impl Replica {
             // A replica was released meanwhile, or another server led.
             return Err(ChangeError::InProgress);
         }
+        // This also ends a joint membership, which an interrupted change leaves behind.
         if self.voter_sets() != std::slice::from_ref(&voters) {
             self.commit(self.raft.change_membership(voters.clone(), false))
                 .await?;
@@ -153,7 +151,7 @@ impl Replica {
         }
     }
 
-    /// Commits the members again. If a change was interrupted between its two steps, this is the second.
+    /// Commits the members again, unchanged. A joint membership stays joint.
     async fn commit_members(&self) -> Result<(), ChangeError> {
         let unchanged = ChangeMembers::RemoveNodes(BTreeSet::new());
         self.commit(self.raft.change_membership(unchanged, false))
