@@ -1,4 +1,4 @@
-//! The clusters and stores that a forced recovery has replaced.
+//! The clusters and stores that must not be served: a forced recovery has replaced them, or they are in use elsewhere.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,4 +15,6 @@ pub enum Fenced {
     /// Every store of a cluster.
     Cluster(ClusterId),
     Store(NodeId),
+    /// A store whose node id another running process has.
+    Duplicate(NodeId),
 }

@@ -34,6 +34,7 @@ use crate::sizing::Sizing;
 use crate::{memory, routes, system_account};
 
 mod default_store;
+mod duplicate;
 mod federation;
 mod incomplete;
 mod recovery;
@@ -88,6 +89,10 @@ impl JetStream {
             (fs, identity) = open_store(options, &store_dir)?;
         }
         let step = step(&identity);
+        if step == Step::Refuse {
+            duplicate::mark(&store_dir)?;
+        }
+        duplicate::refuse(&store_dir)?;
         let watch = DiskWatch::new(wal::monotonic_clock());
         let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(fs, watch.clone()));
         let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
@@ -176,11 +181,11 @@ impl JetStream {
         Ok(jetstream)
     }
 
-    /// Whether a forced recovery requires JetStream to restart on this server.
+    /// Whether a forced recovery or a duplicate store requires JetStream to restart on this server.
     pub fn needs_restart(&self, options: &Options, superseded: &Superseded) -> bool {
         let lineage = self.engine.lineage().borrow().clone();
         match Step::of(options, superseded, self.engine.env().node(), &lineage) {
-            Step::Rebuild | Step::Fence => true,
+            Step::Rebuild | Step::Fence | Step::Refuse => true,
             Step::Join => !self.is_join_only,
             Step::None => self.is_join_only && lineage.cluster.is_none(),
         }

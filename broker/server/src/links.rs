@@ -1,5 +1,6 @@
 //! Tracks the JetStream peers of the cluster: maps the node ids that consensus uses to the addresses of their routes.
 
+mod duplicates;
 mod foreign;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use peers::{self, Channel, Dialer, PeerStream, Peers, Reply, Service};
 use serde_json::Value;
 use sockets::{Hub, PeerHello, RouteEvent, WatchId};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use crate::bootstrap;
@@ -43,6 +44,9 @@ pub struct Links {
     /// The clusters that the configuration fences.
     fenced: Arc<BTreeSet<ClusterId>>,
     superseded: Superseded,
+    /// The server ids of the [`duplicates`] that this server refuses.
+    refused: watch::Sender<BTreeSet<String>>,
+    has_waiting: Arc<Notify>,
     table: Arc<RwLock<PeerTable>>,
     detector: Arc<FailureDetector>,
     max_rtt: Duration,
@@ -52,9 +56,12 @@ pub struct Links {
 #[derive(Default)]
 struct PeerTable {
     connected: BTreeMap<NodeId, PeerEntry>,
+    /// The processes whose node id another one has, by server id, until [`duplicates`] has decided.
+    waiting: BTreeMap<String, (NodeId, PeerEntry)>,
     departed: foreign::Departed,
 }
 
+#[derive(Clone)]
 struct PeerEntry {
     /// Identifies the process: it changes with a restart, perhaps on another machine.
     server_id: String,
@@ -83,8 +90,18 @@ impl PeerTable {
             known.server_id != entry.server_id || known.address != entry.address
         });
         self.departed.remove(&entry.server_name);
-        self.connected.insert(node, entry);
+        let server_id = entry.server_id.clone();
+        let former = self.connected.insert(node, entry);
+        // It may only be frozen.
+        if let Some(former) = former.filter(|former| former.server_id != server_id) {
+            self.waiting
+                .insert(former.server_id.clone(), (node, former));
+        }
         known
+    }
+
+    fn has_other_process(&self, node: NodeId, server_id: &str) -> bool {
+        (self.connected.get(&node)).is_some_and(|known| known.server_id != server_id)
     }
 
     /// The address and the server id of a peer.
@@ -96,6 +113,7 @@ impl PeerTable {
     /// Removes the node of a server id whose process or route has ended. `None` if the id is of an earlier process: the
     /// routes of a machine that lost power time out long after it is back.
     fn remove_process(&mut self, server_id: &str) -> Option<NodeId> {
+        self.waiting.remove(server_id);
         let mut known = self.connected.iter();
         let (node, _) = known.find(|(_, entry)| entry.server_id == server_id)?;
         let node = *node;
@@ -123,6 +141,8 @@ impl Links {
             store: watch::Sender::default(),
             fenced: Arc::new(fenced),
             superseded,
+            refused: watch::Sender::default(),
+            has_waiting: Arc::default(),
             table: Arc::default(),
             detector: Arc::new(FailureDetector::new(max_rtt)),
             max_rtt,
@@ -137,6 +157,7 @@ impl Links {
             levels,
             lineage,
             store: *self.store.borrow(),
+            duplicates: self.refused.borrow().clone(),
         }
         .encode()
     }
@@ -213,7 +234,7 @@ impl Links {
     /// Announces each new feature level, lineage and store state, and drops the peers that do not fit them.
     async fn announce(self, engine: Engine, peers: Peers) {
         let (mut levels, mut lineages) = (self.level.changes(), engine.lineage());
-        let mut stores = self.store.subscribe();
+        let (mut stores, mut duplicates) = (self.store.subscribe(), self.refused.subscribe());
         loop {
             *self.lineage.write() = lineages.borrow_and_update().clone();
             self.hub.routes.set_info_extra(self.hello());
@@ -230,6 +251,7 @@ impl Links {
                 changed = levels.changed() => changed,
                 changed = lineages.changed() => changed,
                 changed = stores.changed() => changed,
+                changed = duplicates.changed() => changed,
             };
             if changed.is_err() {
                 return;
@@ -243,11 +265,58 @@ impl Links {
         self.detector.unwatch(node);
     }
 
+    /// Takes a peer's announcement.
+    fn connect(&self, node: NodeId, entry: PeerEntry, engine: &Engine, peers: &Peers) {
+        let server_id = entry.server_id.clone();
+        // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
+        let mut table = self.table.write();
+        if table.has_other_process(node, &server_id) {
+            self.has_waiting.notify_one();
+            // After a power loss, a restarted server arrives before its old route times out.
+            let is_namesake = table.connected[&node].server_name == entry.server_name;
+            if !(is_namesake && self.detector.is_suspected(node)) {
+                table.waiting.insert(server_id, (node, entry));
+                return;
+            }
+        }
+        table.waiting.remove(&server_id);
+        if !self.check(node, &entry) {
+            table.connected.remove(&node);
+            drop(table);
+            return self.disconnect(node, engine, peers);
+        }
+        let is_known = table.connected.contains_key(&node);
+        let has_moved = table.upsert(node, entry);
+        drop(table);
+        if is_known && !has_moved {
+            // The peer only updated its announcement.
+            return;
+        }
+        if has_moved {
+            peers.forget(node);
+        }
+        engine.peer_changed(node, true);
+        self.detect_failure(node, &server_id, engine, peers);
+    }
+
     /// Notifies JetStream of peers that connect and disconnect.
     fn on_route_event(&self, event: &RouteEvent, engine: &Engine, peers: &Peers) {
         match Hello::decode(&event.extra) {
             Some(hello) if event.up => {
                 let node = hello.node;
+                if (hello.duplicates).contains(&self.hub.shared.options().server.server_id) {
+                    let fenced = Fenced::Duplicate(self.local_node);
+                    self.superseded.send_if_modified(|all| all.insert(fenced));
+                }
+                if node == self.local_node {
+                    if self.shares_lineage(node, hello.lineage.as_ref()) {
+                        tracing::error!(
+                            server = event.server_name,
+                            "another server runs with a copy of the same store"
+                        );
+                    }
+                    return;
+                }
                 let entry = PeerEntry {
                     server_id: event.server_id.clone(),
                     server_name: event.server_name.clone(),
@@ -256,27 +325,10 @@ impl Links {
                     lineage: hello.lineage,
                     store: hello.store,
                 };
-                // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
-                let mut table = self.table.write();
-                if !self.check(node, &entry) {
-                    table.connected.remove(&node);
-                    drop(table);
-                    return self.disconnect(node, engine, peers);
-                }
-                let is_known = table.connected.contains_key(&node);
-                let has_moved = table.upsert(node, entry);
-                drop(table);
-                if is_known && !has_moved {
-                    // The peer only updated its announcement.
-                    return;
-                }
-                if has_moved {
-                    peers.forget(node);
-                }
-                engine.peer_changed(node, true);
-                self.detect_failure(node, &event.server_id, engine, peers);
+                self.connect(node, entry, engine, peers);
             }
             _ => {
+                (self.refused).send_if_modified(|all| all.remove(&event.server_id));
                 let Some(node) = self.table.write().remove_process(&event.server_id) else {
                     return;
                 };
@@ -337,7 +389,10 @@ impl PeerServices {
         let service = Arc::new(RpcService(engine.clone(), links.clone()));
         hub.routes
             .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
-                if let Some(from) = Hello::decode(&hello.hello) {
+                let table = &service.1.table;
+                if let Some(from) = Hello::decode(&hello.hello)
+                    && !table.read().has_other_process(from.node, &hello.server_id)
+                {
                     let stream: Box<dyn PeerStream> = Box::new(stream);
                     task_cpu::spawn_chained(
                         "peer",
@@ -354,6 +409,10 @@ impl PeerServices {
         tasks.spawn(task_cpu::measure(
             "peer",
             foreign::run(links.clone(), engine.clone()),
+        ));
+        tasks.spawn(task_cpu::measure(
+            "peer",
+            duplicates::run(links.clone(), engine.clone(), peers.clone()),
         ));
         let (watcher, callers) = (links.clone(), peers.clone());
         let watch = hub.routes.on_change(Arc::new(move |event: &RouteEvent| {

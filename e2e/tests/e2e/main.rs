@@ -5,6 +5,7 @@ mod archive;
 mod at_rest;
 mod backups;
 mod chart;
+mod cloned_store;
 mod compatibility;
 mod console;
 mod consumers;

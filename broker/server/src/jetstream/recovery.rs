@@ -22,6 +22,8 @@ pub enum Step {
     Rebuild,
     /// Move the store aside, and start empty.
     Fence,
+    /// Mark the store as a duplicate, and do not start.
+    Refuse,
 }
 
 impl Step {
@@ -33,6 +35,7 @@ impl Step {
             // Before a rebuild, so that a copy of the survivor's store does not become a second cluster.
             Some(id) if superseded.contains(&Fenced::Cluster(id)) => Step::Fence,
             Some(_) if superseded.contains(&Fenced::Store(node)) => Step::Fence,
+            _ if superseded.contains(&Fenced::Duplicate(node)) => Step::Refuse,
             Some(id)
                 if rebuild.is_some_and(|rebuild| {
                     rebuild.cluster_id == id.0

@@ -280,6 +280,7 @@ mod tests {
             },
             lineage: None,
             store: Default::default(),
+            duplicates: Default::default(),
         }
     }
 

@@ -22,6 +22,8 @@ const FENCED_STORES_KEY: &str = "weir_fenced_stores";
 /// The keys of the store's state flags. Each is omitted unless it is true.
 const EMPTY_KEY: &str = "weir_empty";
 const RECOVERED_KEY: &str = "weir_recovered";
+/// The key of the refused duplicates. It is omitted if there are none.
+const DUPLICATES_KEY: &str = "weir_duplicates";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
@@ -29,6 +31,8 @@ pub struct Hello {
     pub levels: LevelRange,
     pub lineage: Option<Lineage>,
     pub store: StoreState,
+    /// The server ids of processes that are refused, because another running process has their node id.
+    pub duplicates: BTreeSet<String>,
 }
 
 /// The cluster that a store belongs to, and the earlier clusters that it replaced through forced recoveries.
@@ -91,6 +95,9 @@ impl Hello {
         if self.store.is_recovered {
             hello[RECOVERED_KEY] = true.into();
         }
+        if !self.duplicates.is_empty() {
+            hello[DUPLICATES_KEY] = json!(self.duplicates);
+        }
         hello
     }
 
@@ -106,6 +113,7 @@ impl Hello {
                 is_empty: hello[EMPTY_KEY] == true,
                 is_recovered: hello[RECOVERED_KEY] == true,
             },
+            duplicates: Deserialize::deserialize(&hello[DUPLICATES_KEY]).unwrap_or_default(),
         })
     }
 }

@@ -1,0 +1,26 @@
+//! Keeps a store out of service that ran beside a copy of itself. After a restart it could otherwise be the first of the
+//! two, and serve old data.
+
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use storage::fs::{DiskFs, FileSystem, write_file_atomic};
+
+const MARK: &str = "duplicate";
+
+pub(super) fn mark(store_dir: &Path) -> anyhow::Result<()> {
+    write_file_atomic(&DiskFs, &store_dir.join(MARK), b"")
+        .context("cannot mark the store as a duplicate of another running server's")
+}
+
+pub(super) fn refuse(store_dir: &Path) -> anyhow::Result<()> {
+    let mark = store_dir.join(MARK);
+    ensure!(
+        !DiskFs.exists(&mark)?,
+        "this store and that of another server are copies of each other, and the cluster uses the other. \
+         Restart this server with an empty store and its own server_name. To use this store instead, stop \
+         the other server for good, delete {} and restart",
+        mark.display()
+    );
+    Ok(())
+}

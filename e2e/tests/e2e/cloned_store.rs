@@ -1,0 +1,92 @@
+//! A broker that starts with a copy of another's store, as after cloning a machine or a volume.
+
+use std::process::Command;
+
+use e2e::{Broker, Cluster, Ledger, Setup, create_stream, read_stream, stream_config, until};
+
+const REFUSAL: &str = "are copies of each other";
+
+/// The broker that holds the stream SINGLE.
+async fn holder(cluster: &Cluster) -> usize {
+    let context = cluster.jetstream().await;
+    let leader = until("the stream has a leader", async || {
+        let info = e2e::cluster_info(&context, "SINGLE").await?;
+        info.leader.ok_or_else(|| "no leader".to_owned())
+    });
+    cluster.number(&leader.await)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_a_running_brokers_store_is_not_served() {
+    tokio::join!(start_copy(false), start_copy(true));
+}
+
+async fn start_copy(keeps_name: bool) {
+    let files = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(3).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("SINGLE", 1)).await;
+    create_stream(&context, &stream_config("TRIPLE", 3)).await;
+    let (single, triple) = (Ledger::default(), Ledger::default());
+    let publish = async || {
+        single.publish_all(&context, "single", 50).await;
+        triple.publish_all(&context, "triple", 50).await;
+    };
+    publish().await;
+
+    let original = holder(&cluster).await;
+    let source = cluster.broker(original).setup.clone();
+    let mut setup = Setup::alone("clone", files.path());
+    setup.routes = (source.routes).map(|(_, routes)| (e2e::free_port(), routes));
+    if keeps_name {
+        setup.name = source.name;
+    }
+    cluster.stop(original).await;
+    std::fs::create_dir_all(&setup.store_dir).unwrap();
+    let mut copy = Command::new("cp");
+    copy.arg("-aT").args([&source.store_dir, &setup.store_dir]);
+    assert!(copy.status().unwrap().success());
+    cluster.restart(original).await;
+    cluster.serves().await;
+    publish().await;
+
+    let clone = Broker::spawn(setup);
+    clone.logs(REFUSAL).await;
+    let health = clone.setup.json("/healthz").await;
+    assert_ne!(health["status"], "ok", "{health}");
+    publish().await;
+
+    // It cannot take the original's place by starting first.
+    let clone = Broker::spawn(clone.kill().await);
+    clone.logs(REFUSAL).await;
+    assert!(!clone.log().contains("Route connection created"));
+
+    // The others still count the original's votes and acknowledgements.
+    cluster.serves().await;
+    cluster.kill((original + 1) % 3).await;
+    publish().await;
+    single.check(&read_stream(&context, "SINGLE").await);
+    triple.check(&read_stream(&context, "TRIPLE").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_has_moved_to_another_name_is_served() {
+    let mut cluster = Cluster::start(3).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("SINGLE", 1)).await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&context, "single", 50).await;
+
+    let holder = holder(&cluster).await;
+    cluster.kill(holder).await;
+    cluster.setup_mut(holder).name = "renamed".into();
+    cluster.restart(holder).await;
+    until("the stream is led under the new name", async || {
+        let leader = e2e::cluster_info(&context, "SINGLE").await?.leader;
+        let is_renamed = leader.as_deref() == Some("renamed");
+        is_renamed.then_some(()).ok_or(format!("{leader:?}"))
+    })
+    .await;
+    ledger.publish_all(&context, "single", 50).await;
+    ledger.check(&read_stream(&context, "SINGLE").await);
+}
