@@ -337,6 +337,11 @@ fn a_truncated_log_is_used_only_if_no_other_broker_has_voted() {
             let file = fs.open(&segment, OpenMode::Write).expect("opened");
             file.set_len(at - 200).expect("cut");
             stopped.into_iter().for_each(|node| cluster.start(node));
+            if is_outage {
+                // As a replica does that has to wait for a silent broker.
+                let wal = &engine(cluster, node).env().wal;
+                wal.remember_loss(group).expect("recorded");
+            }
 
             let has_led = sim::scenario::until("it has caught up or leads", || {
                 let local = engine(cluster, node).replica(ACCOUNT, STREAM)?;

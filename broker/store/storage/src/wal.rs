@@ -200,6 +200,11 @@ impl Wal {
         Ok(is_written)
     }
 
+    /// Withdraws what [`Wal::remember_loss`] recorded. It is durable before any later entry.
+    pub fn forget_loss(&self, group: GroupId) -> Result<(), Error> {
+        self.core.shared.lock().forget_loss(group)
+    }
+
     /// Copies some of a group's entries from the oldest segment to the end of the log, so that the segment can be
     /// reused although the group cannot checkpoint. Call it repeatedly while the group still holds that segment.
     pub fn move_entries(&self, group: GroupId) -> Result<(), Error> {

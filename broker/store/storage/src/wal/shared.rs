@@ -23,6 +23,8 @@ const SMALL_APPEND_BYTES: u64 = 1 << 10;
 const QUEUE_SHARE_OF_FREE: u64 = 8;
 /// The key of the value that records a group's loss to corruption in segments that have been deleted.
 const LOSS: u8 = u8::MAX;
+/// Releases before 0.4.0 take it for a possible loss, as they would the value that it replaces.
+const NO_LOSS: &[u8] = b"";
 const POSSIBLE: &[u8] = b"possible";
 const CERTAIN: &[u8] = b"certain";
 
@@ -434,9 +436,16 @@ impl Shared {
 
     fn remembered_loss(&self, id: GroupId) -> Loss {
         match self.value(id, LOSS).as_deref() {
-            None => Loss::Nothing,
+            None | Some(NO_LOSS) => Loss::Nothing,
             Some(CERTAIN) => Loss::Certain,
             Some(_) => Loss::Possible,
+        }
+    }
+
+    pub(super) fn forget_loss(&mut self, id: GroupId) -> Result<(), Error> {
+        match self.remembered_loss(id) {
+            Loss::Nothing => Ok(()),
+            _ => self.set_value(id, LOSS, Bytes::from_static(NO_LOSS), None),
         }
     }
 

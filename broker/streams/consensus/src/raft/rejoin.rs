@@ -90,7 +90,9 @@ fn refuse_if_damaged(
                 "WAL corruption may have destroyed the latest entries of this Raft group, which \
                  has no other replica"
             );
-            Ok(())
+            // This log is the group's history from now on, also once it has other members.
+            let forgotten = options.wal.forget_loss(group);
+            Ok(forgotten.map_err(|error| StorageError::log(group, error))?)
         }
         Loss::Possible | Loss::Certain => Err(OpenError::Damaged(group)),
     }
