@@ -22,6 +22,7 @@ mod late_ttls;
 mod many_streams;
 mod mqtt;
 mod ordering;
+mod power_cuts;
 mod progress;
 mod pull_handover;
 mod readers;

@@ -355,16 +355,22 @@ impl Log {
         self.change(|shared| shared.append(self.group, first_index, entries, Box::new(done)))
     }
 
-    /// Like [`Log::append`], but starts no write. The caller must follow it with [`Log::write`].
+    /// Like [`Log::append`], but starts no write. The caller must follow it with [`Log::write`]. With
+    /// `is_synced`, the entries are fsynced under every [`SyncPolicy`].
     pub fn append_lazy(
         &self,
         first_index: u64,
         entries: Vec<Bytes>,
+        is_synced: bool,
         done: impl FnOnce(Result<(), Error>) + Send + 'static,
     ) -> Result<(), Error> {
         let entries = self.prepare(first_index, entries);
-        self.queue(|shared| shared.append(self.group, first_index, entries, Box::new(done)))
-            .map(drop)
+        let mut shared =
+            self.queue(|shared| shared.append(self.group, first_index, entries, Box::new(done)))?;
+        if is_synced && let Some(last) = shared.queue.last_mut() {
+            last.is_synced = true;
+        }
+        Ok(())
     }
 
     /// Starts writing the appended entries. If the caller is idle until they are durable (`rests`), its thread may do

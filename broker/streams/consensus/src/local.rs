@@ -46,6 +46,7 @@ pub(crate) struct Local {
     durable: Arc<Durable>,
     applied: AtomicU64,
     machine: Weak<dyn Machine>,
+    is_always_synced: bool,
     /// Held during calls into the machine. It has the rest of a command that its proposer could not finish applying.
     applying: tokio::sync::Mutex<Option<(u64, PendingApply)>>,
     checkpointer: Checkpointer,
@@ -100,6 +101,7 @@ impl Local {
             }),
             applied: AtomicU64::new(next - 1),
             machine: Arc::downgrade(&machine),
+            is_always_synced: machine.is_always_synced(),
             applying: tokio::sync::Mutex::default(),
             checkpointer: Checkpointer::new(&machine, options.blocking, stop.clone()),
             capture: Mutex::default(),
@@ -164,7 +166,7 @@ impl Local {
         let index = queue.next;
         let done = move |result: Result<(), wal::Error>| durable.report(index, result);
         self.log
-            .append_lazy(index, vec![command.clone()], done)
+            .append_lazy(index, vec![command.clone()], self.is_always_synced, done)
             .map_err(propose_error)?;
         queue.next += 1;
         queue.commands.push_back((index, command, permit));

@@ -53,6 +53,11 @@ pub trait Machine: Send + Sync + 'static {
         false
     }
 
+    /// Whether commands are fsynced before they count, even with a sync interval.
+    fn is_always_synced(&self) -> bool {
+        false
+    }
+
     /// How much later than the leader its followers may apply a command. That saves a busy group half of its messages.
     /// May be called from any task.
     fn follower_lag_max(&self, _command: &Bytes) -> Duration {

@@ -433,6 +433,11 @@ impl Machine for MetaGroup {
         true
     }
 
+    /// A forgotten creation would give its group ID to a second stream, while files of the first still exist.
+    fn is_always_synced(&self) -> bool {
+        true
+    }
+
     fn role(&self, role: Role) {
         self.underway.lock().clear();
         self.refused.lock().clear();

@@ -34,6 +34,8 @@ pub(super) struct Pending {
     /// Where the entry was copied from, if it was.
     pub from: Option<Place>,
     pub done: Option<Done>,
+    /// Whether this entry is fsynced under every sync policy.
+    pub is_synced: bool,
 }
 
 /// One group commit.
@@ -81,6 +83,7 @@ impl Pending {
             releases: Releases::default(),
             from: None,
             done: None,
+            is_synced: false,
         }
     }
 
@@ -100,7 +103,7 @@ impl Pending {
 
     /// Whether its batch is fsynced regardless of the sync policy: a value whose caller waits for it.
     pub(super) fn forces_sync(&self) -> bool {
-        self.kind == Kind::Value && self.done.is_some()
+        self.is_synced || self.kind == Kind::Value && self.done.is_some()
     }
 
     pub(super) fn encoded_len(&self) -> u64 {

@@ -151,8 +151,13 @@ fn who_rests_syncs_himself_while_that_is_quick_and_for_him_alone() {
     let answers = Answers::default();
     let is_synced_at_once = || {
         let syncs = fs.counters().syncs;
-        log.append_lazy(log.next_index(), vec![entry(1, 0, 10)], answers.expect(0))
-            .unwrap();
+        log.append_lazy(
+            log.next_index(),
+            vec![entry(1, 0, 10)],
+            false,
+            answers.expect(0),
+        )
+        .unwrap();
         log.write(true);
         let is_synced = fs.counters().syncs > syncs;
         assert_eq!(answers.take().len(), usize::from(is_synced));

@@ -58,6 +58,8 @@ pub(crate) struct LogStore {
     append_bytes_max: u64,
     /// Whether the last append was one small entry.
     was_single: bool,
+    /// See [`crate::Machine::is_always_synced`].
+    pub(super) is_always_synced: bool,
 }
 
 impl LogStore {
@@ -72,6 +74,7 @@ impl LogStore {
             invariants,
             append_bytes_max,
             was_single: false,
+            is_always_synced: false,
         };
         if let Some(purged) = store.purged()?
             && store.log.first_index() <= purged.index
@@ -308,6 +311,7 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let (mut first, mut previous) = (None, None);
+        let mut is_synced = self.is_always_synced;
         let entries = entries.into_iter();
         let mut records: Vec<Bytes> = Vec::with_capacity(entries.size_hint().0);
         for mut entry in entries {
@@ -316,6 +320,8 @@ impl RaftLogStorage<Types> for LogStore {
                 entry: entry.log_id,
             })?;
             first.get_or_insert(entry.log_id.index);
+            // A replica that forgot a membership could form a majority of an earlier one.
+            is_synced |= matches!(entry.payload, EntryPayload::Membership(_));
             leave_out_void(&mut entry);
             records.push(encode_entry(&entry));
         }
@@ -329,11 +335,12 @@ impl RaftLogStorage<Types> for LogStore {
         chain::before_work(bytes);
         self.with_room(|| {
             let callback = callback.clone();
-            self.log.append_lazy(first, records.clone(), move |result| {
-                if let Some(callback) = callback.lock().take() {
-                    callback.io_completed(result.map_err(to_io));
-                }
-            })
+            self.log
+                .append_lazy(first, records.clone(), is_synced, move |result| {
+                    if let Some(callback) = callback.lock().take() {
+                        callback.io_completed(result.map_err(to_io));
+                    }
+                })
         })
         .await?;
         // A leader sends the entries first, so that its followers write them at the same time.

@@ -331,7 +331,7 @@ impl Run {
         let done = self.done(steps);
         let taken = match rests {
             true => log
-                .append_lazy(first, entries.clone(), done)
+                .append_lazy(first, entries.clone(), false, done)
                 .inspect(|()| log.write(true)),
             false => log.append(first, entries.clone(), done),
         };

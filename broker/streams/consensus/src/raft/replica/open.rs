@@ -34,6 +34,7 @@ impl Replica {
         let log = options.wal.log(group);
         Kind::Replicated.claim(group, &log)?;
         let mut store = open_log(options, &log, invariants, &applied)?;
+        store.is_always_synced = machine.is_always_synced();
         if let Start::Alone(voter_sets) = &start {
             tombstone::forget(&log).map_err(|error| StorageError::log(group, error))?;
             let continued =
