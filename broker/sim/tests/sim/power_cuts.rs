@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::NodeId;
+use consensus::{DIVERGED, NodeId};
 use engine::Replica;
+use engine::bus::Outgoing;
 use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
 use sim::plan::Plan;
-use sim::scenario::{client, perform, play_plan, until, until_ready};
+use sim::scenario::{client, perform, play_plan, store, until, until_ready, until_serving};
 use storage::wal::SyncPolicy;
 
 const SEEDS: u64 = 6;
@@ -57,6 +58,13 @@ fn agree(cluster: &Cluster) -> Option<()> {
     (nodes.iter().all(|node| agrees(node) == Some(true))).then_some(())
 }
 
+async fn publish(cluster: &Cluster, payload: &'static str, count: u64) {
+    let mut client = client(cluster, payload);
+    for _ in 0..count {
+        store(&mut client, Outgoing::new("s", payload)).await;
+    }
+}
+
 #[test]
 fn streams_and_their_voters_survive_a_power_cut() {
     for seed in 1..=SEEDS {
@@ -99,4 +107,44 @@ fn a_standalone_server_remembers_every_stream_that_it_has_files_of() {
             until("the stream is open", || replica(cluster, node)).await;
         });
     }
+}
+
+#[test]
+fn a_replica_with_messages_that_the_majority_lost_is_kept_but_not_used() {
+    let mut diverged = 0;
+    for seed in 1..=SEEDS {
+        play_unsynced(seed, async |cluster| {
+            let mut admin = client(cluster, "admin");
+            perform(&mut admin, "STREAM.CREATE.S", &config(3)).await;
+            publish(cluster, "before", 40).await;
+            until("all agree", || agree(cluster)).await;
+            let nodes = cluster.nodes();
+            let (last, majority) = (nodes[0], &nodes[1..]);
+            assert!(replica(cluster, last).expect("open").checkpoint().await);
+            cluster.power_failure().await;
+
+            majority.iter().for_each(|node| cluster.start(*node));
+            until_serving(cluster, "S").await;
+            // The new log ends before or after the old one.
+            publish(cluster, "after", 1 + seed % 2 * 80).await;
+            cluster.start(last);
+            let engine = cluster.brokers[&last].engine().expect("it runs").clone();
+            let is_offline = || format!("{:?}", engine.offline_replicas()).contains(DIVERGED);
+            until("it agrees or is offline", || {
+                agree(cluster).or(is_offline().then_some(()))
+            })
+            .await;
+            if !is_offline() {
+                return;
+            }
+            diverged += 1;
+
+            let mut admin = client(cluster, "repair");
+            perform(&mut admin, "STREAM.UPDATE.S", &config(2)).await;
+            until("it is discarded", || (!is_offline()).then_some(())).await;
+            perform(&mut admin, "STREAM.UPDATE.S", &config(3)).await;
+            until("all agree again", || agree(cluster)).await;
+        });
+    }
+    assert!(diverged > 0);
 }

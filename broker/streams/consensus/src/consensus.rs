@@ -261,6 +261,7 @@ impl Consensus {
         if self.shared.contains(group) {
             return Err(OpenError::AlreadyOpen(group));
         }
+        self.shared.resources.diverged.lock().remove(&group);
         Ok(self.shared.remove(group)?)
     }
 
@@ -268,6 +269,7 @@ impl Consensus {
     /// until [`Consensus::remove`], which makes it safe to add this server to the group again.
     pub fn retire(&self, group: GroupId) -> Result<(), OpenError> {
         let _closed = self.shared.begin(group)?;
+        self.shared.resources.diverged.lock().remove(&group);
         let written = raft::tombstone::write(&self.shared.options.wal, group);
         Ok(written.map_err(|error| StorageError::log(group, error))?)
     }

@@ -41,11 +41,14 @@ mod campaigns;
 mod change;
 mod config;
 mod disks;
+mod divergence;
 mod lease;
 mod open;
 mod pacing;
 mod quiescence;
 mod roles;
+
+pub use divergence::DIVERGED;
 
 /// Log, machine and openraft of one group.
 pub(crate) struct Replica {
@@ -63,6 +66,7 @@ pub(crate) struct Replica {
     requests: Arc<InFlight>,
     log: Log,
     reachable: Reachable,
+    diverged: Arc<parking_lot::Mutex<BTreeSet<GroupId>>>,
     follower_lease: FollowerLease,
     lease_claim: Arc<LeaseClaim>,
     unanswered: Unanswered,
@@ -279,6 +283,9 @@ impl Replica {
     }
 
     async fn append(&self, rpc: AppendEntriesRequest<Types>, claims_lease: bool) -> Bytes {
+        if self.stop_if_diverged(&rpc) {
+            return refuse(Refused::Stopped);
+        }
         self.follow_without_disk(&rpc.vote);
         if !self
             .follower_lease

@@ -1,12 +1,14 @@
 //! What all replicas of a server share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::Limits;
 use crate::reachable::Reachable;
+use crate::{GroupId, Limits};
 
 /// Elections that a server runs at once after a start or a failover.
 const ELECTIONS_MAX: usize = 32;
@@ -15,6 +17,8 @@ pub(crate) struct Resources {
     pub(crate) reachable: Reachable,
     pub(crate) may_waive_leases: Arc<AtomicBool>,
     pub(crate) log_reversions: Arc<AtomicU64>,
+    /// The groups whose replicas stay closed until their logs are deleted, because they have diverged.
+    pub(crate) diverged: Arc<Mutex<BTreeSet<GroupId>>>,
     pub(super) snapshot_window: Arc<Semaphore>,
     pub(super) election_slots: Arc<Semaphore>,
 }
@@ -25,6 +29,7 @@ impl Resources {
             reachable: Reachable::default(),
             may_waive_leases: Arc::default(),
             log_reversions: Arc::default(),
+            diverged: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
             election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
         }

@@ -43,7 +43,11 @@ pub(crate) struct Applied {
 impl Applied {
     /// Index of the last applied entry.
     pub(crate) fn index(&self) -> Option<u64> {
-        self.seal.lock().applied.map(|log_id| log_id.index)
+        self.position().map(|log_id| log_id.index)
+    }
+
+    pub(super) fn position(&self) -> Option<LogId> {
+        self.seal.lock().applied
     }
 
     /// The role last told to the machine.

@@ -25,6 +25,10 @@ impl Replica {
         machine: Arc<dyn Machine>,
         stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
+        if resources.diverged.lock().contains(&group) {
+            let reason = DIVERGED.to_owned();
+            return Err(StorageError::Inconsistent { group, reason }.into());
+        }
         let invariants = Invariants::new(stop.clone());
         let mut state = State::open(group, machine.clone(), options.blocking, invariants.clone())
             .map_err(|error| StorageError::machine(group, error))?;
@@ -93,6 +97,7 @@ impl Replica {
             log,
             reachable: resources.reachable.clone(),
             election_slots: resources.election_slots.clone(),
+            diverged: resources.diverged.clone(),
             follower_lease,
             lease_claim: network.lease_claim,
             unanswered: network.unanswered,

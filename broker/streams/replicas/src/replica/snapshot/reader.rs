@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use consensus::{MachineError, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader};
-use jetstream::codec::Reader as Fields;
-use messages::{MessageStore, ReadLimits};
+use jetstream::codec::{Reader as Fields, Writer as FieldWriter};
+use messages::{Filters, MessageStore, ReadLimits};
 
 use super::record::{
     RESUMED, put_damaged, put_deleted, put_message, put_record, put_reference, put_state,
@@ -27,6 +27,8 @@ pub struct Reader {
     out: BytesMut,
     complete: bool,
     is_resumed: bool,
+    /// The receiver's resume point, until it has been sent back.
+    point: Option<Bytes>,
     sends_references: bool,
     /// Keeps the result of the latest disk read in memory.
     loaded: Option<messages::Loaded>,
@@ -40,6 +42,7 @@ impl Reader {
             out: BytesMut::new(),
             complete: false,
             is_resumed: false,
+            point: None,
             sends_references: false,
             loaded: None,
         }
@@ -86,6 +89,21 @@ impl Reader {
         Ok(())
     }
 
+    /// Sends the point back, with the sequence and time of the last message that is left out.
+    fn confirm_resume_point(&mut self, point: &[u8]) {
+        let last = self.replica.query(|machine| {
+            let store = machine.store();
+            let seq = store.last_matching(&Filters::everything(), self.next_seq - 1)?;
+            Some((seq, store.time_of(seq).ok()??))
+        });
+        let mut fields = FieldWriter::default();
+        if let Some((seq, time_ns)) = last {
+            fields.u64(seq);
+            fields.i64(time_ns);
+        }
+        put_record(&mut self.out, RESUMED, &[point, &fields.finish()].concat());
+    }
+
     /// Sends the next segment as a reference, if live objects have all of it.
     fn send_reference(&mut self) -> Result<bool, MachineError> {
         let found = self.replica.read(|machine| {
@@ -127,12 +145,15 @@ impl SnapshotReader for Reader {
         if let Ok(after_seq) = read_seq(&mut fields) {
             // Releases below feature level 4 do not send this field.
             self.sends_references = fields.bool("references").unwrap_or(false);
-            put_record(&mut self.out, RESUMED, &point);
+            self.point = Some(point);
             (self.next_seq, self.is_resumed) = (after_seq + 1, true);
         }
     }
 
     fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError> {
+        if let Some(point) = self.point.take() {
+            self.confirm_resume_point(&point);
+        }
         while self.out.len() < BATCH.bytes_max / 2 && !self.complete {
             self.read_more()?;
         }

@@ -180,6 +180,28 @@ fn delete(seq: u64, no_erase: bool) -> Action {
 }
 
 #[tokio::test]
+async fn a_replica_with_other_messages_takes_no_increment_and_keeps_them() {
+    // The sender may have removed the receiver's last messages.
+    for removed in 0..3 {
+        let (first, second) = (testing::env(), testing::env());
+        let (leader, follower) = (open(&first), open(&second));
+        fill(&[&leader, &follower], 2);
+        fill(&[&follower], 3);
+        let later = Command {
+            time_ns: 2,
+            proposal: None,
+            action: Action::PublishBatch(vec![Publish::default(); 6]),
+        };
+        leader.apply(2, later.encode());
+        (0..removed).for_each(|n| apply(&[&leader], delete(5 - n, true)));
+        let before = content(&follower);
+        let error = resume(&leader, &follower, usize::MAX).unwrap_err();
+        assert_eq!(error.to_string(), consensus::DIVERGED, "{removed}");
+        assert!(content(&follower) == before);
+    }
+}
+
+#[tokio::test]
 async fn only_what_is_missing_is_sent_also_after_an_interruption() {
     let (first, second) = (testing::env(), testing::env());
     let (leader, follower) = (open(&first), open(&second));

@@ -249,6 +249,9 @@ impl Writer {
         if !std::mem::replace(&mut self.has_begun, true) {
             if tag == record::RESUMED {
                 let after_seq = record::read_seq(fields).map_err(MachineError::new)?;
+                if self.has_diverged(fields) {
+                    return Err(MachineError::new(consensus::DIVERGED));
+                }
                 return staging.begin(&self.replica, after_seq);
             }
             staging.begin(&self.replica, 0)?;
@@ -313,6 +316,17 @@ impl Writer {
             _ => return Err(MachineError::new("snapshot has an unknown record type")),
         }
         Ok(())
+    }
+
+    /// Whether this replica has another message under the last sequence that the sender leaves out. Releases before 0.4.0
+    /// do not name one.
+    fn has_diverged(&self, fields: &mut Fields) -> bool {
+        let _ = fields.bool("references");
+        let (Ok(seq), Ok(time_ns)) = (record::read_seq(fields), fields.i64("time")) else {
+            return false;
+        };
+        let own = self.replica.query(|machine| machine.store().time_of(seq));
+        own.is_ok_and(|own| own.is_some_and(|own| own != time_ns))
     }
 
     /// Checks that own and staged messages add up to the sender's. Returns [`Complete::merge`].
