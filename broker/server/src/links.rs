@@ -304,10 +304,6 @@ impl Links {
         match Hello::decode(&event.extra) {
             Some(hello) if event.up => {
                 let node = hello.node;
-                if (hello.duplicates).contains(&self.hub.shared.options().server.server_id) {
-                    let fenced = Fenced::Duplicate(self.local_node);
-                    self.superseded.send_if_modified(|all| all.insert(fenced));
-                }
                 if node == self.local_node {
                     if self.shares_lineage(node, hello.lineage.as_ref()) {
                         tracing::error!(
@@ -326,6 +322,14 @@ impl Links {
                     store: hello.store,
                 };
                 self.connect(node, entry, engine, peers);
+                // Only an accepted peer is believed. Copies of a whole cluster would otherwise refuse their originals.
+                let accepted = self.table.read().location(node);
+                if accepted.is_some_and(|(_, server_id)| server_id == event.server_id)
+                    && (hello.duplicates).contains(&self.hub.shared.options().server.server_id)
+                {
+                    let fenced = Fenced::Duplicate(self.local_node);
+                    self.superseded.send_if_modified(|all| all.insert(fenced));
+                }
             }
             _ => {
                 (self.refused).send_if_modified(|all| all.remove(&event.server_id));

@@ -1,10 +1,17 @@
 //! A broker that starts with a copy of another's store, as after cloning a machine or a volume.
 
+use std::path::Path;
 use std::process::Command;
 
 use e2e::{Broker, Cluster, Ledger, Setup, create_stream, read_stream, stream_config, until};
 
 const REFUSAL: &str = "are copies of each other";
+
+fn copy_store(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    let status = Command::new("cp").arg("-aT").args([from, to]).status();
+    assert!(status.unwrap().success());
+}
 
 /// The broker that holds the stream SINGLE.
 async fn holder(cluster: &Cluster) -> usize {
@@ -42,10 +49,7 @@ async fn start_copy(keeps_name: bool) {
         setup.name = source.name;
     }
     cluster.stop(original).await;
-    std::fs::create_dir_all(&setup.store_dir).unwrap();
-    let mut copy = Command::new("cp");
-    copy.arg("-aT").args([&source.store_dir, &setup.store_dir]);
-    assert!(copy.status().unwrap().success());
+    copy_store(&source.store_dir, &setup.store_dir);
     cluster.restart(original).await;
     cluster.serves().await;
     publish().await;
@@ -67,6 +71,39 @@ async fn start_copy(keeps_name: bool) {
     publish().await;
     single.check(&read_stream(&context, "SINGLE").await);
     triple.check(&read_stream(&context, "TRIPLE").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
+    let files = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(3).await;
+    let mut setups = Cluster::setups(3, files.path());
+    for (number, setup) in setups.iter_mut().enumerate() {
+        let store = cluster.broker(number).setup.store_dir.clone();
+        cluster.stop(number).await;
+        copy_store(&store, &setup.store_dir);
+        cluster.restart(number).await;
+        setup.name = format!("copy{number}");
+    }
+    cluster.serves().await;
+    let mut copies = Cluster::start_with(setups).await;
+
+    let (_, originals) = cluster.broker(0).setup.routes.clone().unwrap();
+    let copy = copies.brokers[0].as_mut().unwrap();
+    copy.setup.routes.as_mut().unwrap().1.extend(originals);
+    copy.reconfigure("");
+    for broker in cluster.brokers.iter().chain(&copies.brokers).flatten() {
+        until("it has refused two duplicates", async || {
+            let refusals = broker.log().matches("the same store identity").count();
+            (refusals >= 2).then_some(()).ok_or(refusals)
+        })
+        .await;
+    }
+    for number in 0..3 {
+        copies.stop(number).await;
+    }
+    cluster.serves().await;
+    create_stream(&cluster.jetstream().await, &stream_config("TRIPLE", 3)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

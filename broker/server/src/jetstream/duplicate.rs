@@ -17,9 +17,9 @@ pub(super) fn refuse(store_dir: &Path) -> anyhow::Result<()> {
     let mark = store_dir.join(MARK);
     ensure!(
         !DiskFs.exists(&mark)?,
-        "this store and that of another server are copies of each other, and the cluster uses the other. \
-         Restart this server with an empty store and its own server_name. To use this store instead, stop \
-         the other server for good, delete {} and restart",
+        "this store and that of another server are copies of each other, and a peer chose the other. \
+         Once the other serves its streams with all their messages, restart this server with an empty store \
+         and its own server_name. Otherwise stop the other for good, delete {} and restart",
         mark.display()
     );
     Ok(())
