@@ -58,12 +58,12 @@ pub use group::{Changing, Group};
 pub use kind::check_seal;
 pub use lease::Lease;
 pub use machine::{
-    Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
+    DIVERGED, Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
     SnapshotWriter, WriteCheckpoint,
 };
 pub use node::NodeId;
 pub use options::{Blocking, Limits, Options, Timing};
-pub use raft::{DIVERGED, reencode_frame};
+pub use raft::reencode_frame;
 pub use reachable::DiskFault;
 pub use start::{Release, Start};
 pub use status::{Members, Progress, ReplicaStatus, Support};

@@ -143,6 +143,14 @@ pub struct MachineError {
     may_pass: bool,
 }
 
+/// Why a diverged replica is offline.
+pub const DIVERGED: &str = "this replica has entries that the other replicas have lost, so it is kept but not used. \
+     To discard it, scale its stream down and up again, or replace this server's store";
+
+#[derive(Debug, thiserror::Error)]
+#[error("{DIVERGED}")]
+struct Diverged;
+
 impl MachineError {
     /// Wraps the cause.
     pub fn new(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
@@ -158,6 +166,15 @@ impl MachineError {
             cause: cause.into(),
             may_pass: true,
         }
+    }
+
+    /// Refuses a snapshot which shows that this replica has [diverged](DIVERGED).
+    pub fn diverged() -> Self {
+        Self::new(Diverged)
+    }
+
+    pub(crate) fn is_diverged(&self) -> bool {
+        self.cause.is::<Diverged>()
     }
 
     /// Whether the same call may succeed later.

@@ -97,6 +97,10 @@ impl Replica {
             });
             transfer.writer = match stored.await {
                 Ok(writer) => writer,
+                Err(error) if error.is_diverged() => {
+                    self.stop_diverged();
+                    return refuse(Refused::Stopped);
+                }
                 Err(error) => {
                     tracing::warn!(group = %self.group(), %error, "cannot store received snapshot chunk");
                     self.receiver.expected.send_replace(None);

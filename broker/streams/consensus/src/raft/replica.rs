@@ -30,6 +30,7 @@ use super::state::{Applied, State};
 use super::types::{Command, LogId, Ticket, Types, Vote};
 use crate::checkpoint::Checkpointer;
 use crate::in_flight::InFlight;
+use crate::machine::DIVERGED;
 use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
@@ -47,8 +48,6 @@ mod open;
 mod pacing;
 mod quiescence;
 mod roles;
-
-pub use divergence::DIVERGED;
 
 /// Log, machine and openraft of one group.
 pub(crate) struct Replica {

@@ -9,12 +9,8 @@ use super::super::log_store::key;
 use super::super::record::decode_vote;
 use super::*;
 
-/// Why a diverged replica is offline.
-pub const DIVERGED: &str = "this replica has entries that the other replicas have lost, so it is kept but not used. \
-     To discard it, remove it from its stream, or replace this server's store";
-
 impl Replica {
-    /// Whether the request shows that this replica has diverged. It is then stopped, and not opened again.
+    /// Whether the request shows that this replica has diverged. It is then stopped.
     pub(super) fn stop_if_diverged(&self, rpc: &AppendEntriesRequest<Types>) -> bool {
         let term = rpc.vote.leader_id.term;
         let applied = self.applied.position();
@@ -31,9 +27,14 @@ impl Replica {
         if vote.is_some_and(|vote| vote.is_ok_and(|vote| vote.leader_id.term > term)) {
             return false;
         }
+        self.stop_diverged();
+        true
+    }
+
+    /// Stops this replica, and keeps it from being opened again.
+    pub(in crate::raft) fn stop_diverged(&self) {
         self.diverged.lock().insert(self.group);
         self.stop.fail(DIVERGED);
-        true
     }
 }
 

@@ -250,7 +250,7 @@ impl Writer {
             if tag == record::RESUMED {
                 let after_seq = record::read_seq(fields).map_err(MachineError::new)?;
                 if self.has_diverged(fields) {
-                    return Err(MachineError::new(consensus::DIVERGED));
+                    return Err(MachineError::diverged());
                 }
                 return staging.begin(&self.replica, after_seq);
             }
