@@ -3,6 +3,7 @@
 use async_nats::jetstream::consumer::{AckPolicy, pull};
 use async_nats::jetstream::{self, Context, stream};
 use e2e::{Broker, Cluster, Ledger, Setup, cluster_info, read_stream, until};
+use futures::StreamExt;
 
 const TURNS: usize = 3;
 /// What is acknowledged between two turns.
@@ -88,6 +89,28 @@ async fn a_lone_broker_goes_on_with_what_it_had() {
     ledger.grows(MESSAGES).await;
     load.end().await;
     check(&context, &ledger).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_client_does_not_keep_the_store_in_use() {
+    let files = tempfile::tempdir().expect("temporary directories can be made");
+    let mut broker = Broker::start(Setup::alone("solo", files.path())).await;
+    let context = jetstream::new(broker.client().await);
+    create(&context, 1).await;
+    let idle = broker.client().await;
+    let mut responses = idle.subscribe("responses").await.expect("subscribed");
+    for subject in [
+        "orders",
+        "$JS.API.STREAM.INFO.ORDERS",
+        "$JS.API.CONSUMER.MSG.NEXT.ORDERS.shop",
+    ] {
+        let sent = idle.publish_with_reply(subject, "responses", "".into());
+        sent.await.expect("sent");
+        responses.next().await.expect("a response");
+    }
+    reload(&mut broker, OFF).await;
+    reload(&mut broker, "").await;
+    context.get_stream("ORDERS").await.expect("it is served");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Runs this server's part in a super-cluster: heartbeats, and the responses to other clusters.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,11 +49,13 @@ impl Handler for Mailbox {
 }
 
 /// Takes API requests that another cluster relays, as if their clients were connected here.
-struct Relayed(Arc<dyn Host>);
+struct Relayed(Weak<dyn Host>);
 
 impl Handler for Relayed {
     fn deliver(&self, message: &Incoming<'_>) {
-        self.0.take_relayed(Bytes::copy_from_slice(message.payload));
+        if let Some(host) = self.0.upgrade() {
+            host.take_relayed(Bytes::copy_from_slice(message.payload));
+        }
     }
 }
 
@@ -144,7 +146,7 @@ impl Service {
         self.subscriptions
             .drain(..)
             .for_each(|id| bus.unsubscribe(id));
-        let relayed = Arc::new(Relayed(self.host.clone()));
+        let relayed = Arc::new(Relayed(Arc::downgrade(&self.host)));
         self.subscriptions = vec![
             bus.subscribe(account, &wire::relay_subject(&name), relayed),
             bus.subscribe(account, &wire::calls_subject(&name), self.mailbox.clone()),

@@ -135,7 +135,8 @@ impl Outgoing {
 
 /// Receives the messages of one subscription.
 ///
-/// It is called on the task that read the message from its connection, so it only queues work.
+/// It is called on the task that read the message from its connection, so it only queues work. An idle connection's
+/// match cache keeps it after it is unsubscribed, so it must refer to the engine or a replica only weakly.
 pub trait Handler: Send + Sync {
     fn deliver(&self, message: &Incoming<'_>);
     /// Starts a dry run, which reports to [`Incoming::trace`] what would happen to this message. It must have no other

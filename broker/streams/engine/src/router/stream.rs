@@ -1,6 +1,6 @@
 //! Switches one stream's traffic as its replica changes roles.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use consensus::NodeId;
 use jetstream::consumer::End;
@@ -43,7 +43,7 @@ impl StreamRoutes {
         let (account, stream) = self.local.replica.key();
         let handler = |handler: Arc<dyn Handler>| {
             Arc::new(ToLeader {
-                router: self.router.clone(),
+                router: Arc::downgrade(&self.router),
                 handler,
             })
         };
@@ -111,14 +111,18 @@ impl StreamRoutes {
 
 /// Handles requests for the leader, which may have been forwarded by another server.
 struct ToLeader {
-    router: Arc<Router>,
+    router: Weak<Router>,
     handler: Arc<dyn Handler>,
 }
 
 impl Handler for ToLeader {
     fn deliver(&self, message: &Incoming<'_>) {
         match message.connection {
-            0 => reply::take(&self.router, &self.handler, message),
+            0 => {
+                if let Some(router) = self.router.upgrade() {
+                    reply::take(&router, &self.handler, message);
+                }
+            }
             // The subscriptions of this server's own clients are already known.
             _ => self.handler.deliver(message),
         }
