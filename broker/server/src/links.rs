@@ -70,6 +70,8 @@ struct PeerEntry {
     levels: LevelRange,
     lineage: Option<Lineage>,
     store: StoreState,
+    /// Whether it takes this process for a duplicate.
+    refuses_us: bool,
 }
 
 impl PeerEntry {
@@ -98,6 +100,12 @@ impl PeerTable {
                 .insert(former.server_id.clone(), (node, former));
         }
         known
+    }
+
+    /// Whether at least half of the peers take this process for a duplicate. Fewer may belong to a copy of the cluster.
+    fn is_refused(&self) -> bool {
+        let refusals = self.connected.values().filter(|it| it.refuses_us).count();
+        refusals > 0 && 2 * refusals >= self.connected.len()
     }
 
     fn has_other_process(&self, node: NodeId, server_id: &str) -> bool {
@@ -313,6 +321,7 @@ impl Links {
                     }
                     return;
                 }
+                let own_id = &self.hub.shared.options().server.server_id;
                 let entry = PeerEntry {
                     server_id: event.server_id.clone(),
                     server_name: event.server_name.clone(),
@@ -320,13 +329,10 @@ impl Links {
                     levels: hello.levels,
                     lineage: hello.lineage,
                     store: hello.store,
+                    refuses_us: hello.duplicates.contains(own_id),
                 };
                 self.connect(node, entry, engine, peers);
-                // Only an accepted peer is believed. Copies of a whole cluster would otherwise refuse their originals.
-                let accepted = self.table.read().location(node);
-                if accepted.is_some_and(|(_, server_id)| server_id == event.server_id)
-                    && (hello.duplicates).contains(&self.hub.shared.options().server.server_id)
-                {
+                if self.table.read().is_refused() {
                     let fenced = Fenced::Duplicate(self.local_node);
                     self.superseded.send_if_modified(|all| all.insert(fenced));
                 }
@@ -567,6 +573,7 @@ mod tests {
             lineage: None,
             server_name: String::new(),
             store: StoreState::default(),
+            refuses_us: false,
         };
         let mut table = PeerTable::default();
         let node = NodeId(2);

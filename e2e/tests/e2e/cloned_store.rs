@@ -86,7 +86,11 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         setup.name = format!("copy{number}");
     }
     cluster.serves().await;
+    let mut added = Setup::alone("n3", files.path());
+    added.routes = (setups[0].routes.clone()).map(|(_, routes)| (e2e::free_port(), routes));
     let mut copies = Cluster::start_with(setups).await;
+    // The originals accept this one, and it refuses them.
+    copies.grow(added).await;
 
     let (_, originals) = cluster.broker(0).setup.routes.clone().unwrap();
     let copy = copies.brokers[0].as_mut().unwrap();
@@ -99,7 +103,7 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         })
         .await;
     }
-    for number in 0..3 {
+    for number in 0..4 {
         copies.stop(number).await;
     }
     cluster.serves().await;
