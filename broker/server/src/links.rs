@@ -515,6 +515,11 @@ impl PeerCalls for RpcClient {
         (table.connected.get(&node)).is_none_or(|peer| peer.levels.max >= level)
     }
 
+    fn cluster_of(&self, node: NodeId) -> Option<ClusterId> {
+        let table = self.links.table.read();
+        table.connected.get(&node)?.lineage.as_ref()?.cluster
+    }
+
     fn expected_servers(&self) -> Option<usize> {
         bootstrap::expected_servers(&self.links.hub)
     }
@@ -536,7 +541,7 @@ impl Service for RpcService {
     fn handle(&self, from: NodeId, mut request: Bytes) -> Reply {
         match request.try_get_u8().ok().and_then(Channel::of) {
             Some(Channel::Consensus) => {
-                let answer = self.0.env().consensus.handle(from, request);
+                let answer = self.0.handle_consensus(from, request);
                 Box::pin(async move { Ok(answer.await) })
             }
             Some(Channel::JetStream) => {

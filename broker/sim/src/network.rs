@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::formation::ClusterId;
 use consensus::{BoxFuture, Consensus, Lane, NodeId, Transport, TransportError};
 use engine::Engine;
 use engine::peer::PeerCalls;
@@ -64,7 +65,6 @@ struct Wires {
 /// A running broker.
 #[derive(Clone)]
 struct Station {
-    consensus: Consensus,
     engine: Engine,
 }
 
@@ -138,10 +138,7 @@ impl Network {
     }
 
     pub fn plug(&self, consensus: Consensus, engine: Engine) {
-        let station = Station {
-            consensus: consensus.clone(),
-            engine,
-        };
+        let station = Station { engine };
         self.0.wires.lock().up.insert(consensus.node(), station);
     }
 
@@ -357,7 +354,7 @@ impl Network {
         self.0.trace.event("request", &[&way.label(), &request]);
         let answer: BoxFuture<'static, Bytes> = match way.kind {
             Kind::Consensus | Kind::Entries | Kind::Snapshots => {
-                station.consensus.handle(way.from, request)
+                station.engine.handle_consensus(way.from, request)
             }
             _ => Box::pin(async move {
                 let answer = station.engine.handle_peer(way.from, request).await;
@@ -442,6 +439,12 @@ impl Transport for Port {
 }
 
 impl PeerCalls for Port {
+    fn cluster_of(&self, node: NodeId) -> Option<ClusterId> {
+        let station = self.network.0.wires.lock().up.get(&node).cloned()?;
+        let lineage = station.engine.lineage();
+        lineage.borrow().cluster
+    }
+
     fn call(
         &self,
         to: NodeId,

@@ -64,7 +64,10 @@ fn the_last_server_goes_on_alone_with_its_replicas_once_a_person_said_so() {
             let engine = cluster.brokers[&node].engine().expect("it runs");
             let members = engine.meta().group().expect("it is open").members().voters;
             assert_eq!(members.len(), if node == last { 1 } else { 3 });
-            assert!(engine.replica(ACCOUNT, "S").is_some(), "{node}");
+            let local = engine.replica(ACCOUNT, "S").expect("it is open");
+            let messages = local.replica.read(|machine| machine.store().last_seq());
+            assert_eq!(messages, if node == last { 7 } else { 5 });
+            assert!(node != last || local.replica.is_leader());
         }
     });
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::formation::ClusterId;
 use consensus::{BoxFuture, NodeId};
 
 use crate::foreign::ForeignStore;
@@ -25,6 +26,11 @@ pub trait PeerCalls: Send + Sync {
     /// False if the server has announced a release without this feature level. The level need not be active.
     fn supports(&self, _node: NodeId, _level: Level) -> bool {
         true
+    }
+
+    /// The cluster that a connected server's store belongs to, if it has announced one.
+    fn cluster_of(&self, _node: NodeId) -> Option<ClusterId> {
+        None
     }
 
     /// The expected size of a new cluster, not counting servers without JetStream; `None` if no such server is known.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use consensus::formation::{Event, Message};
-use consensus::{GroupId, NodeId};
+use consensus::{BoxFuture, GroupId, NodeId};
 use coordination::{exclusion, read_index};
 use replicas::peer::{Request, Rpc, UnsupportedRpc};
 use replicas::replica::{archive, repair};
@@ -15,6 +15,16 @@ use crate::router::{publishes, pulls, waiting_pulls};
 use crate::{api, recovery};
 
 impl Engine {
+    /// Handles a peer's Raft request; see [`consensus::Consensus::handle`]. One from another cluster gets an empty response,
+    /// which is an error. A survivor that continued standalone keeps its node and group IDs, so its former peers address it.
+    pub fn handle_consensus(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
+        let own = self.cluster.member.lineage.borrow().cluster;
+        match own.zip(self.env.peers.cluster_of(from)) {
+            Some((own, theirs)) if own != theirs => Box::pin(std::future::ready(Bytes::new())),
+            _ => self.env.consensus.handle(from, request),
+        }
+    }
+
     /// Handles a peer RPC and returns the encoded reply.
     pub async fn handle_peer(&self, from: NodeId, request: Bytes) -> Result<Bytes, UnsupportedRpc> {
         let (api, cluster, env) = (&self.api, &self.cluster, &self.env);
