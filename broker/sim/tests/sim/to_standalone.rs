@@ -71,3 +71,23 @@ fn the_last_server_goes_on_alone_with_its_replicas_once_a_person_said_so() {
         }
     });
 }
+
+#[test]
+fn a_survivor_is_rescued_without_a_restart_whether_it_led_or_not() {
+    for survivor in 0..3 {
+        play(async |cluster| {
+            let mut lost = cluster.nodes();
+            lost.remove(survivor);
+            for node in lost {
+                cluster.crash(node).await;
+            }
+            tokio::time::sleep(LEADERLESS).await;
+            let rescue = json!({ "quorum_needed": 1 });
+            let response = ask(&mut system_client(cluster), "META.RESCUE", &rescue).await;
+            assert!(
+                response.to_string().contains("runs standalone"),
+                "{response}"
+            );
+        });
+    }
+}

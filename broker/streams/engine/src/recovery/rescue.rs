@@ -20,7 +20,7 @@ pub(crate) async fn handle(
     request: RescueRequest,
 ) -> ApiError {
     let voters = group.members().voters;
-    let has_leader = servers.meta_leader().is_some();
+    let has_leader = servers.meta_leader().is_some() && servers.reaches_quorum(group);
     if let Some(reason) = reason(&request, &voters, has_leader, env.node()) {
         return ApiError::cluster_rescue(reason);
     }
