@@ -109,12 +109,20 @@ fn within_one_system(carries_system_account: bool) -> Filter {
 
 /// Whether interest in this subject shows that the peer is a nats-server with clustered JetStream.
 pub(crate) fn is_foreign_clustering(subject: &[u8]) -> bool {
-    subject.starts_with(b"$NRG.") || subject.starts_with(b"$JSC.")
+    // Weir's mirrors and sources also subscribe to `$JSC.R.`.
+    !subject.starts_with(b"$JSC.R.")
+        && (subject.starts_with(b"$NRG.") || subject.starts_with(b"$JSC."))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mirrors_reply_subject_is_not_taken_for_nats_server() {
+        assert!(is_foreign_clustering(b"$NRG.V._meta_"));
+        assert!(!is_foreign_clustering(b"$JSC.R.token"));
+    }
 
     #[test]
     fn a_gateway_to_weir_carries_reads_and_federation_but_no_management() {
