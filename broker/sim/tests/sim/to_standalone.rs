@@ -91,3 +91,31 @@ fn a_survivor_is_rescued_without_a_restart_whether_it_led_or_not() {
         });
     }
 }
+
+#[test]
+fn a_rescue_permits_no_standalone_start_once_a_quorum_is_back() {
+    for survivor in 0..3 {
+        play(async |cluster| {
+            let mut away = cluster.nodes();
+            let survivor = away.remove(survivor);
+            for node in &away {
+                cluster.crash(*node).await;
+            }
+            tokio::time::sleep(LEADERLESS).await;
+            let rescue = json!({ "quorum_needed": 1 });
+            let response = ask(&mut system_client(cluster), "META.RESCUE", &rescue).await;
+            assert!(
+                response.to_string().contains("runs standalone"),
+                "{response}"
+            );
+
+            cluster.start(away[0]);
+            tokio::time::sleep(LEADERLESS).await;
+            cluster.crash(survivor).await;
+            let broker = cluster.broker(survivor).expect("it exists");
+            let refusal = broker.start_alone().await.expect_err("it has no permit");
+            assert!(refusal.to_string().contains("META.RESCUE"), "{refusal}");
+            cluster.crash(survivor).await;
+        });
+    }
+}

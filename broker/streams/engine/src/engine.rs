@@ -41,7 +41,7 @@ use crate::controllers::{
 };
 use crate::recovery::replica::ReplicaRecovery;
 use crate::recovery::streams::QuorumRecovery;
-use crate::recovery::{forced, standalone};
+use crate::recovery::{forced, rescue, standalone};
 use crate::router::waiting_pulls;
 
 /// Directory of the meta group's checkpoint in the store.
@@ -176,6 +176,10 @@ impl Engine {
         let Cluster { member, tasks, .. } = &*self.cluster;
         if is_up {
             member.notify_formation(Event::Connected(node));
+            if let Some(meta) = self.meta().group() {
+                let (env, servers) = (self.env.clone(), self.cluster.servers.clone());
+                tasks.spawn(async move { rescue::revoke_with_quorum(&env, &servers, &meta).await });
+            }
         } else {
             member.notify_formation(Event::Disconnected(node));
             let (env, servers) = (self.cluster.env.clone(), self.cluster.servers.clone());

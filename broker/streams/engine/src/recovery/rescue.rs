@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::{Group, NodeId};
+use consensus::{Group, MachineError, NodeId};
 use coordination::Servers;
 use jetstream::ApiError;
 use jetstream::api::RescueRequest;
@@ -20,8 +20,7 @@ pub(crate) async fn handle(
     request: RescueRequest,
 ) -> ApiError {
     let voters = group.members().voters;
-    let has_leader = servers.meta_leader().is_some() && servers.reaches_quorum(group);
-    if let Some(reason) = reason(&request, &voters, has_leader, env.node()) {
+    if let Some(reason) = reason(&request, &voters, servers.has_leader(group), env.node()) {
         return ApiError::cluster_rescue(reason);
     }
     let missing = voters.iter().filter(|node| !servers.is_online(**node));
@@ -31,9 +30,24 @@ pub(crate) async fn handle(
             "a quorum is connected and will elect a leader without a rescue",
         );
     }
-    match standalone::permit(env).await {
+    let permitted = standalone::permit(env).await;
+    // A peer may have returned during the write.
+    revoke_with_quorum(env, servers, group).await;
+    match permitted {
         Ok(()) => ApiError::cluster_rescue(advice(voters.len(), &missing)),
         Err(error) => ApiError::cluster_rescue(error),
+    }
+}
+
+/// Withdraws the permit for a standalone start if a quorum is connected, because then the others were not lost.
+pub(crate) async fn revoke_with_quorum(env: &Arc<StorageEnv>, servers: &Servers, group: &Group) {
+    if servers.reaches_quorum(group) {
+        let files = env.clone();
+        let revoke = move || {
+            standalone::revoke_permit(&files);
+            Ok::<(), MachineError>(())
+        };
+        env.consensus.blocking(revoke).await.ok();
     }
 }
 

@@ -36,7 +36,7 @@ fn permit_file(env: &StorageEnv) -> PathBuf {
     env.options.store_dir.join(PERMIT_FILE)
 }
 
-/// A start as a cluster member withdraws the confirmation.
+/// Withdraws the confirmation, when the server starts as a cluster member or reaches a quorum again.
 pub(crate) fn revoke_permit(env: &StorageEnv) {
     let is_permitted = env.fs.exists(&permit_file(env)).unwrap_or(false);
     if is_permitted && let Err(error) = env.fs.remove_file(&permit_file(env)) {
