@@ -102,10 +102,13 @@ impl PeerTable {
         known
     }
 
-    /// Whether at least half of the peers take this process for a duplicate. Fewer may belong to a copy of the cluster.
-    fn is_refused(&self) -> bool {
-        let refusals = self.connected.values().filter(|it| it.refuses_us).count();
-        refusals > 0 && 2 * refusals >= self.connected.len()
+    /// Whether at least half of the connected `voters` take this process for a duplicate. Other peers may belong to a
+    /// copy of the cluster, so they decide only if no voter is connected: an old copy of a store may know none of them.
+    fn is_refused(&self, voters: &BTreeSet<NodeId>) -> bool {
+        let has_voter = self.connected.keys().any(|node| voters.contains(node));
+        let peers = (self.connected.iter()).filter(|(node, _)| !has_voter || voters.contains(node));
+        let refusals = peers.clone().filter(|(_, peer)| peer.refuses_us).count();
+        refusals > 0 && 2 * refusals >= peers.count()
     }
 
     fn has_other_process(&self, node: NodeId, server_id: &str) -> bool {
@@ -332,7 +335,8 @@ impl Links {
                     refuses_us: hello.duplicates.contains(own_id),
                 };
                 self.connect(node, entry, engine, peers);
-                if self.table.read().is_refused() {
+                let voters = engine.meta().group().map(|meta| meta.members().voters);
+                if self.table.read().is_refused(&voters.unwrap_or_default()) {
                     let fenced = Fenced::Duplicate(self.local_node);
                     self.superseded.send_if_modified(|all| all.insert(fenced));
                 }
@@ -569,9 +573,8 @@ mod tests {
         assert!(has_exited(&address).await);
     }
 
-    #[test]
-    fn a_closed_route_to_an_earlier_process_removes_no_peer() {
-        let entry = |server_id: &str, address: &str| PeerEntry {
+    fn entry(server_id: &str, address: &str) -> PeerEntry {
+        PeerEntry {
             server_id: server_id.to_owned(),
             address: address.to_owned(),
             levels: LevelRange::default(),
@@ -579,7 +582,24 @@ mod tests {
             server_name: String::new(),
             store: StoreState::default(),
             refuses_us: false,
-        };
+        }
+    }
+
+    #[test]
+    fn other_peers_refuse_a_duplicate_only_if_no_voter_is_connected() {
+        let mut table = PeerTable::default();
+        for node in 2..=5 {
+            let mut peer = entry(&node.to_string(), "");
+            peer.refuses_us = node >= 4;
+            table.upsert(NodeId(node), peer);
+        }
+        assert!(!table.is_refused(&[1, 2, 3].map(NodeId).into()));
+        assert!(table.is_refused(&[1, 3, 4].map(NodeId).into()));
+        assert!(table.is_refused(&[NodeId(1)].into()));
+    }
+
+    #[test]
+    fn a_closed_route_to_an_earlier_process_removes_no_peer() {
         let mut table = PeerTable::default();
         let node = NodeId(2);
         assert!(!table.upsert(node, entry("FIRST", "10.0.0.1:6222")));

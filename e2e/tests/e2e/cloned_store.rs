@@ -86,11 +86,14 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         setup.name = format!("copy{number}");
     }
     cluster.serves().await;
-    let mut added = Setup::alone("n3", files.path());
-    added.routes = (setups[0].routes.clone()).map(|(_, routes)| (e2e::free_port(), routes));
+    let (_, routes) = setups[0].routes.clone().unwrap();
     let mut copies = Cluster::start_with(setups).await;
-    // The originals accept this one, and it refuses them.
-    copies.grow(added).await;
+    // The originals accept these, which refuse them and are half of their peers.
+    for name in ["n3", "n4"] {
+        let mut added = Setup::alone(name, files.path());
+        added.routes = Some((e2e::free_port(), routes.clone()));
+        copies.grow(added).await;
+    }
 
     let (_, originals) = cluster.broker(0).setup.routes.clone().unwrap();
     let copy = copies.brokers[0].as_mut().unwrap();
@@ -103,7 +106,7 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         })
         .await;
     }
-    for number in 0..4 {
+    for number in 0..5 {
         copies.stop(number).await;
     }
     cluster.serves().await;
