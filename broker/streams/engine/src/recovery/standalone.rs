@@ -39,7 +39,11 @@ fn permit_file(env: &StorageEnv) -> PathBuf {
 /// Withdraws the confirmation, when the server starts as a cluster member or reaches a quorum again.
 pub(crate) fn revoke_permit(env: &StorageEnv) {
     let is_permitted = env.fs.exists(&permit_file(env)).unwrap_or(false);
-    if is_permitted && let Err(error) = env.fs.remove_file(&permit_file(env)) {
+    let remove = || {
+        env.fs.remove_file(&permit_file(env))?;
+        env.fs.sync_dir(&env.options.store_dir)
+    };
+    if is_permitted && let Err(error) = remove() {
         tracing::warn!(%error, "cannot revoke the forced recovery permit; this server can still be started standalone");
     }
 }
