@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use sim::broker::{ACCOUNT, OFFERED_BYTES};
-use sim::scenario::{PATIENCE, ask, client, play, publish, system_client};
+use sim::plan::Plan;
+use sim::scenario::{PATIENCE, ask, client, play, play_plan, publish, system_client, until_ready};
 
 /// Until clients are told that nobody leads.
 const LEADERLESS: Duration = Duration::from_secs(15);
@@ -118,4 +119,31 @@ fn a_rescue_permits_no_standalone_start_once_a_quorum_is_back() {
             cluster.crash(survivor).await;
         });
     }
+}
+
+#[test]
+fn a_follower_is_rescued_although_its_former_leader_also_survives() {
+    let plan = Plan {
+        brokers: 5,
+        ..Plan::new(1)
+    };
+    play_plan(&plan, async |cluster| {
+        cluster.heal().await;
+        until_ready(cluster).await;
+        let leader = cluster.meta_leader(0).expect("it is ready");
+        let mut lost = cluster.nodes();
+        lost.retain(|node| *node != leader);
+        let follower = lost.remove(0);
+        for node in lost {
+            cluster.crash(node).await;
+        }
+        tokio::time::sleep(LEADERLESS).await;
+        let rescue = json!({ "quorum_needed": 1 });
+        ask(&mut system_client(cluster), "META.RESCUE", &rescue).await;
+        // Both servers handle the request, and the response may have been the leader's.
+        tokio::time::sleep(PATIENCE).await;
+        cluster.crash(follower).await;
+        let broker = cluster.broker(follower).expect("it exists");
+        broker.start_alone().await.expect("it has a permit");
+    });
 }

@@ -20,7 +20,9 @@ pub(crate) async fn handle(
     request: RescueRequest,
 ) -> ApiError {
     let voters = group.members().voters;
-    if let Some(reason) = reason(&request, &voters, servers.has_leader(group), env.node()) {
+    // A leader without a quorum keeps its role, and its followers still name it.
+    let has_leader = servers.meta_leader().is_some() && servers.reaches_quorum(group);
+    if let Some(reason) = reason(&request, &voters, has_leader, env.node()) {
         return ApiError::cluster_rescue(reason);
     }
     let missing = voters.iter().filter(|node| !servers.is_online(**node));
