@@ -12,6 +12,10 @@ use super::{of_each_release, read_inventory};
 
 /// Verifies a standalone store, writes more, and verifies the mix of old and new after a restart.
 async fn upgrade(name: &str, dir: &TempDir) -> Cluster {
+    upgrade_with(name, dir, async {}).await
+}
+
+async fn upgrade_with(name: &str, dir: &TempDir, before_restart: impl Future) -> Cluster {
     let mut cluster = Cluster::start_with(fixture::setups(name, dir.path())).await;
     let (client, mut expected) = (cluster.client().await, read_inventory(dir, INVENTORY));
     assert_streams(&client, &expected).await;
@@ -25,6 +29,7 @@ async fn upgrade(name: &str, dir: &TempDir) -> Cluster {
     for (stream, expected) in expected.as_object_mut().unwrap() {
         *expected = inventory::of_stream(&client, stream).await;
     }
+    before_restart.await;
     let log = cluster.broker(0).log();
     assert!(!log.contains("corrupt"), "{log}");
     cluster.stop(0).await;
@@ -57,6 +62,7 @@ async fn compressed() {
     upgrade_each("compressed").await;
 }
 
+/// The restart in [`upgrade`] can interrupt the conversion to shared objects at any point.
 #[tokio::test]
 #[ignore = "slow: .ci/full test-interfaces"]
 async fn archived() {
@@ -67,8 +73,10 @@ async fn archived() {
         let expected = inventory::of_stream(&cluster.client().await, "BULK").await;
         // From level 4, the objects already belong to the stream.
         if release.level < 4 {
-            until("the archive is taken over", async || {
-                own.iter().find(|it| it.exists()).map_or(Ok(()), Err)
+            let shared = format!("{}-shared", own[0].parent().unwrap().display());
+            until("the objects are shared", async || {
+                let objects = files(shared.as_ref(), "");
+                (objects.len() >= own.len()).then_some(()).ok_or(objects)
             })
             .await;
         }
@@ -78,6 +86,20 @@ async fn archived() {
             inventory::of_stream(&cluster.client().await, "BULK").await,
             expected
         );
+    }
+}
+
+/// The broker restarts only after the deletion. An object whose deletion is interrupted is kept for three days.
+#[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
+async fn archived_objects_are_deleted_once_they_are_shared() {
+    for (_, dir) in of_each_release("archived").filter(|(release, _)| release.level < 4) {
+        let own = files(&dir.path().join(fixture::ARCHIVE), "");
+        assert!(!own.is_empty());
+        let deleted = until("the replica's own objects are deleted", async || {
+            own.iter().find(|it| it.exists()).map_or(Ok(()), Err)
+        });
+        upgrade_with("archived", &dir, deleted).await;
     }
 }
 
