@@ -73,10 +73,12 @@ async fn archived() {
         let expected = inventory::of_stream(&cluster.client().await, "BULK").await;
         // From level 4, the objects already belong to the stream.
         if release.level < 4 {
-            let shared = format!("{}-shared", own[0].parent().unwrap().display());
-            until("the objects are shared", async || {
-                let objects = files(shared.as_ref(), "");
-                (objects.len() >= own.len()).then_some(()).ok_or(objects)
+            let store = &cluster.broker(0).setup.store_dir;
+            until("every archived segment is shared", async || {
+                let (all, shared) = (files(store, ".arc"), files(store, "-shared.arc"));
+                (all == shared && all.len() >= own.len())
+                    .then_some(())
+                    .ok_or(all)
             })
             .await;
         }
