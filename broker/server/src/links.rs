@@ -281,6 +281,9 @@ impl Links {
         let server_id = entry.server_id.clone();
         // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
         let mut table = self.table.write();
+        if self.refused.borrow().contains(&server_id) {
+            return;
+        }
         if table.has_other_process(node, &server_id) {
             self.has_waiting.notify_one();
             // After a power loss, a restarted server arrives before its old route times out.
@@ -403,9 +406,10 @@ impl PeerServices {
         let service = Arc::new(RpcService(engine.clone(), links.clone()));
         hub.routes
             .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
-                let table = &service.1.table;
+                let Links { table, refused, .. } = &service.1;
                 if let Some(from) = Hello::decode(&hello.hello)
                     && !table.read().has_other_process(from.node, &hello.server_id)
+                    && !refused.borrow().contains(&hello.server_id)
                 {
                     let stream: Box<dyn PeerStream> = Box::new(stream);
                     task_cpu::spawn_chained(

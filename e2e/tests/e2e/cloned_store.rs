@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use e2e::{Broker, Cluster, Ledger, Setup, create_stream, read_stream, stream_config, until};
+use serde_json::json;
 
 const REFUSAL: &str = "are copies of each other";
 
@@ -21,6 +22,20 @@ async fn holder(cluster: &Cluster) -> usize {
         info.leader.ok_or_else(|| "no leader".to_owned())
     });
     cluster.number(&leader.await)
+}
+
+async fn lead_meta_group(cluster: &Cluster, number: usize) {
+    let setup = &cluster.broker(number).setup;
+    let leads = async || {
+        let leader = setup.json("/jsz").await["meta_cluster"]["leader"].take();
+        (leader == setup.name).then_some(()).ok_or(leader)
+    };
+    if leads().await.is_err() {
+        let body = json!({"placement": {"preferred": setup.name}});
+        let request = cluster.system_request(number, "$JS.API.META.LEADER.STEPDOWN", body);
+        request.await.unwrap();
+        until("it leads the meta group", leads).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,6 +101,12 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         setup.name = format!("copy{number}");
     }
     cluster.serves().await;
+    // The copy of the meta state lacks this stream.
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("LATER", 3)).await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&context, "later", 50).await;
+
     let (_, routes) = setups[0].routes.clone().unwrap();
     let mut copies = Cluster::start_with(setups).await;
     // The originals accept these, which refuse them and are half of their peers.
@@ -94,15 +115,20 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         added.routes = Some((e2e::free_port(), routes.clone()));
         copies.grow(added).await;
     }
+    // This leader outlives the copies, and must not take the originals for them afterwards.
+    lead_meta_group(&copies, 3).await;
 
     let (_, originals) = cluster.broker(0).setup.routes.clone().unwrap();
     let copy = copies.brokers[0].as_mut().unwrap();
     copy.setup.routes.as_mut().unwrap().1.extend(originals);
     copy.reconfigure("");
     for broker in cluster.brokers.iter().chain(&copies.brokers).flatten() {
-        until("it has refused two duplicates", async || {
+        // A broker with a duplicate of its own refuses only the other two.
+        let is_added = ["n3", "n4"].contains(&broker.setup.name.as_str());
+        let duplicates = if is_added { 3 } else { 2 };
+        until("it has refused every duplicate", async || {
             let refusals = broker.log().matches("the same store identity").count();
-            (refusals >= 2).then_some(()).ok_or(refusals)
+            (refusals >= duplicates).then_some(()).ok_or(refusals)
         })
         .await;
     }
@@ -110,7 +136,8 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
         copies.stop(number).await;
     }
     cluster.serves().await;
-    create_stream(&cluster.jetstream().await, &stream_config("TRIPLE", 3)).await;
+    create_stream(&context, &stream_config("TRIPLE", 3)).await;
+    ledger.check(&read_stream(&context, "LATER").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]

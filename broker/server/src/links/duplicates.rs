@@ -1,7 +1,8 @@
 //! Chooses between processes that announce one node id, as a store and its copy do.
 //!
 //! A peer keeps the process that it has while that one responds. Once it has responded after the other arrived, both
-//! are known to have run at the same time, and the peer announces that it refuses the other.
+//! are known to have run at the same time, and the peer announces that it refuses the other. The refusal lasts as
+//! long as the route, also after the chosen process has stopped: the two stores have different histories.
 
 use std::time::Duration;
 
