@@ -21,7 +21,7 @@ pub const LAYERS: &[Layer] = &[
     layer("broker/auth", &["settings", "store"], Some(8_185)),
     layer("broker/state", &["protocol", "store"], Some(54_470)),
     layer("broker/core", &["auth", "state"], Some(27_935)),
-    layer("broker/streams", &["state"], Some(55_150)),
+    layer("broker/streams", &["state"], Some(55_155)),
     layer("broker/services", &["core", "streams"], Some(11_025)),
     layer("broker/server", &["services"], Some(9_885)),
     layer("operator", &["auth", "state"], None),

@@ -147,3 +147,28 @@ fn a_follower_is_rescued_although_its_former_leader_also_survives() {
         broker.start_alone().await.expect("it has a permit");
     });
 }
+
+#[test]
+fn a_survivor_without_a_quorum_binds_no_empty_server_to_its_cluster() {
+    for survivor in 0..3 {
+        play(async |cluster| {
+            let mut lost = cluster.nodes();
+            lost.remove(survivor);
+            for node in &lost {
+                cluster.crash(*node).await;
+            }
+            tokio::time::sleep(LEADERLESS).await;
+            let empty = cluster.replace_store(lost[0]).await;
+            cluster.start(empty);
+            tokio::time::sleep(LEADERLESS).await;
+            let engine = cluster.brokers[&empty].engine().expect("it runs");
+            assert_eq!(engine.lineage().borrow().cluster, None);
+
+            cluster.start(lost[1]);
+            cluster.heal().await;
+            until_ready(cluster).await;
+            let engine = cluster.brokers[&empty].engine().expect("it runs");
+            assert!(engine.lineage().borrow().cluster.is_some());
+        });
+    }
+}

@@ -155,7 +155,10 @@ impl Driver {
             Action::Start(membership) => self.start(membership),
             Action::Admit { node, name, .. } => {
                 let changes = self.engine.api.membership.clone();
-                if self.engine.meta().is_leader()
+                // Admission needs a quorum. Without one, the welcome would only bind the server to a lost cluster.
+                if let Some(group) = self.engine.meta().group()
+                    && self.engine.meta().is_leader()
+                    && self.engine.reaches_quorum(&group)
                     && let Some(membership) = self.formation.membership().cloned()
                 {
                     let founder = membership.founder_names.get(&name).copied();
