@@ -56,7 +56,7 @@ pub struct Links {
 #[derive(Default)]
 struct PeerTable {
     connected: BTreeMap<NodeId, PeerEntry>,
-    /// The processes whose node id another one has, by server id, until [`duplicates`] accepts them.
+    /// The processes whose node id another one has, by server id, until [`duplicates`] has decided.
     waiting: BTreeMap<String, (NodeId, PeerEntry)>,
     departed: foreign::Departed,
 }
@@ -70,8 +70,8 @@ struct PeerEntry {
     levels: LevelRange,
     lineage: Option<Lineage>,
     store: StoreState,
-    /// The server ids that it refuses as duplicates.
-    duplicates: BTreeSet<String>,
+    /// Whether it takes this process for a duplicate.
+    refuses_us: bool,
 }
 
 impl PeerEntry {
@@ -102,21 +102,13 @@ impl PeerTable {
         known
     }
 
-    /// Whether at least half of the connected `voters` take a process for a duplicate. Other peers may belong to a
+    /// Whether at least half of the connected `voters` take this process for a duplicate. Other peers may belong to a
     /// copy of the cluster, so they decide only if no voter is connected: an old copy of a store may know none of them.
-    fn is_refused(&self, server_id: &str, voters: &BTreeSet<NodeId>) -> bool {
+    fn is_refused(&self, voters: &BTreeSet<NodeId>) -> bool {
         let has_voter = self.connected.keys().any(|node| voters.contains(node));
         let peers = (self.connected.iter()).filter(|(node, _)| !has_voter || voters.contains(node));
-        let refusals = (peers.clone()).filter(|(_, peer)| peer.duplicates.contains(server_id));
-        let refusals = refusals.count();
+        let refusals = peers.clone().filter(|(_, peer)| peer.refuses_us).count();
         refusals > 0 && 2 * refusals >= peers.count()
-    }
-
-    /// Whether more of the connected `voters` accept a process than refuse it, with this server among those that refuse.
-    fn is_outvoted_on(&self, server_id: &str, voters: &BTreeSet<NodeId>) -> bool {
-        let peers = voters.iter().filter_map(|node| self.connected.get(node));
-        let refusals = (peers.clone()).filter(|peer| peer.duplicates.contains(server_id));
-        2 * (refusals.count() + 1) < peers.count() + 1
     }
 
     fn has_other_process(&self, node: NodeId, server_id: &str) -> bool {
@@ -290,8 +282,7 @@ impl Links {
         // Checked under the lock, so that a concurrent raise of the level cannot miss the peer.
         let mut table = self.table.write();
         if self.refused.borrow().contains(&server_id) {
-            table.waiting.insert(server_id, (node, entry));
-            return self.has_waiting.notify_one();
+            return;
         }
         if table.has_other_process(node, &server_id) {
             self.has_waiting.notify_one();
@@ -344,11 +335,11 @@ impl Links {
                     levels: hello.levels,
                     lineage: hello.lineage,
                     store: hello.store,
-                    duplicates: hello.duplicates,
+                    refuses_us: hello.duplicates.contains(own_id),
                 };
                 self.connect(node, entry, engine, peers);
-                let voters = duplicates::meta_voters(engine);
-                if self.table.read().is_refused(own_id, &voters) {
+                let voters = engine.meta().group().map(|meta| meta.members().voters);
+                if self.table.read().is_refused(&voters.unwrap_or_default()) {
                     let fenced = Fenced::Duplicate(self.local_node);
                     self.superseded.send_if_modified(|all| all.insert(fenced));
                 }
@@ -594,7 +585,7 @@ mod tests {
             lineage: None,
             server_name: String::new(),
             store: StoreState::default(),
-            duplicates: BTreeSet::new(),
+            refuses_us: false,
         }
     }
 
@@ -603,27 +594,12 @@ mod tests {
         let mut table = PeerTable::default();
         for node in 2..=5 {
             let mut peer = entry(&node.to_string(), "");
-            peer.duplicates.extend((node >= 4).then(|| "1".to_owned()));
+            peer.refuses_us = node >= 4;
             table.upsert(NodeId(node), peer);
         }
-        assert!(!table.is_refused("1", &[1, 2, 3].map(NodeId).into()));
-        assert!(table.is_refused("1", &[1, 3, 4].map(NodeId).into()));
-        assert!(table.is_refused("1", &[NodeId(1)].into()));
-    }
-
-    #[test]
-    fn a_refusal_is_outvoted_only_by_more_voters_than_share_it() {
-        for (accepting, refusing) in (0..4).flat_map(|it| (0..4).map(move |other| (it, other))) {
-            let mut table = PeerTable::default();
-            for node in 0..accepting + refusing {
-                let mut peer = entry(&node.to_string(), "");
-                (peer.duplicates).extend((node < refusing).then(|| "COPY".to_owned()));
-                table.upsert(NodeId(node), peer);
-            }
-            let is_outvoted = table.is_outvoted_on("COPY", &(0..9).map(NodeId).collect());
-            assert_eq!(is_outvoted, accepting > refusing + 1);
-            assert!(!table.is_outvoted_on("COPY", &BTreeSet::new()));
-        }
+        assert!(!table.is_refused(&[1, 2, 3].map(NodeId).into()));
+        assert!(table.is_refused(&[1, 3, 4].map(NodeId).into()));
+        assert!(table.is_refused(&[NodeId(1)].into()));
     }
 
     #[test]

@@ -141,46 +141,6 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_met_the_copy_first_follows_the_majority() {
-    let files = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(5).await;
-    let context = cluster.jetstream().await;
-    create_stream(&context, &stream_config("ALL", 5)).await;
-    let ledger = Ledger::default();
-    ledger.publish_all(&context, "all", 50).await;
-
-    let mut setup = Setup::alone("clone", files.path());
-    let store = cluster.broker(1).setup.store_dir.clone();
-    cluster.stop(1).await;
-    copy_store(&store, &setup.store_dir);
-    cluster.restart(1).await;
-    cluster.serves().await;
-
-    // On a new port, the peer has a route only to the copy.
-    cluster.stop(4).await;
-    let (port, clone_port) = (e2e::free_port(), e2e::free_port());
-    let alone = (port, vec![format!("127.0.0.1:{clone_port}")]);
-    let (_, originals) = cluster.setup_mut(4).routes.replace(alone).unwrap();
-    setup.routes = Some((clone_port, vec![format!("127.0.0.1:{port}")]));
-    let clone = Broker::start(setup).await;
-    cluster.restart(4).await;
-    let peer = cluster.brokers[4].as_mut().unwrap();
-    peer.logs("Route connection created").await;
-    peer.setup.routes.as_mut().unwrap().1.extend(originals);
-    peer.reconfigure("");
-    clone.logs(REFUSAL).await;
-    clone.kill().await;
-
-    // The quorum now needs both the original and that peer.
-    cluster.serves().await;
-    cluster.stop(2).await;
-    cluster.stop(3).await;
-    cluster.serves().await;
-    ledger.publish_all(&context, "all", 50).await;
-    ledger.check(&read_stream(&context, "ALL").await);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_has_moved_to_another_name_is_served() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

@@ -23,7 +23,7 @@ pub const LAYERS: &[Layer] = &[
     layer("broker/core", &["auth", "state"], Some(27_935)),
     layer("broker/streams", &["state"], Some(55_155)),
     layer("broker/services", &["core", "streams"], Some(11_025)),
-    layer("broker/server", &["services"], Some(9_910)),
+    layer("broker/server", &["services"], Some(9_885)),
     layer("operator", &["auth", "state"], None),
     layer("operator/weir", &["server", "operator"], None),
     layer("broker/sim", &["streams"], None),
