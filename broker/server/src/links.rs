@@ -406,10 +406,9 @@ impl PeerServices {
         let service = Arc::new(RpcService(engine.clone(), links.clone()));
         hub.routes
             .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
-                let Links { table, refused, .. } = &service.1;
+                let table = &service.1.table;
                 if let Some(from) = Hello::decode(&hello.hello)
                     && !table.read().has_other_process(from.node, &hello.server_id)
-                    && !refused.borrow().contains(&hello.server_id)
                 {
                     let stream: Box<dyn PeerStream> = Box::new(stream);
                     task_cpu::spawn_chained(
