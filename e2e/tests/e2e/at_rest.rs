@@ -147,6 +147,7 @@ async fn a_key_hides_everything_and_can_be_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_compressed_stream_takes_less_room() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let setup = Setup::alone("solo", dir.path());

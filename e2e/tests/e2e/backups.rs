@@ -230,6 +230,7 @@ async fn each_incremental_backup_restores_the_stream_as_it_was() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn copies_of_a_restored_stream_neither_repeat_nor_miss_a_message() {
     let site = Site::start().await;
     site.stream(json!({})).await;

@@ -39,6 +39,7 @@ async fn lead_meta_group(cluster: &Cluster, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_copy_of_a_running_brokers_store_is_not_served() {
     tokio::join!(start_copy(false), start_copy(true));
 }
@@ -89,6 +90,7 @@ async fn start_copy(keeps_name: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
     let files = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(3).await;
@@ -141,6 +143,7 @@ async fn a_copy_of_the_whole_cluster_turns_no_original_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_store_that_has_moved_to_another_name_is_served() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

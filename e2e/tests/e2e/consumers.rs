@@ -292,6 +292,7 @@ async fn on_a_standalone_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn through_a_server_that_does_not_lead() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let mut setups = Cluster::setups(3, files.path());

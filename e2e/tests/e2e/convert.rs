@@ -275,6 +275,7 @@ fn application(helm: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
 fn values_are_found_in_flux_and_argo_resources() {
     let values = json!({"config": {"cluster": {"enabled": true, "replicas": 5}}});
     let expected = convert(values.to_string(), &["-n", "shop"]).documents;

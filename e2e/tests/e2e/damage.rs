@@ -139,6 +139,7 @@ async fn a_segment_that_was_cut_short_is_reported_and_serves_what_is_before_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_damaged_replica_heals_from_the_others_by_itself() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

@@ -314,6 +314,7 @@ async fn a_missing_unwilling_or_full_target_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn bad_settings_and_changes_that_would_lose_dead_letters_are_refused() {
     let (rig, mut broker, _dir) = standalone().await;
     rig.origin(json!({"retention": "interest", "metadata": {ORIGINS_KEY: "DEAD"}}))
@@ -442,6 +443,7 @@ async fn redrive_sends_back_what_is_selected_and_keeps_the_rest() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_redrive_that_could_not_delete_is_repeated_without_a_duplicate() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let mut setup = Setup::alone("a", dir.path());

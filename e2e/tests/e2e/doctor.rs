@@ -151,6 +151,7 @@ async fn a_hung_broker_is_named_first_even_if_its_address_comes_first() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_graceful_stop_is_a_note_unless_a_stream_was_only_there() {
     let mut cluster = Cluster::start(3).await;
     let client = cluster.client().await;

@@ -144,6 +144,7 @@ async fn a_bucket_is_used_through_its_domain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn an_edge_stores_while_offline_and_forwards_to_a_hub_without_a_domain() {
     let Pair {
         hub, edge, link, ..

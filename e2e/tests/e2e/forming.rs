@@ -106,6 +106,7 @@ async fn a_stream_of_two_replicas_survives_the_loss_of_either_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_whose_only_store_is_replaced_is_removed_and_blocks_nothing() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

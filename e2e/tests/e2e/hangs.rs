@@ -5,6 +5,7 @@ use e2e::{Cluster, DEADLINE, create_stream, raw, stream_config, until};
 use rustix::process::Signal;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn pulls_reach_the_new_leader_while_the_old_one_hangs() {
     let cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
@@ -49,6 +50,7 @@ async fn pulls_reach_the_new_leader_while_the_old_one_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_pull_that_is_lost_with_the_leader_gets_a_status_and_others_do_not() {
     for is_killed in [true, false] {
         let mut cluster = Cluster::start(3).await;

@@ -90,6 +90,7 @@ async fn who_is_left_alone_does_not_pass_the_last_leader_for_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_leader_without_a_majority_is_no_sign_of_health() {
     let mut cluster = Cluster::start(5).await;
     let context = cluster.jetstream().await;

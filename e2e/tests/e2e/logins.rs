@@ -148,6 +148,7 @@ async fn existing_logins_become_the_users_that_the_cluster_names() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn export_takes_a_password_a_token_or_an_nkey_and_prints_none() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let key = KeyPair::new_user();

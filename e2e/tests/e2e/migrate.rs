@@ -121,6 +121,7 @@ async fn info(client: &Client, stream: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_moves_under_load_with_nothing_lost_or_duplicated() {
     for size in TARGET_SIZES {
         let pair = Pair::start(true, size).await;
@@ -260,6 +261,7 @@ async fn exhausted_messages_and_those_before_a_start_time_survive() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn pending_messages_do_not_hide_a_lifted_max_deliver() {
     for is_mirrored in [false, true] {
         let pair = Pair::start(true, 1).await;
@@ -354,6 +356,7 @@ async fn messages_outside_a_filter_do_not_stop_a_live_move() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn finished_work_is_repeated_only_with_consent() {
     for (flags, method, pending) in [
         (&["--cut-over"][..], "backup", 0),
@@ -399,6 +402,7 @@ async fn a_slow_job_stops_a_cut_over_and_keeps_the_mirror() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn without_a_link_streams_move_by_backup_on_request() {
     for size in TARGET_SIZES {
         let pair = Pair::start(false, size).await;

@@ -51,6 +51,7 @@ async fn remove(cluster: &Cluster, asked: usize, peer: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_gets_more_and_fewer_replicas_while_it_is_published_to() {
     let cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;
@@ -74,6 +75,7 @@ async fn a_stream_gets_more_and_fewer_replicas_while_it_is_published_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn everything_leaves_an_evacuated_broker() {
     let mut cluster = Cluster::start(4).await;
     let context = cluster.jetstream().await;
@@ -149,6 +151,7 @@ async fn everything_leaves_an_evacuated_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn the_replicas_of_a_lost_broker_are_rebuilt_elsewhere() {
     let mut cluster = Cluster::start(4).await;
     let context = cluster.jetstream().await;
@@ -178,6 +181,7 @@ async fn the_replicas_of_a_lost_broker_are_rebuilt_elsewhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_removed_broker_without_a_replacement_is_not_listed() {
     for is_running in [true, false] {
         let mut cluster = Cluster::start(3).await;

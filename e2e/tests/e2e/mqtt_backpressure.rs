@@ -12,6 +12,7 @@ const MESSAGE_BYTES: usize = 200_000;
 const MEMORY_BYTES: u64 = 64 << 20;
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn devices_are_paused_before_their_requests_close_a_gateway() {
     let files = tempfile::tempdir().unwrap();
     let [store_port, edge_port, east, west] = [(); 4].map(|()| free_port());

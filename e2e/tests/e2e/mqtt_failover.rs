@@ -305,6 +305,7 @@ async fn a_captured_publish_that_a_leafnode_repeats_is_stored_as_a_new_message()
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn sessions_move_between_brokers_and_outlive_them() {
     let (mut cluster, ports, _files) = start().await;
     let (mut first, _) = resume(Connect::new(V5, "device"), &ports[..1], 0).await;

@@ -62,6 +62,7 @@ async fn await_blocked_keys(client: &Client, count: u64) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_blocked_key_of_the_example_is_reported_and_released() {
     let dir = tempfile::tempdir().unwrap();
     let (dir, port) = (dir.path(), free_up_port());

@@ -279,6 +279,7 @@ async fn a_work_queue_keeps_messages_for_a_source_in_another_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_moves_under_load_with_its_consumers() {
     let regions = Regions::start(&[3, 3], NEAR).await;
     let (east, west) = (regions.client(EAST).await, regions.client(WEST).await);

@@ -114,6 +114,7 @@ async fn an_idle_client_does_not_keep_the_store_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_cluster_goes_on_without_one_and_takes_it_back() {
     let mut cluster = Cluster::start(3).await;
     let context = cluster.jetstream().await;

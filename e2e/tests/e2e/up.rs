@@ -86,6 +86,7 @@ fn the_example_comes_up_and_is_still_there_the_next_time() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
 fn more_brokers_take_over_what_one_has() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let small = dir.path().join("small.yaml");
@@ -257,6 +258,7 @@ async fn without_a_file_there_is_an_account_with_jetstream() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_device_logs_in_as_printed_until_its_password_is_revoked() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (file, log, port) = (
@@ -413,6 +415,7 @@ fn completions_know_the_flags() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn users_are_revoked_although_their_account_jwts_exceed_max_payload() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (dir, port) = (dir.path(), free_up_port());

@@ -32,6 +32,7 @@ async fn zones_of(cluster: &Cluster, stream: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn every_change_keeps_a_replica_in_each_zone() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let cluster = start(IN_ZONE_C, files.path()).await;
@@ -74,6 +75,7 @@ async fn every_change_keeps_a_replica_in_each_zone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_that_depends_on_a_zone_is_reported_until_it_can_spread() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let mut cluster = start(r#""zone:a", "!jetstream""#, files.path()).await;
@@ -105,6 +107,7 @@ async fn a_stream_that_depends_on_a_zone_is_reported_until_it_can_spread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn streams_that_were_created_while_a_zone_was_down_spread_if_they_fit() {
     let files = tempfile::tempdir().expect("temporary directories can be made");
     let mut cluster = start(IN_ZONE_C, files.path()).await;

@@ -420,6 +420,7 @@ fn a_rescued_server_copies_the_objects_and_leaves_those_of_its_former_cluster() 
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn an_interrupted_upload_is_kept_until_one_of_its_messages_is_erased() {
     play(plan(), Level::NEWEST, 3, async |cluster| {
         let (objects, archive) = (until_tidy(cluster).await, cluster.world.archive.clone());

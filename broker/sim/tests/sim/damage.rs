@@ -178,6 +178,7 @@ fn the_first_direct_get_of_a_corrupt_message_on_the_leader_returns_it() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_stream_with_a_damaged_message_can_be_replicated() {
     play(async |cluster| {
         let mut client = client(cluster, "one");

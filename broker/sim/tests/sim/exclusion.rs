@@ -129,6 +129,7 @@ fn a_broker_that_is_removed_behind_a_partition_stops_serving_when_that_ends() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_replaced_store_does_not_take_its_name_back() {
     play(async |cluster, node| {
         cluster.crash(node).await;

@@ -365,6 +365,7 @@ fn play(seed: u64, injection: Option<Injection>) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_full_volume_follows_creations_and_deletions() {
     for seed in 1..=3 {
         play(seed, None);
@@ -391,6 +392,7 @@ fn unreadable_messages_are_repaired() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_lack_of_file_descriptors_ends_no_broker() {
     for operation in [Operation::Open, Operation::SyncDir] {
         let (failure, path) = (Failure::NoDescriptors, PATHS[0]);

@@ -170,6 +170,7 @@ fn brokers(count: u64) -> Plan {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn admission_of_a_replaced_broker() {
     crash_after_each_step(&brokers(3), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;
@@ -185,6 +186,7 @@ fn admission_of_a_replaced_broker() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn move_by_tag() {
     crash_after_each_step(&brokers(5), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;
@@ -197,6 +199,7 @@ fn move_by_tag() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn move_of_a_single_replica() {
     crash_after_each_step(&brokers(3), async |administrator, cluster| {
         administrator.create(STREAM, 1, 0).await;
@@ -230,6 +233,7 @@ fn scaling_down() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn removal_of_a_peer() {
     crash_after_each_step(&brokers(4), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;
@@ -243,6 +247,7 @@ fn removal_of_a_peer() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn removal_of_a_server() {
     crash_after_each_step(&brokers(4), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;
@@ -258,6 +263,7 @@ fn removal_of_a_server() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn removal_of_a_running_server() {
     crash_after_each_step(&brokers(4), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;
@@ -339,6 +345,7 @@ fn a_drain_can_be_cancelled_or_cut_short() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn evacuation() {
     crash_after_each_step(&brokers(4), async |administrator, cluster| {
         administrator.create(STREAM, 3, 0).await;
@@ -364,6 +371,7 @@ fn restore() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn promotion_of_a_mirror() {
     crash_after_each_step(&brokers(3), async |administrator, cluster| {
         let origin = "O".to_owned();

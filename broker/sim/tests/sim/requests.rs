@@ -193,6 +193,7 @@ fn who_changes_something_while_the_leader_steps_down_is_answered() {
 
 /// A client that does not wait for each acknowledgement, as those that put large objects.
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn messages_keep_their_order_while_the_leader_steps_down() {
     play(async |cluster| {
         let (mut operator, publisher) = (client(cluster, "operator"), client(cluster, "p"));

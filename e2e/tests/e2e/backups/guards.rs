@@ -130,6 +130,7 @@ async fn a_stream_that_was_created_after_the_time_is_named() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_plan_does_not_count_messages_that_expire_at_once() {
     let site = Site::start().await;
     site.stream(json!({"max_age": 3_000_000_000u64})).await;
@@ -324,6 +325,7 @@ async fn a_stream_whose_replacement_is_refused_stays() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_survives_a_restore_that_fails_after_it_has_begun() {
     for (is_empty, level, outcome) in [
         (false, 4, "the live stream is unchanged"),

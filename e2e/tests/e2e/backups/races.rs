@@ -114,6 +114,7 @@ async fn a_bucket_that_lacks_values_makes_its_backup_incomplete() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_work_queue_and_its_mirror_are_restored_as_of_one_moment() {
     let site = Site::start().await;
     let queue = json!({"name": "S", "subjects": ["s.*"], "retention": "workqueue"});
@@ -175,6 +176,7 @@ async fn interrupt_restore(site: &Site, with: Signal) -> (Value, String) {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_restore_puts_the_stream_back_on_a_signal() {
     let cases = [Signal::INT, Signal::TERM].map(async |signal| {
         let site = Site::without_staging().await;
@@ -190,6 +192,7 @@ async fn a_restore_puts_the_stream_back_on_a_signal() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_is_put_back_over_the_part_that_was_restored() {
     let site = Site::without_staging().await;
     site.stream(json!({})).await;

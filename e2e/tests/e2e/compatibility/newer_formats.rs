@@ -238,6 +238,7 @@ async fn doubled_file() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn manifest_of_a_stream() {
     for name in ["standalone", "clustered"] {
         refuses_manifest(name, "manifest", raise_magic).await;

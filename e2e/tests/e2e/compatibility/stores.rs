@@ -106,6 +106,7 @@ async fn archived_objects_are_deleted_once_they_are_shared() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-interfaces"]
 async fn killed_mid_write() {
     for (_, dir) in of_each_release("killed") {
         let cluster = upgrade("killed", &dir).await;

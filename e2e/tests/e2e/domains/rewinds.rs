@@ -145,6 +145,7 @@ async fn no_copy_skips_the_messages_of_an_origin_that_went_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn copies_continue_after_a_complete_restore_whatever_the_origin_has_removed() {
     let sites = Sites::start(json!({"max_msgs": 3})).await;
     sites.publish(1..=3).await;

@@ -223,6 +223,7 @@ async fn idle_streams_have_their_original_configuration() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_copy_that_moves_after_its_interest_origin_reports_the_gap() {
     let application = Application::with("interest-sources-limits");
     let (origin, copy) = (name(&application.origins[0]), name(&application.copies[0]));

@@ -113,6 +113,7 @@ async fn only_members_are_routed(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
 async fn reloads_enable_and_rotate_route_tls_and_expel_outsiders() {
     let files = tempfile::tempdir().unwrap();
     let dir = files.path();

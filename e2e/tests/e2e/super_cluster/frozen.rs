@@ -43,16 +43,19 @@ async fn crash_while_frozen(victims: &[usize]) {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn the_source_crashes() {
     crash_while_frozen(&[EAST]).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn the_target_crashes() {
     crash_while_frozen(&[WEST]).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn both_crash() {
     crash_while_frozen(&[EAST, WEST]).await;
 }

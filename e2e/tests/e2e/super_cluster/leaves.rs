@@ -50,6 +50,7 @@ async fn client(brokers: &[Broker]) -> Client {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_clustered_leafnode_extends_a_clustered_hub() {
     let (files, ports) = (tempfile::tempdir().unwrap(), [(); 3].map(|()| free_port()));
     let mut hub = cluster("hub", files.path(), |number| listener(ports[number])).await;
@@ -141,6 +142,7 @@ async fn extension_hint_makes_a_leafnode_wait_for_its_hub_or_stay_apart() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_leafnode_joins_through_a_hub_server_without_jetstream() {
     for (domain, entrance) in [
         ("domain: d", "domain: d"),

@@ -72,6 +72,7 @@ async fn connect(urls: &[String], account: &KeyPair) -> Client {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_cluster_serves_the_streams_of_an_account_that_has_no_client_there() {
     let trust = Trust::new();
     let mut regions = Regions::start_with(&[1, 3], NEAR, &[], |setup| trust.config(setup)).await;

@@ -81,6 +81,7 @@ fn mistakes_in_a_bridge_are_reported_with_their_position() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn a_missing_program_or_secret_and_a_forbidden_destination_are_explained() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let (file, log) = (dir.path().join("shop.yaml"), dir.path().join("log"));

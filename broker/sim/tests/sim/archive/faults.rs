@@ -280,6 +280,7 @@ fn only_an_erasure_of_its_messages_shortens_the_grace_period_of_an_object() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_full_volume_is_emptied_although_few_indexes_fit() {
     for (brokers, streams) in [(1, 4), (3, 1)] {
         for free_bytes in [20_000, 140_000] {
@@ -289,6 +290,7 @@ fn a_full_volume_is_emptied_although_few_indexes_fit() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_full_volume_is_emptied_although_few_manifests_fit() {
     for streams in [1, 4, 9] {
         for has_outage in [false, true] {
@@ -367,6 +369,7 @@ fn a_full_volume_is_emptied_although_its_key_changes() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_follower_archives_its_segments_to_fit_a_snapshot() {
     // The space runs out in the transfer, in the merge, and at the first and the second page of message IDs.
     for free_bytes in [200_000, 600_000, 1_500_000, 3_500_000] {

@@ -471,6 +471,7 @@ fn an_unused_approval_does_not_cover_a_later_missing_archive() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-sim"]
 fn a_renamed_copy_of_an_older_release_does_not_pass_for_its_upgrade() {
     in_every_shape(async |original, shape| {
         // A standalone store records no name.
