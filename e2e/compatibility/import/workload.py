@@ -153,17 +153,20 @@ def messages(client: Client, stream: str) -> dict[int, tuple[str, str, bytes, by
     return found  # type: ignore[return-value]
 
 
-def consumers(client: Client, stream: str) -> dict[str, dict[str, Any]]:
+def consumers(client: Client, stream: str, replicas: int) -> dict[str, dict[str, Any]]:
     found = {}
     for name in client.call(f"$JS.API.CONSUMER.NAMES.{stream}")["consumers"] or []:
         if name.startswith(("JS_", "mirror-", "src-")):
             continue
         info = client.call(f"$JS.API.CONSUMER.INFO.{stream}.{name}")
         if info["config"].get("durable_name"):
+            # When nats-server replays the log of an ack-all consumer, a replica can count an acknowledged message as redelivered for good.
+            # Its total then depends on the leader. `drain` in imports.py compares the delivery count of each pending message.
+            is_total_defined = replicas == 1 or info["config"]["ack_policy"] != "all"
             found[name] = {
                 "deliveries": info["delivered"]["consumer_seq"],
                 "unacknowledged": info["num_ack_pending"],
-                "redelivered": info["num_redelivered"],
+                "redelivered": info["num_redelivered"] if is_total_defined else None,
                 "undelivered": info["num_pending"],
                 "config": {key: info["config"].get(key) for key in ("ack_policy", "ack_wait", "filter_subject")},
             }
@@ -182,7 +185,7 @@ def dump(client: Client, includes: Callable[[str], bool] = bool) -> Dump:
                 "config": {key: info["config"].get(key) for key in settings},
                 "last_seq": info["state"]["last_seq"],
                 "messages": messages(client, name),
-                "consumers": consumers(client, name),
+                "consumers": consumers(client, name, info["config"]["num_replicas"]),
             }
         return found
 
