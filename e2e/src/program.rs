@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
+use serde_json::Value;
+
 /// The `weir-server` of this workspace, built on first use with the profile of this test; or the
 /// one that the variable `WEIR_SERVER` names.
 pub fn weir_server() -> &'static Path {
@@ -33,26 +35,30 @@ pub fn weir_operator() -> &'static Path {
     })
 }
 
-/// Builds a program of this workspace with the profile of this test.
+/// Builds a program of this workspace with the profile of this test, and returns the path that Cargo reports for it.
 pub fn build(program: &str) -> PathBuf {
-    // target/<profile>/<program> or target/<profile>/deps/<test>
-    let own = std::env::current_exe().expect("this process has a program");
-    let mut dirs = own.ancestors().skip(1).filter(|dir| !dir.ends_with("deps"));
-    let profile_dir = dirs.next().expect("profiles have directories");
-    let target_dir = profile_dir.parent().expect("profiles are in target");
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
+    let profile = if cfg!(debug_assertions) {
+        "dev"
+    } else {
+        "release"
+    };
+    let output = Command::new(env!("CARGO"))
+        // A relative `CARGO_TARGET_DIR` starts at the workspace's root.
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         // All members, so that dependencies have the features that this build gave them.
         .args(["build", "--quiet", "--locked", "--workspace"])
-        .args(["--bin", program, "--target-dir"])
-        .arg(target_dir);
-    if profile_dir.ends_with("release") {
-        cargo.arg("--release");
-    }
-    let status = cargo.status().expect("cargo can be started");
-    assert!(status.success(), "{program} cannot be built");
-    profile_dir.join(program)
+        .args(["--bin", program, "--profile", profile])
+        .arg("--message-format=json-render-diagnostics")
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("cargo can be started");
+    assert!(output.status.success(), "{program} cannot be built");
+    serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter::<Value>()
+        .map(|message| message.expect("cargo prints JSON"))
+        .filter(|message| message["target"]["name"] == program)
+        .find_map(|artifact| artifact["executable"].as_str().map(PathBuf::from))
+        .unwrap_or_else(|| panic!("cargo reported no executable for {program}"))
 }
 
 /// Runs a command to its end, with this as its standard input.
