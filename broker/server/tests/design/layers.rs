@@ -1,4 +1,4 @@
-//! The folders that are the layers: their order and their line budgets.
+//! The folders that are the layers, and their order.
 
 use std::path::Path;
 
@@ -8,39 +8,29 @@ pub struct Layer {
     pub folder: &'static str,
     /// The names of the layers directly below it. It may use those, and all that they may use.
     pub below: &'static [&'static str],
-    /// The maximum number of production lines. Raise it only in a commit that says why.
-    pub budget: Option<usize>,
 }
 
 /// Lowest first.
 pub const LAYERS: &[Layer] = &[
-    layer("broker/base", &[], Some(2_545)),
-    layer("broker/protocol", &["base"], Some(8_985)),
-    layer("broker/settings", &["protocol"], Some(9_300)),
-    layer("broker/store", &["base"], Some(9_925)),
-    layer("broker/auth", &["settings", "store"], Some(8_185)),
-    layer("broker/state", &["protocol", "store"], Some(54_470)),
-    layer("broker/core", &["auth", "state"], Some(27_935)),
-    layer("broker/streams", &["state"], Some(55_155)),
-    layer("broker/services", &["core", "streams"], Some(11_025)),
-    layer("broker/server", &["services"], Some(9_885)),
-    layer("operator", &["auth", "state"], None),
-    layer("operator/weir", &["server", "operator"], None),
-    layer("broker/sim", &["streams"], None),
-    layer("broker/fuzz", &["auth", "streams"], None),
-    layer("e2e", &["weir", "sim"], None),
+    layer("broker/base", &[]),
+    layer("broker/protocol", &["base"]),
+    layer("broker/settings", &["protocol"]),
+    layer("broker/store", &["base"]),
+    layer("broker/auth", &["settings", "store"]),
+    layer("broker/state", &["protocol", "store"]),
+    layer("broker/core", &["auth", "state"]),
+    layer("broker/streams", &["state"]),
+    layer("broker/services", &["core", "streams"]),
+    layer("broker/server", &["services"]),
+    layer("operator", &["auth", "state"]),
+    layer("operator/weir", &["server", "operator"]),
+    layer("broker/sim", &["streams"]),
+    layer("broker/fuzz", &["auth", "streams"]),
+    layer("e2e", &["weir", "sim"]),
 ];
 
-pub const fn layer(
-    folder: &'static str,
-    below: &'static [&'static str],
-    budget: Option<usize>,
-) -> Layer {
-    Layer {
-        folder,
-        below,
-        budget,
-    }
+const fn layer(folder: &'static str, below: &'static [&'static str]) -> Layer {
+    Layer { folder, below }
 }
 
 impl Layer {

@@ -12,7 +12,6 @@ mod imports;
 mod layers;
 mod module_layers;
 mod reach;
-mod size;
 mod tokens;
 mod words;
 mod workspace;

@@ -1,7 +1,5 @@
 //! Splits Rust source into tokens, and leaves out what is compiled only for tests.
 
-use std::collections::BTreeSet;
-
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     /// An identifier, keyword or number.
@@ -35,7 +33,8 @@ pub fn starts_with(tokens: &[Token], texts: &[&str]) -> bool {
 
 /// The number of tokens up to the end of the item, statement or field that `tokens` start with.
 pub fn item_length(tokens: &[Token]) -> usize {
-    let (mut depth, mut may_have_generics) = (0, false);
+    let mut depth = 0;
+    let mut may_have_generics = false;
     for (at, token) in tokens.iter().enumerate() {
         depth += token.nesting();
         match token.text.as_str() {
@@ -50,11 +49,10 @@ pub fn item_length(tokens: &[Token]) -> usize {
     tokens.len()
 }
 
-/// The tokens and the number of lines that remain without the items for tests.
-pub fn without_tests(source: &str) -> (Vec<Token>, usize) {
+/// The tokens that remain without the items for tests.
+pub fn without_tests(source: &str) -> Vec<Token> {
     let tokens = split(source);
     let mut is_test = vec![false; tokens.len()];
-    let mut test_lines = BTreeSet::new();
     for at in 0..tokens.len() {
         let rest = &tokens[at..];
         if starts_with(rest, &["#", "[", "cfg", "(", "test"])
@@ -62,16 +60,16 @@ pub fn without_tests(source: &str) -> (Vec<Token>, usize) {
         {
             let length = item_length(rest);
             is_test[at..at + length].fill(true);
-            test_lines.extend(rest[0].line..=rest[length - 1].line);
         }
     }
     let marked = tokens.into_iter().zip(is_test);
-    let kept = marked.filter(|it| !it.1).map(|it| it.0);
-    (kept.collect(), source.lines().count() - test_lines.len())
+    marked.filter(|it| !it.1).map(|it| it.0).collect()
 }
 
 fn split(source: &str) -> Vec<Token> {
-    let (mut tokens, mut line, mut rest) = (Vec::new(), 1, source);
+    let mut tokens = Vec::new();
+    let mut line = 1;
+    let mut rest = source;
     loop {
         let code = rest.trim_start();
         if code.is_empty() {
@@ -135,7 +133,6 @@ fn brackets_in_literals_and_comments_are_not_code() {
 fn items_and_fields_for_tests_are_left_out() {
     let source = "struct A { #[cfg(test)] b: B, c: C } #[cfg(test)] fn d<E, F>() {} mod g;";
     let kept: String = without_tests(source)
-        .0
         .into_iter()
         .map(|it| it.text)
         .collect();

@@ -38,8 +38,6 @@ pub struct File {
     pub module: Vec<String>,
     pub code: Vec<Token>,
     pub comments: Vec<Token>,
-    /// All lines, blank ones too, except those of items for tests.
-    pub lines: usize,
 }
 
 impl File {
@@ -94,8 +92,7 @@ fn read_module(
     module: &[String],
 ) -> Vec<File> {
     let source = read(path).unwrap_or_else(|| panic!("cannot read {}", path.display()));
-    let (tokens, lines) = tokens::without_tests(&source);
-    let tokens = tokens.into_iter();
+    let tokens = tokens::without_tests(&source).into_iter();
     let (comments, code): (Vec<_>, Vec<_>) = tokens.partition(|it| it.kind == Kind::Comment);
     let directory = match module.is_empty() || path.ends_with("mod.rs") {
         true => path.with_file_name(""),
@@ -117,7 +114,6 @@ fn read_module(
         module: module.to_vec(),
         code,
         comments,
-        lines,
     };
     files.insert(0, own);
     files
