@@ -28,7 +28,8 @@ NUMBERED_ITEM = re.compile(r"^(?P<first>\d\. .*\n)(?P<rest>(?:   .*\n|\n)+)", re
 TABLE_ROW = re.compile(r"^\|.*", re.MULTILINE)
 CODE_SPAN = re.compile(r"`[^`]*`")
 CRDS = "reference/crds.md"
-# Search lists the runbooks first, and the internals, the release notes and the generated reference last.
+CHANGELOG = f"{OUTSIDE}/CHANGELOG.md"
+# Search lists the runbooks first, and the internals, the changelog and the generated reference last.
 RUNBOOK_BOOST = 1.5
 BACKGROUND_BOOST = 0.3
 ALERT = re.compile(r"Weir(?:[A-Z][a-z]+)+")
@@ -123,11 +124,11 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Files) -> str:
     path = page.file.src_uri
     if path.startswith(f"{OUTSIDE}/"):
-        page.meta["search"] = {"exclude": True}
+        page.meta["search"] = {"boost": BACKGROUND_BOOST} if path == CHANGELOG else {"exclude": True}
         return markdown
     if path.startswith("on-call/"):
         page.meta["search"] = {"boost": RUNBOOK_BOOST}
-    elif path.startswith(("internals/", "reference/release-notes.md")) or markdown.startswith("<!-- Generated from "):
+    elif path.startswith("internals/") or markdown.startswith("<!-- Generated from "):
         page.meta["search"] = {"boost": BACKGROUND_BOOST}
     return from_github(relink(markdown, DOCS / path))
 

@@ -84,7 +84,7 @@ nav:
       - reference/compatibility.md
       - reference/limits.md
       - reference/benchmarks.md
-      - reference/release-notes.md
+      - Changelog: repository/CHANGELOG.md
       - Custom resources: reference/crds.md
       - Configuration: reference/config.md
       - Commands: reference/cli.md
