@@ -75,16 +75,14 @@ func post(url, path string, connections int) {
 	client := &http.Client{Timeout: time.Minute, Transport: &http.Transport{MaxIdleConnsPerHost: connections}}
 	started := time.Now()
 	var workers sync.WaitGroup
-	for worker := 0; worker < connections; worker++ {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+	for range connections {
+		workers.Go(func() {
 			for next := range messages {
 				for !accepted(client, url, next) {
 					time.Sleep(200 * time.Millisecond)
 				}
 			}
-		}()
+		})
 	}
 	workers.Wait()
 	fmt.Println(time.Since(started).Seconds())

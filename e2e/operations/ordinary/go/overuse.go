@@ -44,8 +44,7 @@ func report(what string, count int, err error) {
 
 // refused tells whether the broker refused a request of the offender. Any other error fails the workload.
 func refused(err error) bool {
-	var refusal *jetstream.APIError
-	if !errors.As(err, &refusal) {
+	if _, ok := errors.AsType[*jetstream.APIError](err); !ok {
 		check(err)
 	}
 	return err != nil
