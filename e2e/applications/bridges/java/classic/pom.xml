@@ -4,7 +4,7 @@
   <artifactId>classic</artifactId>
   <version>0</version>
   <dependencies>
-    <dependency><groupId>org.apache.activemq</groupId><artifactId>activemq-amqp</artifactId><version>5.18.6</version></dependency>
-    <dependency><groupId>org.apache.activemq</groupId><artifactId>activemq-kahadb-store</artifactId><version>5.18.6</version></dependency>
+    <dependency><groupId>org.apache.activemq</groupId><artifactId>activemq-amqp</artifactId><version>6.4.1</version></dependency>
+    <dependency><groupId>org.apache.activemq</groupId><artifactId>activemq-kahadb-store</artifactId><version>6.4.1</version></dependency>
   </dependencies>
 </project>
