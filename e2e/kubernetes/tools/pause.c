@@ -3,20 +3,18 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static void leave(int number)
+static void leave(int)
 {
-	(void)number;
 	_exit(0);
 }
 
-static void bury(int number)
+static void bury(int)
 {
-	(void)number;
 	while (waitpid(-1, NULL, WNOHANG) > 0)
 		;
 }
 
-int main(void)
+int main()
 {
 	signal(SIGTERM, leave);
 	signal(SIGINT, leave);
