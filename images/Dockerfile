@@ -7,7 +7,7 @@
 # `--target nats` builds the variant that replaces the image `nats`: the broker under that name, with BusyBox, as root.
 #
 # The same images without Docker: images/build. It reads its settings from the `scratch` stages of this file.
-FROM rust:1.95-bookworm AS build-bridge
+FROM rust:1.100-bookworm AS build-bridge
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-bridge
@@ -20,7 +20,7 @@ USER 65532:65532
 EXPOSE 8080 9090
 ENTRYPOINT ["/usr/bin/weir-bridge"]
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /weir
 COPY . .
 RUN release/compile weir-server weir-operator

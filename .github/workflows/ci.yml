@@ -34,15 +34,7 @@ jobs:
           # Upgrade tests build the releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: e2e/kubernetes/tools/go.mod
-          cache-dependency-path: e2e/kubernetes/tools/go.sum
-      - name: Install the oldest supported Rust
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
-          rustup default "$version"
+      - uses: ./.github/actions/tools
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.name }}

@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The builder of images/Dockerfile. Its glibc, 2.36, is the oldest that the programs then run with.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # release/check waits until the API server's process is gone, so orphans must be reaped.
       # It also creates namespaces and mounts, which Docker denies by default.
       options: --init --privileged
@@ -38,8 +38,13 @@ jobs:
         with:
           go-version-file: e2e/kubernetes/tools/go.mod
           cache: false
+      # Debian's Python is too old, and the builds of setup-python need a newer glibc. The version is that of .python-version.
+      - uses: astral-sh/setup-uv@v7
+        with:
+          activate-environment: true
+          enable-cache: false
       - name: Install tools
-        run: apt-get update && apt-get install --yes --no-install-recommends busybox-static fish jq python3 umoci zsh
+        run: apt-get update && apt-get install --yes --no-install-recommends busybox-static fish jq umoci zsh
       - run: release/cross-tools
       - name: Name the image
         id: image
@@ -79,15 +84,7 @@ jobs:
           # Upgrade tests build the releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: e2e/kubernetes/tools/go.mod
-          cache-dependency-path: e2e/kubernetes/tools/go.sum
-      - name: Install the oldest supported Rust
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
-          rustup default "$version"
+      - uses: ./.github/actions/tools
       # Suites fetch Mosquitto, SeaweedFS, Valkey and RabbitMQ with it.
       - name: Install micromamba
         run: |
@@ -128,6 +125,9 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           path: built
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       # The runner has helm, jq and skopeo.
       - uses: sigstore/cosign-installer@v4.0.0
         with:

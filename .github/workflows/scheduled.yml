@@ -55,15 +55,7 @@ jobs:
           # Upgrade tests build the releases from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version-file: e2e/kubernetes/tools/go.mod
-          cache-dependency-path: e2e/kubernetes/tools/go.sum
-      - name: Install the oldest supported Rust
-        run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --profile minimal --component clippy,rustfmt
-          rustup default "$version"
+      - uses: ./.github/actions/tools
       # Suites fetch Mosquitto, SeaweedFS, Valkey and RabbitMQ with it.
       - name: Install micromamba
         run: |
@@ -87,7 +79,7 @@ jobs:
   arm64:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # As in release.yml.
       options: --init --privileged
     timeout-minutes: 240
@@ -99,6 +91,11 @@ jobs:
         with:
           go-version-file: e2e/kubernetes/tools/go.mod
           cache: false
+      # Debian's Python is too old, and the builds of setup-python need a newer glibc. The version is that of .python-version.
+      - uses: astral-sh/setup-uv@v7
+        with:
+          activate-environment: true
+          enable-cache: false
       - run: bash .ci/full arm64
 
   advisories:
