@@ -113,7 +113,7 @@ class Site:
         stores = [self.store(server) for server in servers or self.servers]
         return weir("import", *stores, "--to", self.directory / "backups", *flags, status=status)
 
-    def restore(self, source: "Site", account: str) -> None:
+    def restore(self, source: Site, account: str) -> None:
         """Restores one account of the other site's backup into A."""
         self.client()
         url = f"nats://a:a@{HOST}:{self.servers[0].port}"

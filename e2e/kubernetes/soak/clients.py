@@ -152,7 +152,7 @@ class Device:
             client.tls_set_context(login.tls)
 
     @asynccontextmanager
-    async def connect(self) -> AsyncIterator["Device"]:
+    async def connect(self) -> AsyncIterator[Device]:
         session = _properties(PacketTypes.CONNECT, SessionExpiryInterval=3600)
         self._client.connect_async(self.login.host, self.login.port, REQUEST_SECONDS, clean_start=False, properties=session)
         self._client.loop_start()

@@ -6,11 +6,10 @@ import subprocess
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from weirkit import until
 
-T = TypeVar("T")
 SCRIPTS = Path(__file__).resolve().parents[1]
 PLATFORM, SYSTEM = "messaging", "weir-system"
 TIMEOUT_SECONDS = 600
@@ -23,7 +22,7 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return done.stdout
 
 
-def wait(what: str, probe: Callable[[], T | None]) -> T:
+def wait[T](what: str, probe: Callable[[], T | None]) -> T:
     """The probe may say with an assertion what it is waiting for."""
     return until(what, probe, (AssertionError, OSError), pause=3, timeout=TIMEOUT_SECONDS)
 

@@ -6,7 +6,6 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
-from typing import TypeVar
 
 from nats.aio.msg import Msg
 from nats.js import JetStreamContext
@@ -27,7 +26,6 @@ from soak.clients import (
     stray_cancellation_as_error,
 )
 
-T = TypeVar("T")
 # Streams keep the messages of this period, and their IDs.
 RETENTION_SECONDS = 300
 # Shorter than the retention, so that a retry is never stored twice.
@@ -85,7 +83,7 @@ class Workload(ABC):
         log.debug("%s: %s", self.name, describe(error))
         self.errors.append(Symptom("ClientError", time.time(), {"workload": self.name, "error": describe(error)}))
 
-    async def retry(self, operation: Callable[[], Awaitable[T]]) -> T:
+    async def retry[T](self, operation: Callable[[], Awaitable[T]]) -> T:
         async with asyncio.timeout(STALL_SECONDS):
             while True:
                 try:

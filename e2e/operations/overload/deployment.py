@@ -49,7 +49,7 @@ class Endpoint(NamedTuple):
             return WebSocketClient(self.ports[protocol], self.user)
         return NatsClient(self.ports["nats"], self.user)
 
-    def as_user(self, user: str) -> "Endpoint":
+    def as_user(self, user: str) -> Endpoint:
         return Endpoint(self.ports, user)
 
 

@@ -3,12 +3,9 @@
 import os
 import random
 from collections.abc import Iterable
-from typing import TypeVar
-
-Case = TypeVar("Case")
 
 
-def sample(cases: Iterable[Case], parts: int) -> list[Case]:
+def sample[Case](cases: Iterable[Case], parts: int) -> list[Case]:
     """All cases, but in the gate only the part that `WEIR_SEED` selects. No part is empty, and consecutive seeds cover all."""
     listed = list(cases)
     if os.environ.get("WEIR_DEPTH") != "gate" or not listed:

@@ -3,15 +3,12 @@
 import os
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # Seconds for each wait.
 DEADLINE = float(os.environ.get("WEIR_TEST_DEADLINE", "60"))
 
 
-def until(
+def until[T](
     what: str,
     probe: Callable[[], T | None],
     tolerate: tuple[type[Exception], ...] = (),

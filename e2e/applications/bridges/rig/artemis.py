@@ -48,7 +48,7 @@ class JmsServer(Server):
         self.client.kill()
         self.client.wait()
 
-    def place(self, kind: str = "queue") -> "Destination":
+    def place(self, kind: str = "queue") -> Destination:
         return Destination(self, kind)
 
 

@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Future
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import nats
 from nats.aio.client import Client
@@ -21,7 +21,6 @@ from weirkit import DEADLINE, Cluster, output, until
 
 from rig.place import PAYLOAD_BYTES, WINDOW, Place, Rates, Record, Server, Spec, unique_name
 
-T = TypeVar("T")
 PROGRAMS = {"weir": "WEIR_SERVER", "nats-server": "NATS_SERVER"}
 TRANSIENT = (Error, OSError, asyncio.TimeoutError)
 BATCH_BYTES = 8 << 20
@@ -31,11 +30,11 @@ _loop = asyncio.new_event_loop()
 threading.Thread(target=_loop.run_forever, daemon=True).start()
 
 
-def background(work: Coroutine[Any, Any, T]) -> Future[T]:
+def background[T](work: Coroutine[Any, Any, T]) -> Future[T]:
     return asyncio.run_coroutine_threadsafe(work, _loop)
 
 
-def wait(work: Coroutine[Any, Any, T]) -> T:
+def wait[T](work: Coroutine[Any, Any, T]) -> T:
     return background(work).result()
 
 
@@ -117,7 +116,7 @@ class Broker(Server):
 
         return restore
 
-    def place(self, **config: object) -> "Stream":
+    def place(self, **config: object) -> Stream:
         return Stream(self, config)
 
 

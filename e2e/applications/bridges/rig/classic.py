@@ -26,7 +26,7 @@ class Classic(JmsServer):
         self.process.start(*self.ports)
         until("Classic serves", lambda: not self.call("create", "queue", "probe"), (JmsError,))
 
-    def place(self, kind: str = "queue") -> "ClassicDestination":
+    def place(self, kind: str = "queue") -> ClassicDestination:
         return ClassicDestination(self, kind)
 
 

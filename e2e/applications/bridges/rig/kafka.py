@@ -81,7 +81,7 @@ class Kafka(Server):
     def back_up(self) -> Callable[[], None]:
         return self.process.back_up(self.process.log.parent / "data", self.kill, self.start)
 
-    def place(self, config: dict[str, str] | None = None) -> "Topic":
+    def place(self, config: dict[str, str] | None = None) -> Topic:
         return Topic(self, config or {})
 
 

@@ -63,7 +63,7 @@ class Server(ABC):
         raise NotImplementedError
 
     @abstractmethod
-    def place(self) -> "Place":
+    def place(self) -> Place:
         """A new, empty place."""
 
 
@@ -113,7 +113,7 @@ class Place(ABC):
         while self.read():
             pass
 
-    def renamed(self) -> "Place":
+    def renamed(self) -> Place:
         """The place that takes over under another name. It is empty unless the system can rename."""
         return self.server.place()
 

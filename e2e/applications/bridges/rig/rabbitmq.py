@@ -83,7 +83,7 @@ class RabbitMq(Server):
     def back_up(self) -> Callable[[], None]:
         return self.process.back_up(self.process.log.parent / "data", self.kill, self.start)
 
-    def place(self, arguments: Spec | None = None) -> "Queue":
+    def place(self, arguments: Spec | None = None) -> Queue:
         return Queue(self, arguments or {})
 
 

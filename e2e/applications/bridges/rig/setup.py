@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 
 from rig.artemis import Artemis
 from rig.bridge import Bridge
@@ -15,9 +14,6 @@ from rig.place import Place, Server, Spec, unique_name
 from rig.rabbitmq import RabbitMq
 from rig.valkey import Valkey
 from rig.web import Caller, Receiver
-
-S = TypeVar("S", bound=Server)
-P = TypeVar("P", bound=Place)
 
 SYSTEMS: dict[str, Callable[[Path, Pki], Server]] = {"kafka": Kafka, "redis": Valkey, "rabbitmq": RabbitMq, "jms": Artemis}
 # "in" is from the far system into a stream.
@@ -33,7 +29,7 @@ class FarSystems(ExitStack):
         self.directory, self.pki = directory, Pki(directory / "pki")
         self.servers: dict[object, Server] = {}
 
-    def get(self, kind: Callable[[Path, Pki], S]) -> S:
+    def get[S: Server](self, kind: Callable[[Path, Pki], S]) -> S:
         if kind not in self.servers:
             directory = self.directory / kind.__name__.lower()
             directory.mkdir(exist_ok=True)
@@ -64,12 +60,12 @@ class Rig(ExitStack):
             (directory / "next").write_text(value)
             (directory / "next").replace(directory / key)
 
-    def serve(self, server: S) -> S:
+    def serve[S: Server](self, server: S) -> S:
         self.callback(server.close)
         server.start()
         return server
 
-    def own(self, place: P) -> P:
+    def own[P: Place](self, place: P) -> P:
         self.callback(place.close)
         return place
 

@@ -47,7 +47,7 @@ class Valkey(Server):
     def back_up(self) -> Callable[[], None]:
         return self.process.back_up(self.process.log.parent / "appendonlydir", self.kill, self.start)
 
-    def place(self) -> "RedisStream":
+    def place(self) -> RedisStream:
         return RedisStream(self)
 
 
@@ -71,7 +71,7 @@ class RedisStream(Place):
     def trim(self) -> None:
         self.server.client.xtrim(self.name, 0, approximate=False)
 
-    def renamed(self) -> "RedisStream":
+    def renamed(self) -> RedisStream:
         other = RedisStream(self.server)
         self.server.client.rename(self.name, other.name)
         other.last_id = self.last_id

@@ -33,7 +33,7 @@ def rig(tmp_path: Path, far: FarSystems) -> Iterator[Rig]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Function) -> Generator[None]:
     try:
         yield
     except Exception:
