@@ -27,10 +27,7 @@ pub fn check(input: &[u8]) {
     let end = input.chunks(2).position(|step| step[0] == END);
     let (steps, damage) = input.split_at(end.map_or(input.len(), |end| 2 * end));
     fill(&fs, steps);
-    for place in damage
-        .chunks_exact(4)
-        .map(|place| [place[0], place[1], place[2], place[3]])
-    {
+    for &place in damage.as_chunks().0 {
         damage_file(&fs, place);
     }
     let Ok(mut store) = open(&fs) else {
@@ -59,7 +56,7 @@ fn open(fs: &SimFs) -> Result<FileStore, messages::Error> {
 
 fn fill(fs: &SimFs, steps: &[u8]) {
     let mut store = open(fs).expect("an empty directory");
-    for step in steps.chunks_exact(2) {
+    for step in steps.as_chunks::<2>().0 {
         let last_seq = store.state().last_seq;
         match step[0] {
             0 => drop(store.checkpoint(&[step[1]])),

@@ -104,7 +104,7 @@ pub fn start(world: &World, history: &Recorder, seed: u64, is_copying: bool) -> 
         clients.spawn(publisher::run(publisher, history.clone(), EVENTS));
     }
     clients.spawn(batcher::run(client("batcher"), history.clone()));
-    let letters = Some(LETTERS).filter(|_| is_copying);
+    let letters = is_copying.then_some(LETTERS);
     for stream in [JOBS, NEWS].into_iter().chain(letters) {
         let publisher = client(&format!("publisher-{stream}"));
         clients.spawn(publisher::run(publisher, history.clone(), stream));

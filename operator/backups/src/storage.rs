@@ -113,7 +113,7 @@ mod tests {
 
     /// A bucket with Object Lock that is overloaded for more requests than the default retries cover.
     async fn serve(listener: TcpListener) {
-        for number in 0.. {
+        for number in 0..usize::MAX {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut request = String::new();
             while !request.ends_with("\r\n\r\ncontent") {

@@ -202,7 +202,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
     }
     let has_own_domain = source.domain.is_some() && source.domain != target.domain;
     let mapped_domain = match &choices.source_domain {
-        Some(domain) => Some(domain.clone()).filter(|_| choices.source_domain != source.domain),
+        Some(domain) => (choices.source_domain != source.domain).then(|| domain.clone()),
         None => (!has_own_domain).then(|| crate::MAPPED_DOMAIN.to_owned()),
     };
     Ok(Plan {

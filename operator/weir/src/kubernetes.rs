@@ -109,14 +109,7 @@ pub async fn read(place: &Where) -> anyhow::Result<Vec<Found>> {
         .unwrap_or(client.default_namespace());
     let mut all = Vec::new();
     for kind in KINDS {
-        all.extend(
-            list(
-                &client,
-                kind,
-                Some(namespace).filter(|_| !place.all_namespaces),
-            )
-            .await?,
-        );
+        all.extend(list(&client, kind, (!place.all_namespaces).then_some(namespace)).await?);
     }
     Ok(all)
 }

@@ -521,7 +521,7 @@ impl Share {
 fn add_clamped(counter: &AtomicU64, change: i64, max: u64) -> u64 {
     let add = |old: u64| old.saturating_add_signed(change).min(max);
     let update = |old| Some(add(old)).filter(|new| *new != old);
-    (counter.fetch_update(Relaxed, Relaxed, update)).map_or(0, |old| add(old).wrapping_sub(old))
+    (counter.try_update(Relaxed, Relaxed, update)).map_or(0, |old| add(old).wrapping_sub(old))
 }
 
 impl Drop for Share {

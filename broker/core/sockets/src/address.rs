@@ -15,7 +15,7 @@ pub fn host_and_port(host: &str, port: u16) -> String {
 pub(crate) fn split(address: &str, port: u16) -> (String, u16) {
     let named = address.rsplit_once(':').and_then(|(host, port)| {
         let is_host = !host.contains(':') || host.ends_with(']');
-        Some((host, port.parse::<u16>().ok()?)).filter(|_| is_host)
+        is_host.then_some((host, port.parse::<u16>().ok()?))
     });
     let (host, port) = named.unwrap_or((address, port));
     (host.trim_matches(['[', ']']).to_owned(), port)

@@ -24,7 +24,7 @@ const PING: u8 = 4;
 
 /// Publishes one batch after the other, and notes how much of each was promised to be stored.
 pub async fn run(mut client: Client, history: Recorder) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let Some(broker) = client.broker() else {
             pause(&mut client, &history).await;
             continue;

@@ -13,7 +13,7 @@ const KEYS_EACH: u64 = 3;
 
 /// Puts one value after the other. A put without an answer is not repeated: later ones follow it.
 pub async fn run(mut client: Client, history: Recorder) {
-    for number in 0u64.. {
+    for number in 0..u64::MAX {
         let key = client.dice().roll(KEYS_EACH);
         let subject = format!("keys.{}.{key}", client.name());
         let payload = Bytes::from(format!("{}-{number}", client.name()));

@@ -15,7 +15,7 @@ const TRIES: u64 = 4;
 
 /// Publishes one message after the other, each until it is acknowledged.
 pub async fn run(mut client: Client, history: Recorder, stream: &'static str) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let id = format!("{}-{number}", client.name());
         let subject = format!("{}.{}", stream.to_lowercase(), client.name());
         let payload = payload(&mut client, number);
@@ -44,7 +44,7 @@ pub async fn run(mut client: Client, history: Recorder, stream: &'static str) {
 /// Publishes to one subject, on the condition that nobody else did meanwhile.
 pub async fn compare_and_set(mut client: Client, history: Recorder) {
     let subject = "events.shared";
-    for number in 0.. {
+    for number in 0..u64::MAX {
         let Some(expected_seq) = last_seq(&mut client, subject).await else {
             pause(&mut client, &history).await;
             continue;

@@ -280,7 +280,7 @@ mod tests {
         }
         live.remove(3);
         live.trim();
-        assert_eq!(Vec::from_iter(live.runs()), [2..=2]);
+        assert_eq!(Vec::from_iter(live.runs().flatten()), [2]);
     }
 
     #[test]

@@ -494,7 +494,7 @@ fn a_service_is_known_by_the_key_that_its_user_reports() {
                 public_key: Some(key.clone()),
                 ..api::UserStatus::default()
             };
-            user.status = Some(status).filter(|_| user.metadata.name.as_deref() == Some("web"));
+            user.status = (user.metadata.name.as_deref() == Some("web")).then_some(status);
         }
         resource
     };

@@ -31,7 +31,7 @@ impl Body for Operator {
 impl OperatorClaims {
     /// The keys that may sign accounts for this operator.
     pub fn trusted_keys(&self) -> impl Iterator<Item = &str> {
-        let own = Some(self.subject.as_str()).filter(|_| !self.body.strict_signing_key_usage);
+        let own = (!self.body.strict_signing_key_usage).then_some(self.subject.as_str());
         own.into_iter()
             .chain(self.body.signing_keys.iter().map(String::as_str))
     }

@@ -316,7 +316,7 @@ impl Account {
     pub fn join_reserved(&self) -> bool {
         let take = |taken| (taken < RESERVED_CONNECTIONS).then_some(taken + 1);
         let reserved = &self.reserved_connections;
-        let outcome = reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+        let outcome = reserved.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         outcome
             .inspect(|_| self.memory.add(CONNECTION_BYTES))
             .is_ok()

@@ -134,7 +134,7 @@ fn stream(engine: &Engine, asset: &Arc<LocalStream>, options: &JszOptions) -> St
         name: info.config.name.clone(),
         created: info.created,
         cluster,
-        config: Some(info.config).filter(|_| options.config),
+        config: options.config.then_some(info.config),
         state: info.state,
         consumer_detail,
         direct_consumer_detail,

@@ -155,7 +155,7 @@ impl SegmentWriter {
         file.write_all_vectored_at(&slices, offset)?;
         let mut queue = self.queue.lock();
         queue.parts.drain(..parts.len());
-        queue.file = Some(file).filter(|_| !queue.is_finished);
+        queue.file = (!queue.is_finished).then_some(file);
         Ok(slices.iter().map(|slice| slice.len()).sum())
     }
 }

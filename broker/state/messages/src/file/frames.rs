@@ -284,8 +284,8 @@ impl Frame {
     fn head(&self, how: u8, content_crc: u32) -> [u8; HEAD_SIZE_BYTES] {
         let mut head = [0; HEAD_SIZE_BYTES];
         let fields = [content_crc, self.stored_bytes, self.start, self.size_bytes];
-        for (field, place) in fields.iter().zip(head[4..].chunks_exact_mut(4)) {
-            place.copy_from_slice(&field.to_le_bytes());
+        for (field, place) in fields.iter().zip(head[4..].as_chunks_mut().0) {
+            *place = field.to_le_bytes();
         }
         head[20] = how;
         let crc = crc32fast::hash(&head[4..]);

@@ -361,7 +361,7 @@ fn searches_index_only_what_fits_into_spare_memory_and_give_it_back() {
         let left = spare.clone();
         let take: super::TakeSpareMemory = Arc::new(move |bytes| {
             let take = |left: u64| (bytes < left).then(|| left - bytes);
-            left.fetch_update(Relaxed, Relaxed, take).is_ok()
+            left.try_update(Relaxed, Relaxed, take).is_ok()
         });
         index.subjects.by_token.limit(&take);
         let before = index.memory_bytes();

@@ -63,7 +63,7 @@ fn sequences_only_go_up() {
         ));
         put(store, 9, "a");
         assert_eq!(live(store), [5, 9]);
-        assert_eq!(store.deleted().collect::<Vec<_>>(), [6..=8]);
+        assert!(store.deleted().eq(std::iter::once(6..=8)));
         assert_eq!(store.state().num_deleted, 3);
     });
 }

@@ -4,6 +4,7 @@
 //! that have reached its sequence lack it too. If no replica qualifies, the user must choose.
 
 use std::cmp::Reverse;
+use std::iter::once;
 
 use jetstream::StreamConfig;
 use jetstream::config::{Discard, Retention};
@@ -84,7 +85,7 @@ pub(super) fn choose<'a>(
             (true, true) => others.map(Candidate::last_seq).max().unwrap_or(0),
             (true, false) => u64::MAX,
         };
-        Sequences::of([1..=seq.clamp(it.applied_seq(), it.last_seq())])
+        Sequences::of(once(1..=seq.clamp(it.applied_seq(), it.last_seq())))
     };
     let mut removed = Vec::new();
     for it in candidates {
@@ -210,7 +211,7 @@ impl Evidence<'_> {
                     other.state.bytes.saturating_add(added_bytes),
                 );
         if added > 0 && is_full && config.discard == Discard::Old {
-            lacking = lacking.within(&Sequences::of([state.first_seq..=u64::MAX]));
+            lacking = lacking.within(&Sequences::of(once(state.first_seq..=u64::MAX)));
         }
         let replaces = config.max_msgs_per_subject > 0 || config.allow_msg_schedules;
         // A rollup does not show which messages it removed, so it cannot excuse the jobs that a rebuilt replica lacks.
@@ -236,8 +237,9 @@ fn finished(
             .keys()
             .chain(state.redelivered.keys())
             .map(|seq| *seq..=*seq);
-        let open =
-            Sequences::of(open.chain([state.delivered.stream_seq.saturating_add(1)..=u64::MAX]));
+        let open = Sequences::of(open.chain(once(
+            state.delivered.stream_seq.saturating_add(1)..=u64::MAX,
+        )));
         let mut matching =
             Vec::from_iter(filters(&consumer.config).map(|it| replica.content.matching.get(it)));
         if matching.is_empty() {

@@ -1,3 +1,4 @@
+use std::iter::once;
 use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
@@ -10,7 +11,7 @@ use crate::sequences::Sequences;
 
 /// It has the last `messages` up to `last_seq`.
 fn replica(last_seq: u64, messages: u64) -> StreamReplica {
-    holding([last_seq + 1 - messages..=last_seq])
+    holding(once(last_seq + 1 - messages..=last_seq))
 }
 
 fn holding(runs: impl IntoIterator<Item = RangeInclusive<u64>>) -> StreamReplica {
@@ -135,7 +136,7 @@ fn deletions_expiry_and_limits_are_evidence() {
     let against =
         |config, one, others: StreamReplica| imported(config, &[], &[one, others.clone(), others]);
     let (mut purged, mut aged) = (replica(10, 7), replica(10, 10));
-    purged.deleted = Sequences::of([1..=3]);
+    purged.deleted = Sequences::of(once(1..=3));
     aged.content.expired = purged.deleted.clone();
     assert_eq!(against(json!({}), purged, replica(10, 10)), Some(7));
     assert_eq!(against(json!({}), replica(10, 7), aged.clone()), Some(7));

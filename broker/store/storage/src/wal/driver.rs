@@ -63,7 +63,8 @@ impl Core {
 
     /// Takes the sync lock, unless the log is closed.
     pub(super) fn turn(&self) -> Option<SyncTurn<'_>> {
-        Some(self.sync_turn.lock()).filter(|_| !self.shared.lock().closed)
+        let turn = self.sync_turn.lock();
+        (!self.shared.lock().closed).then_some(turn)
     }
 
     /// One group commit with its end mark; `true` if it wrote or synced anything.

@@ -67,7 +67,7 @@ impl Bus for Clients {
         let take = |room: usize| room.checked_sub(messages.len());
         if self
             .room
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, take)
             .is_err()
         {
             self.gate.pass();

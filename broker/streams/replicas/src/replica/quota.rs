@@ -33,7 +33,7 @@ impl Quota {
         let taken = |left| (left != Quota::UNLIMITED).then(|| i64::saturating_sub(left, bytes));
         // Without a limit there is nothing to count.
         self.left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, taken)
             .ok();
     }
 

@@ -54,7 +54,7 @@ fn issued_by(signer: &UserSigner, desired: &ValidatedUser, at_s: i64) -> Credent
     let key = KeyPair::from_entropy(Kind::User, [9; 32]);
     let claims = claims_of(desired, signer, &key.public_key(), at_s);
     let jwt = claims.encode(&signer.key, at_s).expect("it encodes");
-    let key = Some(key).filter(|_| desired.proof == Proof::Key);
+    let key = (desired.proof == Proof::Key).then_some(key);
     Credentials { jwt, key }
 }
 

@@ -37,8 +37,8 @@ pub(super) fn plan(store: &FileStore, first_seq: u64, seq: u64) -> Result<Option
         return Ok(None);
     };
     let (mut distance, mut removed) = (u64::from(found.offset), 0);
-    for at in first.at.block..=found.at.block {
-        let block = &index.blocks[at];
+    let blocks = first.at.block..=found.at.block;
+    for (at, block) in blocks.map(|at| (at, &index.blocks[at])) {
         let record_bytes = u64::from(block.end_offset);
         distance += if at < found.at.block { record_bytes } else { 0 };
         removed += record_bytes - u64::from(block.live_bytes);

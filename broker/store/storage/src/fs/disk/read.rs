@@ -78,7 +78,7 @@ impl Reads {
             self.probation.store(FAST_READS_AFTER_SLOW, Relaxed);
         } else {
             let shorten = |left: u8| left.checked_sub(1);
-            self.probation.fetch_update(Relaxed, Relaxed, shorten).ok();
+            self.probation.try_update(Relaxed, Relaxed, shorten).ok();
         }
     }
 }

@@ -150,7 +150,7 @@ fn fetch(
 fn work(client: &mut Client, consumer: usize, left: &AtomicUsize) -> Outcome<()> {
     let take = |left: usize| (left > 0).then(|| left.saturating_sub(BATCH));
     let mut last = None;
-    while let Ok(before) = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take) {
+    while let Ok(before) = left.try_update(Ordering::Relaxed, Ordering::Relaxed, take) {
         last = Some(fetch(client, consumer, before.min(BATCH), b"")?.0);
     }
     last.map_or(Ok(()), |reply| client.request(reply, b"+ACK"))
