@@ -10,7 +10,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use parking_lot::Mutex;
 use settings::options::Logging;
 use tracing::field::{Field, Visit};
@@ -226,7 +226,7 @@ where
                 true => Severity::Critical,
                 false => level.into(),
             };
-            header.write(&mut out, severity, &Zoned::now())?;
+            header.write(&mut out, severity, &ZonedDateTime::now())?;
             return writeln!(out, "{fields}");
         }
         let label = match level {
@@ -249,14 +249,14 @@ where
     }
 }
 
-fn write_time(out: &mut impl fmt::Write, now: &Zoned) -> fmt::Result {
+fn write_time(out: &mut impl fmt::Write, now: &ZonedDateTime) -> fmt::Result {
     write!(out, "{} ", now.strftime("%Y/%m/%d %H:%M:%S%.6f"))
 }
 
-fn now(utc: bool) -> Zoned {
+fn now(utc: bool) -> ZonedDateTime {
     match utc {
-        true => Timestamp::now().to_zoned(TimeZone::UTC),
-        false => Zoned::now(),
+        true => Timestamp::now().to_zoned_datetime(TimeZone::UTC),
+        false => ZonedDateTime::now(),
     }
 }
 

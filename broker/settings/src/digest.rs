@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 use crate::value::{Map, Value};
@@ -18,7 +19,7 @@ impl Map {
         let mut json = String::new();
         map(&mut json, self);
         json.push('\n');
-        format!("sha256:{:x}", Sha256::digest(json))
+        format!("sha256:{}", HEXLOWER.encode(&Sha256::digest(json)))
     }
 }
 

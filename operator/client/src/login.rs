@@ -48,16 +48,19 @@ impl Login {
         }
     }
 
+    /// Whether the settings rule out a server without TLS.
+    pub fn requires_tls(&self) -> bool {
+        self.ca.is_some() || self.identity.is_some() || self.tls_first
+    }
+
     /// Adds the settings that are set to `options`.
     pub fn apply(&self, options: ConnectOptions) -> ConnectOptions {
         let mut options = self.credentials.apply(options);
         if let Some(path) = self.ca.clone() {
-            options = options.add_root_certificates(path).require_tls(true);
+            options = options.add_root_certificates(path);
         }
         if let Some((certificate, key)) = self.identity.clone() {
-            options = options
-                .add_client_certificate(certificate, key)
-                .require_tls(true);
+            options = options.add_client_certificate(certificate, key);
         }
         if self.tls_first {
             options = options.tls_first();

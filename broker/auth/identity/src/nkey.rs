@@ -65,7 +65,7 @@ pub struct KeyPair {
 impl KeyPair {
     /// A new key out of 32 random bytes, which must come from a secure source.
     pub fn from_entropy(kind: Kind, entropy: [u8; 32]) -> KeyPair {
-        // The only failure the library has is one of parsing, and nothing is parsed here.
+        // The library refuses only curve keys, which are not a `Kind`.
         let pair = nkeys::KeyPair::new_from_raw(kind.pair_type(), entropy)
             .expect("32 bytes always make a key");
         KeyPair { pair }
@@ -73,12 +73,12 @@ impl KeyPair {
 
     /// Reads a seed, such as `SU…`.
     pub fn from_seed(seed: &str) -> Result<KeyPair, Error> {
-        // Other prefixes would silently become keys of another kind.
-        let known = ["SO", "SA", "SU", "SN", "SC"]
+        let pair = nkeys::KeyPair::from_seed(seed).map_err(|_| Error::Seed)?;
+        // The library also knows kinds that NATS does not use.
+        let is_known = ["SO", "SA", "SU", "SN", "SC"]
             .iter()
             .any(|prefix| seed.starts_with(prefix));
-        let pair = nkeys::KeyPair::from_seed(seed).map_err(|_| Error::Seed)?;
-        known.then_some(KeyPair { pair }).ok_or(Error::Seed)
+        is_known.then_some(KeyPair { pair }).ok_or(Error::Seed)
     }
 
     /// The public key, such as `U…`.
@@ -183,7 +183,7 @@ mod tests {
     fn seeds_of_other_kinds_are_refused() {
         assert!(KeyPair::from_seed("").is_err());
         assert!(KeyPair::from_seed("SUAAAA").is_err());
-        let curve = nkeys::KeyPair::new_from_raw(KeyPairType::Curve, [3; 32]).expect("a key");
+        let curve = nkeys::XKey::new_from_raw([3; 32]);
         assert_eq!(
             KeyPair::from_seed(&curve.seed().expect("a seed")).err(),
             Some(Error::Seed)

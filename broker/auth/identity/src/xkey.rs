@@ -3,17 +3,10 @@
 //! A sealed message is `xkv1`, a nonce, and a box as NaCl makes it (X25519, XSalsa20, Poly1305). Both
 //! keys are needed to make and to open one, so opening tells who sealed it, too.
 
-use crypto_box::aead::Aead;
-use crypto_box::{PublicKey, SalsaBox, SecretKey};
-use data_encoding::BASE32_NOPAD;
+use nkeys::error::ErrorKind;
 
-const VERSION: &[u8] = b"xkv1";
 /// Random bytes that a box needs.
 pub const NONCE_BYTES: usize = 24;
-/// The first byte of an encoded public key: it makes the first letter an `X`.
-const PREFIX: u8 = 23 << 3;
-const KEY_BYTES: usize = 32;
-const CRC: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
 
 /// What is wrong with a key or a sealed message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -29,24 +22,17 @@ pub enum Error {
 
 /// A key that can seal and open. Its secret stays out of `Debug`.
 #[derive(Clone)]
-pub struct XKey {
-    secret: SecretKey,
-}
+pub struct XKey(nkeys::XKey);
 
 impl XKey {
     /// A new key out of 32 random bytes, which must come from a secure source.
-    pub fn from_entropy(entropy: [u8; KEY_BYTES]) -> XKey {
-        XKey {
-            secret: SecretKey::from(entropy),
-        }
+    pub fn from_entropy(entropy: [u8; 32]) -> XKey {
+        XKey(nkeys::XKey::new_from_raw(entropy))
     }
 
     /// The public key, such as `X…`.
     pub fn public_key(&self) -> String {
-        let mut raw = vec![PREFIX];
-        raw.extend_from_slice(self.secret.public_key().as_bytes());
-        raw.extend_from_slice(&CRC.checksum(&raw).to_le_bytes());
-        BASE32_NOPAD.encode(&raw)
+        self.0.public_key()
     }
 
     /// Seals a message for the owner of a public key. The nonce must never have been used before
@@ -57,21 +43,19 @@ impl XKey {
         recipient: &str,
         nonce: [u8; NONCE_BYTES],
     ) -> Result<Vec<u8>, Error> {
-        let shared = SalsaBox::new(&public(recipient)?, &self.secret);
-        let sealed = shared
-            .encrypt(&nonce.into(), message)
-            .map_err(|_| Error::Sealed)?;
-        Ok([VERSION, &nonce, &sealed].concat())
+        self.0
+            .seal_with_nonce(message, &public(recipient)?, nonce.into())
+            .map_err(|_| Error::Sealed)
     }
 
     /// Opens a message that the owner of a public key sealed for this one.
     pub fn open(&self, sealed: &[u8], sender: &str) -> Result<Vec<u8>, Error> {
-        let rest = sealed.strip_prefix(VERSION).ok_or(Error::Form)?;
-        let (nonce, sealed) = rest.split_first_chunk::<NONCE_BYTES>().ok_or(Error::Form)?;
-        let shared = SalsaBox::new(&public(sender)?, &self.secret);
-        shared
-            .decrypt(&(*nonce).into(), sealed)
-            .map_err(|_| Error::Sealed)
+        self.0
+            .open(sealed, &public(sender)?)
+            .map_err(|error| match error.kind() {
+                ErrorKind::InvalidPrefix => Error::Form,
+                _ => Error::Sealed,
+            })
     }
 }
 
@@ -86,18 +70,8 @@ pub fn is_public_key(key: &str) -> bool {
     public(key).is_ok()
 }
 
-fn public(key: &str) -> Result<PublicKey, Error> {
-    let raw = BASE32_NOPAD
-        .decode(key.as_bytes())
-        .map_err(|_| Error::PublicKey)?;
-    let (covered, sum) = raw.split_last_chunk::<2>().ok_or(Error::PublicKey)?;
-    match covered {
-        [PREFIX, key @ ..] if CRC.checksum(covered) == u16::from_le_bytes(*sum) => {
-            let key: [u8; KEY_BYTES] = key.try_into().map_err(|_| Error::PublicKey)?;
-            Ok(PublicKey::from(key))
-        }
-        _ => Err(Error::PublicKey),
-    }
+fn public(key: &str) -> Result<nkeys::XKey, Error> {
+    nkeys::XKey::from_public_key(key).map_err(|_| Error::PublicKey)
 }
 
 #[cfg(test)]

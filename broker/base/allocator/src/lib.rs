@@ -2,18 +2,14 @@
 //!
 //! Freed memory stays resident until mimalloc purges it, by default a second later. In that time a busy broker frees
 //! more than a small container has to spare.
-//!
-//! `.cargo/config.toml` builds mimalloc without its large pages. Each thread would keep one of 4 MiB for every size of
-//! buffer from 84 to 512 KiB.
 
 use std::alloc::{GlobalAlloc, Layout};
-use std::ffi::{c_int, c_long, c_void};
+use std::ffi::c_long;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use mimalloc::MiMalloc;
+use mimalloc::sys::{mi_option_purge_delay, mi_option_set_default};
 
-/// `mi_option_purge_delay` of `mimalloc.h`, in milliseconds.
-const PURGE_DELAY: c_int = 15;
 const DEFAULT_DELAY_MS: u64 = 1000;
 /// Each millisecond of the delay takes this much of the memory limit: 4 ms at 256 MiB.
 const LIMIT_PER_MS_BYTES: u64 = 64 << 20;
@@ -25,32 +21,15 @@ const HUGE_BLOCK_BYTES_MIN: usize = 4 << 20;
 
 static HUGE_BLOCK_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
 
-// SAFETY: the signatures are those of `mimalloc.h`. The functions take no pointers, and ignore an unknown option.
-#[expect(unsafe_code, reason = "the mimalloc crate has no wrapper for them")]
-unsafe extern "C" {
-    safe fn mi_malloc(size: usize) -> *mut c_void;
-    safe fn mi_collect(force: bool);
-    safe fn mi_option_set_default(option: c_int, value: c_long);
-    #[cfg(test)]
-    safe fn mi_option_get(option: c_int) -> c_long;
-    #[cfg(test)]
-    safe fn mi_good_size(size: usize) -> usize;
-}
-
-/// [`MiMalloc`] requests every block with an explicit alignment. For most sizes that takes a slow path and pads the
-/// block, although all blocks are aligned to a word.
+/// [`MiMalloc`], which also returns a huge block to the system as soon as it is freed.
 pub struct Allocator;
 
-// SAFETY: every block comes from mimalloc with at least the requested alignment. It frees and resizes blocks regardless
-// of the function that allocated them.
+// SAFETY: every call goes to `MiMalloc` with its arguments unchanged.
 #[expect(unsafe_code, reason = "the trait is unsafe")]
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match layout.align() <= size_of::<usize>() {
-            true => mi_malloc(layout.size()).cast(),
-            false => unsafe { MiMalloc.alloc(layout) },
-        }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     #[inline]
@@ -77,14 +56,18 @@ unsafe impl GlobalAlloc for Allocator {
 #[inline]
 fn purge_if_huge(freed: Layout) {
     if freed.size() >= HUGE_BLOCK_BYTES_MIN && freed.size() >= HUGE_BLOCK_BYTES.load(Relaxed) {
-        mi_collect(true);
+        mimalloc::collect(true);
     }
 }
 
 /// Shortens the purge delay for a small limit, unless `MIMALLOC_PURGE_DELAY` sets it. Call it before starting threads.
 pub fn fit_to_limit(limit_bytes: u64) {
     let delay_ms = (limit_bytes / LIMIT_PER_MS_BYTES).min(DEFAULT_DELAY_MS);
-    mi_option_set_default(PURGE_DELAY, delay_ms as c_long);
+    // SAFETY: the function takes no pointers.
+    #[expect(unsafe_code, reason = "the safe wrapper would override the variable")]
+    unsafe {
+        mi_option_set_default(mi_option_purge_delay, delay_ms as c_long);
+    }
     HUGE_BLOCK_BYTES.store((limit_bytes / LIMIT_PER_HUGE_BLOCK) as usize, Relaxed);
 }
 
@@ -96,24 +79,19 @@ mod tests {
     static ALLOCATOR: Allocator = Allocator;
 
     #[test]
-    fn blocks_of_every_size_are_aligned() {
-        let blocks = Vec::from_iter((1..1000).map(|len| (vec![1u64; len], vec![1u128; len])));
-        for (words, wide) in &blocks {
-            assert!(words.as_ptr().is_aligned() && wide.as_ptr().is_aligned());
-        }
-    }
-
-    /// The default also shows that a new mimalloc has not renumbered its options.
-    #[test]
     fn a_small_limit_shortens_the_purge_delay() {
-        assert_eq!(mi_option_get(PURGE_DELAY) as u64, DEFAULT_DELAY_MS);
+        assert_eq!(
+            mimalloc::option_get(mi_option_purge_delay) as u64,
+            DEFAULT_DELAY_MS
+        );
         fit_to_limit(256 << 20);
-        assert_eq!(mi_option_get(PURGE_DELAY), 4);
+        assert_eq!(mimalloc::option_get(mi_option_purge_delay), 4);
     }
 
-    /// In a large page it would be rounded up to the size class of 448 KiB.
+    /// With mimalloc's large pages, each thread would keep one of 4 MiB for every size of buffer from 84 to 512 KiB.
+    /// This buffer would then be rounded up to the size class of 448 KiB.
     #[test]
     fn a_large_buffer_has_a_page_of_its_own() {
-        assert_eq!(mi_good_size(400 << 10), 400 << 10);
+        assert_eq!(mimalloc::good_size(400 << 10), 400 << 10);
     }
 }

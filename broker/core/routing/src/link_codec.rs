@@ -184,12 +184,12 @@ pub(crate) fn encode(
     // subscribers again.
     while has_passes || passes == 0 {
         let (now, later) = queues.split_at(fitting(queues, spare_bytes));
-        let mut origin = smallvec::SmallVec::<[u8; 64]>::new();
+        let mut origin = smallvec::SmallVec::<u8, 64>::new();
         if has_passes && (passes > 0 || site.is_some()) {
             origin.push(b'0' + passes);
             origin.extend(site.map(|_| SITE_MARK));
         }
-        origin.extend_from_slice(site.unwrap_or_default());
+        origin.extend_from_slice_copy(site.unwrap_or_default());
         let to = Address {
             origin: Field::new(&origin),
             account: Some(account),

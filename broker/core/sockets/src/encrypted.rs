@@ -286,7 +286,12 @@ mod tests {
     #[test]
     fn a_client_without_hardware_for_aes_chooses_the_cipher() {
         let no_certificates = Arc::new(ResolvesServerCertUsingSni::new());
-        let config = ServerConfig::builder().with_no_client_auth();
+        let config = ServerConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
         let mut config = config.with_cert_resolver(no_certificates);
         config.ignore_client_order = true;
         let config = Arc::new(config);

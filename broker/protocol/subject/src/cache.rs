@@ -87,7 +87,7 @@ struct Slot<T> {
     receivers: u32,
     /// The answer is known to be valid in this generation.
     generation: u64,
-    subject: SmallVec<[u8; 24]>,
+    subject: SmallVec<u8, 24>,
     matches: Matches<T>,
 }
 
@@ -206,7 +206,7 @@ impl<T: Clone> MatchCache<T> {
         (slot.is_used, slot.is_weak) = (true, weak.is_some());
         slot.subject.clear();
         slot.subject.reserve_exact(subject.len());
-        slot.subject.extend_from_slice(subject);
+        slot.subject.extend_from_slice_copy(subject);
         if let Some(weak) = weak {
             slot.matches = weak;
             return Cow::Owned(matches);

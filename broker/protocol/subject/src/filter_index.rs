@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::pattern::split_token;
 use crate::work;
@@ -129,7 +129,7 @@ impl FilterIndex {
         text: &'a [u8],
         has_wildcards: bool,
     ) -> impl Iterator<Item = &'a BTreeSet<u32>> {
-        let mut stack: SmallVec<[_; 4]> = smallvec![(ROOT, Some(text))];
+        let mut stack: SmallVec<_, 4> = SmallVec::from([(ROOT, Some(text))]);
         std::iter::from_fn(move || {
             loop {
                 let (at, rest) = stack.pop()?;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use tracing::Level;
 
 /// The sockets of the local syslog daemon.
@@ -175,7 +175,12 @@ pub struct Header {
 }
 
 impl Header {
-    pub fn write(&self, out: &mut impl fmt::Write, severity: Severity, now: &Zoned) -> fmt::Result {
+    pub fn write(
+        &self,
+        out: &mut impl fmt::Write,
+        severity: Severity,
+        now: &ZonedDateTime,
+    ) -> fmt::Result {
         let priority = self.facility | severity as u8;
         let format = match self.host {
             Some(_) if now.offset().is_zero() => "%Y-%m-%dT%H:%M:%SZ",

@@ -1,5 +1,6 @@
 //! How certificates of clients are shown.
 
+use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
@@ -38,5 +39,5 @@ fn distinguished(name: &X509Name<'_>) -> String {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    HEXLOWER.encode(&Sha256::digest(bytes))
 }

@@ -36,11 +36,11 @@ impl Cipher {
         match self {
             Cipher::ChaCha => {
                 let cipher = XChaCha20Poly1305::new_from_slice(key).ok()?;
-                cipher.decrypt(nonce.into(), rest).ok()
+                cipher.decrypt(nonce.try_into().ok()?, rest).ok()
             }
             Cipher::Aes => {
                 let cipher = AesGcm::<Aes256, U16>::new_from_slice(key).ok()?;
-                cipher.decrypt(nonce.into(), rest).ok()
+                cipher.decrypt(nonce.try_into().ok()?, rest).ok()
             }
         }
     }
@@ -85,12 +85,14 @@ impl FileKey {
 
     /// Decrypts a block. Only its records' checksums authenticate it.
     pub(crate) fn decrypt(&self, content: &mut [u8]) {
-        let (seed, nonce) = ((&self.seed).into(), &self.nonce[..]);
+        let sizes = "the seed and the nonce have the sizes of their cipher";
         match self.cipher {
-            Cipher::ChaCha => XChaCha20::new(seed, nonce.into()).apply_keystream(content),
-            Cipher::Aes => {
-                ctr::Ctr128BE::<Aes256>::new(seed, nonce.into()).apply_keystream(content)
-            }
+            Cipher::ChaCha => XChaCha20::new_from_slices(&self.seed, &self.nonce)
+                .expect(sizes)
+                .apply_keystream(content),
+            Cipher::Aes => ctr::Ctr128BE::<Aes256>::new_from_slices(&self.seed, &self.nonce)
+                .expect(sizes)
+                .apply_keystream(content),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use e2e::DEADLINE;
 use futures::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::admin::Admin;
 use crate::api::Api;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use e2e::Network;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rustix::process::Signal;
@@ -337,7 +337,7 @@ async fn drop_connections(network: &Network, broker: usize, rng: &mut StdRng) {
     let flows = eventually(QUORUM_WAIT_MAX, connected)
         .await
         .unwrap_or_default();
-    for flow in flows.choose_multiple(rng, flows.len().div_ceil(2)) {
+    for flow in flows.sample(rng, flows.len().div_ceil(2)) {
         network.black_hole(*flow);
     }
     sleep(lasting).await;

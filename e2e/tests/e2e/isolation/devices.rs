@@ -1,7 +1,7 @@
 //! MQTT clients for the property test, and the mapping of their topics. Shares no code with the broker.
 
 use e2e::mqtt::{Client, Connect, Message, Packet, Version, id};
-use rand::Rng;
+use rand::RngExt;
 
 use super::hostile::{Hostile, IMPOSTOR};
 

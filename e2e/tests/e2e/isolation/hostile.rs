@@ -1,6 +1,6 @@
 //! Values for the fields that clients control: arbitrary bytes, mixed with pieces that mean something to a server.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 
 /// The payload of a message that exists only if text was taken for protocol.
 pub const FORGED: &str = "forged";

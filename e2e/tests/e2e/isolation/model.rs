@@ -1,6 +1,6 @@
 //! Random accounts, exports and permissions, and where they let a message go. Shares no code with the broker.
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use serde_json::{Value, json};
 
 const ACCOUNTS: usize = 3;

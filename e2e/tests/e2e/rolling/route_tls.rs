@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use data_encoding::HEXLOWER;
 use e2e::{
     Broker, Cluster, Connection, Ledger, Setup, create_stream, read_stream, stream_config, until,
 };
@@ -30,7 +31,7 @@ fn issue(dir: &Path, ca: &CertifiedIssuer<'_, KeyPair>) -> Certificate {
     Certificate {
         options: format!("cert_file: {certificate}, key_file: {key_file}"),
         ca: ca.pem(),
-        pin: format!("{:x}", Sha256::digest(key.subject_public_key_info())),
+        pin: HEXLOWER.encode(&Sha256::digest(key.subject_public_key_info())),
     }
 }
 

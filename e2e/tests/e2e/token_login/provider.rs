@@ -32,9 +32,13 @@ impl Provider {
             fetches: AtomicUsize::new(0),
         });
         let key = own.signing_key.serialize_der().try_into().expect("a key");
-        let config = ServerConfig::builder()
-            .with_no_client_auth()
-            .with_single_cert(vec![own.cert.der().clone()], key);
+        let config = ServerConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], key);
         let tls = TlsAcceptor::from(Arc::new(config.expect("a configuration")));
         let serving = provider.clone();
         tokio::spawn(async move {

@@ -67,26 +67,34 @@ impl Parser {
             let (event, span) = event.map_err(|error| syntax_error(document, &error))?;
             let position = position(document, &span.start);
             let (node, anchor) = match event {
-                Event::SequenceStart(_, anchor, _) | Event::MappingStart(_, anchor, _) => {
-                    let children = Vec::new();
+                Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
                     open.push(Open {
                         position,
-                        anchor,
-                        children,
+                        anchor: anchor_id,
+                        children: Vec::new(),
                     });
                     continue;
                 }
-                Event::SequenceEnd | Event::MappingEnd => {
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                     let Some(ended) = open.pop() else { continue };
                     let anchor = ended.anchor;
-                    let node = self.collection(ended, event == Event::MappingEnd)?;
+                    let is_mapping = matches!(event, Event::MappingEnd { .. });
+                    let node = self.collection(ended, is_mapping)?;
                     (Rc::new(node), Some(anchor))
                 }
-                Event::Scalar(text, style, anchor, tag) => {
-                    let node = Node::scalar(&text, style, tag.as_deref(), position)?;
-                    (Rc::new(node), Some(anchor))
+                Event::Scalar {
+                    value,
+                    style,
+                    anchor_id,
+                    tag,
+                    ..
+                } => {
+                    let node = Node::scalar(&value, style, tag.as_deref(), position)?;
+                    (Rc::new(node), Some(anchor_id))
                 }
-                Event::Alias(anchor) => (self.alias(anchors.get(&anchor), position)?, None),
+                Event::Alias { anchor_id, .. } => {
+                    (self.alias(anchors.get(&anchor_id), position)?, None)
+                }
                 _ => continue,
             };
             // The parser gives 0 to nodes without an anchor.
@@ -229,7 +237,7 @@ impl Node {
             tag.suffix_in_namespace("tag:yaml.org,2002:")
                 .unwrap_or_default()
         });
-        let is_plain = tag.is_none() && style == ScalarStyle::Plain;
+        let is_plain = tag.is_none() && matches!(style, ScalarStyle::Plain { .. });
         let content = match tag.as_deref() {
             tag if text == MERGE_KEY && (is_plain || tag == Some("merge")) => Content::MergeKey,
             Some("binary") => Content::Scalar(binary(text).ok_or_else(|| {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bridge_spec::BridgeId;
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use super::*;

@@ -1,6 +1,7 @@
 //! The approval that a destructive Restore requires. Pure.
 
 use backups::Plan;
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 /// The value of the approval annotation, if the plan replaces streams or loses data. It hashes the backup ID, the identity of
@@ -14,7 +15,7 @@ pub fn value(backup_id: &str, plan: &Plan) -> Option<String> {
     let mut terms: Vec<String> = replaced.chain(plan.losses.iter().cloned()).collect();
     terms.sort();
     let hash = Sha256::digest(format!("{backup_id}\n{}", terms.join("\n")));
-    (!terms.is_empty()).then(|| format!("replace-{hash:.10x}"))
+    (!terms.is_empty()).then(|| format!("replace-{}", HEXLOWER.encode(&hash[..5])))
 }
 
 /// The text of the approval request. The totals come first, because the end may be truncated.

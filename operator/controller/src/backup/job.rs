@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::Reason;
 use api::backup::JobSettings;
+use data_encoding::HEXLOWER;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec, Secret};
@@ -57,7 +58,7 @@ pub fn timeout(settings: &JobSettings) -> Duration {
 pub fn child_name(owner: &impl kube::Resource, purpose: &str) -> String {
     let name = owner.name_any().replace('.', "-");
     let hash = Sha256::digest(format!("{} {purpose}", owner.uid().unwrap_or_default()));
-    format!("{name:.NAME_BYTES_MAX$}-{hash:.10x}")
+    format!("{name:.NAME_BYTES_MAX$}-{}", HEXLOWER.encode(&hash[..5]))
 }
 
 impl<'a, K: Kind> Stage<'a, K> {

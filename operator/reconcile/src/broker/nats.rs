@@ -137,7 +137,9 @@ impl Servers {
             Caller::Anonymous => ConnectOptions::new(),
         };
         let options = match &self.tls {
-            Some(config) => options.tls_client_config(config.clone()),
+            Some(config) if self.login.requires_tls() => options.tls_client_config(config.clone()),
+            // The URL or the server decides, because brokers turn TLS on and off only when they restart.
+            Some(config) => options.tls_client_config(config.clone()).tls_optional(),
             None => options,
         };
         self.login

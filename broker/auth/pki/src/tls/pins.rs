@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use data_encoding::HEXLOWER;
 use rustls::Error;
 use settings::options::Tls;
 use sha2::{Digest, Sha256};
@@ -16,7 +17,7 @@ type Pins = BTreeSet<String>;
 fn check(pins: &Pins, certificate: &[u8]) -> Result<(), Error> {
     let refused = || Error::General("certificate public key is not in pinned_certs".to_owned());
     let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| refused())?;
-    let pin = format!("{:x}", Sha256::digest(parsed.public_key().raw));
+    let pin = HEXLOWER.encode(&Sha256::digest(parsed.public_key().raw));
     match pins.contains(&pin) {
         true => Ok(()),
         false => Err(refused()),

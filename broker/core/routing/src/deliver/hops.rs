@@ -36,7 +36,7 @@ pub(super) struct Hop<'a> {
 }
 
 /// Few clusters need more than four hops per message, so this rarely allocates.
-pub(super) type Hops<'a> = SmallVec<[Hop<'a>; 4]>;
+pub(super) type Hops<'a> = SmallVec<Hop<'a>, 4>;
 
 impl<'a> Hop<'a> {
     pub fn on(link: &'a Link) -> Hop<'a> {
@@ -109,7 +109,7 @@ pub(super) fn send<F: MaybeTrace>(message: &Message<'_>, hops: &mut [Hop<'_>], t
     hops.sort_unstable_by_key(Hop::destination);
     let mut is_sent = false;
     for same in hops.chunk_by(|one, other| one.destination() == other.destination()) {
-        let queues: SmallVec<[&[u8]; 2]> = same.iter().filter_map(|hop| hop.queue).collect();
+        let queues: SmallVec<&[u8], 2> = same.iter().filter_map(|hop| hop.queue).collect();
         is_sent |= match same[0].import {
             None => send_on(message, &same[0], &queues, traced),
             Some(import) => send_imported(message, &same[0], import, &queues, traced),

@@ -15,7 +15,7 @@ const SCAN_MAX: usize = 32;
 
 #[derive(Clone, Debug, smart_default::SmartDefault)]
 pub(super) struct List<T> {
-    values: SmallVec<[T; 2]>,
+    values: SmallVec<T, 2>,
     indexes: Option<Box<Indexes>>,
 }
 

@@ -15,7 +15,7 @@ const STRONG_MAX: usize = 32;
 /// cost do not depend on the number of subscribers.
 #[derive(Clone, Debug, smart_default::SmartDefault)]
 pub struct Matches<T> {
-    parts: SmallVec<[Part<T>; 2]>,
+    parts: SmallVec<Part<T>, 2>,
 }
 
 #[derive(Clone, Debug)]
@@ -120,7 +120,7 @@ impl<T: Clone> Matches<T> {
 
     /// Keeps only some of the subscriptions outside queue groups. Copies the lists that it changes.
     pub fn retain_plain(&mut self, keep: impl Fn(&T) -> bool) {
-        self.parts.retain(|part| match part {
+        self.parts.retain_mut(|part| match part {
             Part::Many(all) if !all.plain.iter().all(&keep) => {
                 let all = Arc::make_mut(all);
                 for value in std::mem::take(&mut all.plain).iter() {

@@ -32,7 +32,7 @@ pub(super) struct Wildcards<T> {
 #[derive(Debug)]
 struct Node<T> {
     parent: u32,
-    token: SmallVec<[u8; 16]>,
+    token: SmallVec<u8, 16>,
     /// Children with an ordinary token; they are found through the edges.
     children: u32,
     /// The child for `*`.
@@ -77,13 +77,13 @@ impl<T: Clone + PartialEq + Hash> Wildcards<T> {
         subject: &[u8],
         mut visit: impl FnMut(&'a Interest<T>) -> bool,
     ) {
-        let tokens: SmallVec<[&[u8]; USUAL_TOKENS]> = tokens(subject).collect();
+        let tokens: SmallVec<&[u8], USUAL_TOKENS> = tokens(subject).collect();
         // No wildcard filter matches an empty token.
         if tokens.iter().any(|token| token.is_empty()) {
             return;
         }
         // Nodes still to look at, with the number of tokens that lead to them.
-        let mut pending: SmallVec<[(u32, u32); USUAL_TOKENS]> = SmallVec::new();
+        let mut pending: SmallVec<(u32, u32), USUAL_TOKENS> = SmallVec::new();
         pending.push((ROOT, 0));
         while let Some((id, depth)) = pending.pop() {
             let node = &self.nodes[id as usize];
@@ -243,7 +243,7 @@ impl<T> Node<T> {
     fn new(parent: u32, token: &[u8]) -> Node<T> {
         Node {
             parent,
-            token: SmallVec::from_slice(token),
+            token: SmallVec::from(token),
             children: 0,
             star: NONE,
             rest: NONE,

@@ -19,7 +19,7 @@ const BITS_MIN: u64 = 64;
 
 #[derive(Debug)]
 pub(crate) enum SeqSet {
-    Small(SmallVec<[u64; 2]>),
+    Small(SmallVec<u64, 2>),
     Large(Box<Chunks>),
 }
 

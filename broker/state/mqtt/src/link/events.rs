@@ -19,7 +19,7 @@ pub(super) enum Run {
     Deliveries(Bytes, PackedDeliveries),
 }
 
-pub(super) type PackedDeliveries = SmallVec<[PackedDelivery; 1]>;
+pub(super) type PackedDeliveries = SmallVec<PackedDelivery, 1>;
 
 pub(super) struct PackedDelivery {
     /// The place of the packed message in the frame.

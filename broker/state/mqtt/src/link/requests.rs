@@ -13,7 +13,7 @@ pub struct Requests {
     pub(super) connection: u64,
     pub(super) ops: Vec<u8>,
     /// For each op.
-    pub(super) is_answered: SmallVec<[bool; 16]>,
+    pub(super) is_answered: SmallVec<bool, 16>,
 }
 
 impl Requests {

@@ -14,7 +14,7 @@ use e2e::linearizability::Timed;
 use e2e::until;
 use futures::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::Driver;
 use super::register_model::{Call, Held, Outcome, Recorder};

@@ -74,9 +74,12 @@ impl Link {
     pub fn open(mut socket: TcpStream, certificate: &Certificate) -> Outcome<Link> {
         let mut roots = RootCertStore::empty();
         roots.add(certificate.der.clone())?;
-        let config = ClientConfig::builder()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let config = ClientConfig::builder_with_provider(
+            rustls::crypto::aws_lc_rs::default_provider().into(),
+        )
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
         let session = ClientConnection::new(Arc::new(config), ServerName::try_from("localhost")?)?;
         let mut greeting = Vec::new();
         while !greeting.ends_with(b"\n") {

@@ -1,6 +1,6 @@
 //! A random arrangement of clusters, its configuration, and who can reach whom. Shares no code with the broker.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 

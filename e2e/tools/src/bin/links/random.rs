@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use e2e::raw::unique;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::delivery::{Probe, Subscriber, Want, check};
 use crate::lab::{Kind, Lab};

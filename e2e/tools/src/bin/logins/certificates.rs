@@ -30,7 +30,10 @@ pub fn mode(dir: &Path) -> Outcome<Mode> {
 
     let mut roots = RootCertStore::empty();
     roots.add(trusted.der().clone())?;
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder =
+        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
     let over = |tls| Credentials {
         tls: Some(Arc::new(tls)),
         ..Credentials::default()

@@ -150,7 +150,7 @@ pub fn account_contents() -> States {
     let other = Key::account("exporter").public();
     let import = json!({"type": "stream", "account": other, "subject": "x", "to": "y z"});
     let tiers = json!({"disk_storage": 1, "tiered_limits": {"R1": {"disk_storage": 1}}});
-    let xkey = Key::new(nkeys::KeyPairType::Curve, "xkey").public();
+    let xkey = nkeys::XKey::new_from_raw([1; 32]).public_key();
     vec![
         ("no connections", json!({"limits": {"conn": 0}})),
         ("limits beside tiers", json!({"limits": tiers})),

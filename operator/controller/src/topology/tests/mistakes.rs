@@ -255,11 +255,7 @@ async fn a_missing_file() {
     for seed in seeds() {
         let mut model = Model::new(seed).await;
         let count = 1 + seed as usize % TENANT.len();
-        let missing = Vec::from_iter(
-            TENANT
-                .choose_multiple(&mut model.run.random, count)
-                .copied(),
-        );
+        let missing = Vec::from_iter(TENANT.sample(&mut model.run.random, count).copied());
         model.prune(&missing).await;
         model.revert(&format!("seed {seed}")).await;
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use kube::client::Body;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::brokers::Brokers;
 use super::*;

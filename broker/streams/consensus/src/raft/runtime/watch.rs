@@ -28,7 +28,7 @@ struct Channel<T> {
     state: Mutex<State>,
 }
 
-type Waiting = smallvec::SmallVec<[(u64, Waker); 2]>;
+type Waiting = smallvec::SmallVec<(u64, Waker), 2>;
 
 #[derive(Default)]
 struct State {
