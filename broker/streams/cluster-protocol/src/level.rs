@@ -16,6 +16,8 @@ pub struct Level(pub u32);
 impl Level {
     /// The first release, which announces no level.
     pub const BASE: Level = Level(1);
+    /// The lowest level at which this build serves. A store below it is raised before its streams open.
+    pub const FLOOR: Level = Level(5);
     /// The highest level that this build supports.
     pub const NEWEST: Level = Level(5);
     /// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
