@@ -1,5 +1,6 @@
 //! What the `upgrade-e2e` program and the `compatibility` tests share. `e2e/compatibility/upgrade/README.md` describes both.
 
+pub mod archive_claim;
 pub mod bridges;
 pub mod content;
 pub mod dead_letters;

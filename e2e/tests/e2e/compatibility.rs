@@ -9,7 +9,7 @@ mod stores;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use e2e::upgrade::{Release, bridges, surface};
+use e2e::upgrade::{Release, archive_claim, bridges, surface};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -28,6 +28,7 @@ fn unpack(release: Release, fixture: &str) -> TempDir {
     tar::Archive::new(flate2::read::GzDecoder::new(file))
         .unpack(&dir)
         .unwrap();
+    archive_claim::after_unpacking(dir.path());
     dir
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 
 use e2e::upgrade::fixture::{self, INVENTORY, Up};
 use e2e::upgrade::inventory::{self, assert_streams};
-use e2e::upgrade::{content, files, level_is_raised, move_leader};
+use e2e::upgrade::{archive_claim, content, files, level_is_raised, move_leader};
 use e2e::{Cluster, Ledger, read_stream, until};
 use tempfile::TempDir;
 
@@ -70,6 +70,7 @@ async fn archived() {
         let own = files(&dir.path().join("archive"), "");
         assert!(!own.is_empty());
         let mut cluster = upgrade("archived", &dir).await;
+        archive_claim::is_honoured(&cluster).await;
         let expected = inventory::of_stream(&cluster.client().await, "BULK").await;
         // From level 4, the objects already belong to the stream.
         if release.level < 4 {

@@ -7,7 +7,7 @@ use std::process::Command;
 use async_nats::Client;
 use e2e::upgrade::fixture::{self, PASSPHRASE, REPOSITORY, Up, run_weir};
 use e2e::upgrade::{
-    Release, api, bridges, content, dead_letters, epochs, files, inventory, lanes, ledger,
+    Release, api, archive_claim, bridges, content, dead_letters, epochs, files, inventory, lanes, ledger,
     level_is_raised, message_ids, mqtt, mqtt_capture, paged, rates, shared_archive, super_cluster,
     surface,
 };
@@ -65,6 +65,7 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
                 fs::remove_file(file).expect("removed");
             }
         }
+        archive_claim::before_packing(dir);
         pack(dir, &out.join(format!("{name}.tar.gz")));
     }
 }
@@ -114,8 +115,9 @@ async fn feature(name: &str, server: &Path, dir: &Path) {
         "paged" => assert!(paged::is_paged(dir)),
         "shared-archive" => {
             let mut objects = files(&dir.join(fixture::ARCHIVE), "");
-            objects.retain(|it| !it.parent().is_some_and(|it| it.ends_with("owner")));
+            objects.retain(|it| !archive_claim::is_record(it));
             assert_eq!(objects.len(), 2, "objects");
+            assert!(archive_claim::is_stored(dir, replicas));
         }
         _ => {}
     }
@@ -192,8 +194,10 @@ async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
             "checkpoints"
         );
     }
-    if name == "backup" {
-        fs::remove_dir_all(store_dir).expect("removed");
+    match name {
+        "archived" => assert!(archive_claim::is_stored(dir, replicas)),
+        "backup" => fs::remove_dir_all(store_dir).expect("removed"),
+        _ => {}
     }
 }
 
