@@ -48,6 +48,8 @@ pub struct Setup {
     pub memory_bytes: Option<u64>,
     /// Its runtime's worker threads, in place of one for each core.
     pub workers: Option<usize>,
+    /// Further environment variables.
+    pub environment: Vec<(&'static str, String)>,
 }
 
 impl Setup {
@@ -65,6 +67,7 @@ impl Setup {
             disk_bytes: None,
             memory_bytes: None,
             workers: None,
+            environment: Vec::new(),
         }
     }
 
@@ -151,6 +154,7 @@ impl Broker {
                     .workers
                     .map(|count| ("TOKIO_WORKER_THREADS", count.to_string())),
             )
+            .envs(setup.environment.clone())
             .args(["--ports_file_dir"])
             .arg(files.path());
         let process = Process::spawn(&setup.name, &mut command, &files.path().join("server.log"));

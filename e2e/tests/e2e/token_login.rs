@@ -1,6 +1,7 @@
 //! Logins with the tokens of a trusted issuer: on a standalone server, and under `weir up`.
 
 mod provider;
+mod proxy;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -17,6 +18,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use self::provider::Provider;
+use self::proxy::Proxy;
 
 const ISSUER: &str = "https://id.example";
 /// MQTT 5 reason codes.
@@ -197,6 +199,42 @@ async fn nats_and_mqtt_clients_log_in_and_refusals_are_logged_without_the_token(
     assert!(shown.contains("CONNECT {"), "protocol traces are on");
     assert!(!shown.contains("eyJ"), "a token is shown");
     assert!(!shown.contains(valid.rsplit('.').next().expect("a signature")));
+}
+
+#[tokio::test]
+async fn an_issuer_is_reached_through_https_proxy_unless_it_is_on_loopback() {
+    const HOST: &str = "issuer.invalid";
+    let key = Key::p256("1");
+    let remote = Provider::start_as(HOST, jwks(&[&key])).await;
+    let local = Provider::start(jwks(&[&key])).await;
+    // One tunnel for the discovery document, and one for the keys.
+    for (provider, tunnels) in [(&remote, 2), (&local, 0)] {
+        let dir = tempfile::tempdir().expect("temporary directories can be made");
+        let proxy = Proxy::start(HOST, remote.address).await;
+        let options = json!({"ca": provider.ca, "refresh_interval": "1h"});
+        let mut setup = Setup::alone("a", dir.path());
+        setup.extra = config(&provider.url, options, &web());
+        setup.environment = vec![
+            ("HTTPS_PROXY", format!("http://me:p%40ss@{}", proxy.address)),
+            ("NO_PROXY", "other.invalid".to_owned()),
+        ];
+        let broker = Broker::start(setup).await;
+        until("the first fetch", async || {
+            let issuer = broker.setup.json("/varz").await["token_issuers"][0].take();
+            (issuer["keys"] == 1).then_some(()).ok_or(issuer)
+        })
+        .await;
+        let token = key.sign(&claims(&provider.url, "web", Value::Null));
+        let port = broker.setup.client_port;
+        login(port, &token).await.expect("a login");
+
+        let requests = proxy.requests.lock();
+        assert_eq!(requests.len(), tunnels, "{requests:?}");
+        for request in requests.iter() {
+            // `me:p@ss`.
+            assert!(request.contains("Basic bWU6cEBzcw=="), "{request}");
+        }
+    }
 }
 
 #[tokio::test]

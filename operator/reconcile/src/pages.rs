@@ -1,12 +1,12 @@
 //! Reads the monitoring pages of a broker or bridge. Requests use HTTP/1.1, because mesh sidecars reject HTTP/1.0.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use http::{Request, header};
-use http_body_util::{BodyExt, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
+use http_client::roots;
+use reqwest::{Client, header};
+use rustls::RootCertStore;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
@@ -14,6 +14,14 @@ use tokio::time::timeout;
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The size limit of a response. The largest response, for a rebalance, lists a broker's streams.
 const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
+
+/// Uses no proxy and keeps no connection, because the addresses are those of pods or of this machine.
+static CLIENT: LazyLock<Client> = LazyLock::new(|| {
+    http_client::builder(roots::trusting(RootCertStore::empty()))
+        .pool_max_idle_per_host(0)
+        .build()
+        .expect("reqwest accepts a configuration of rustls")
+});
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -76,25 +84,20 @@ pub(crate) async fn read_at_most<T: DeserializeOwned>(
 }
 
 async fn fetch(address: SocketAddr, path: &str, bytes: usize) -> Result<(u16, Vec<u8>), Error> {
-    let request = Request::get(format!("http://{address}{path}"))
+    let request = CLIENT
+        .get(format!("http://{address}{path}"))
         .header(header::ACCEPT, "application/json")
-        .header(header::CONNECTION, "close")
-        .body(String::new())
-        .map_err(|error| failed(&error))?;
-    let client = Client::builder(TokioExecutor::new()).build_http();
-    let response = client.request(request).await;
-    let response = response.map_err(|error| failed(&error))?;
+        .header(header::CONNECTION, "close");
+    let response = request.send().await;
+    let response = response.map_err(|error| failed(&error.without_url()))?;
     let status = response.status().as_u16();
-    let body = Limited::new(response.into_body(), bytes).collect().await;
+    let body = http_client::read_body(response, bytes).await;
     let body = body.map_err(|error| failed(&*error))?;
-    Ok((status, body.to_bytes().into()))
+    Ok((status, body.into()))
 }
 
-/// Joins the chain of causes, because the HTTP client's own message names only the step that failed.
 fn failed(error: &(dyn std::error::Error + 'static)) -> Error {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    let texts: Vec<String> = causes.map(ToString::to_string).collect();
-    Error::Request(texts.join(": "))
+    Error::Request(http_client::with_causes(error))
 }
 
 #[cfg(test)]

@@ -2,18 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION, USER_AGENT};
-use http::{Method, Request, Response, Uri};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, RequestBuilder, Url};
 use rustls::ClientConfig;
+
+pub use http_client::Proxies;
 
 /// Maximum size of a response body.
 const MAX_RESPONSE_BYTES: usize = 1024 * 1024;
@@ -26,16 +22,10 @@ const PRODUCT: &str = concat!("weir-server/", env!("CARGO_PKG_VERSION"));
 
 /// An HTTP client with a timeout for each request.
 pub struct HttpClient {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    for_get: Client,
+    /// Follows no redirect, which would turn a POST into a GET.
+    for_post: Client,
     timeout: Duration,
-    follows_redirects: bool,
-}
-
-/// The URI and credentials of a request.
-#[derive(Debug, PartialEq)]
-struct Target {
-    uri: Uri,
-    authorization: Option<String>,
 }
 
 /// The body of a POST request.
@@ -47,127 +37,78 @@ pub struct Body<'a> {
 }
 
 impl HttpClient {
+    /// Connects directly, and follows the redirects of GET requests.
     pub fn new(tls: ClientConfig, timeout: Duration) -> HttpClient {
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
-            .https_or_http()
-            .enable_http1()
-            .build();
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(MAX_IDLE)
-            .build(connector);
+        let following = http_client::builder(tls.clone()).redirect(Policy::limited(MAX_REDIRECTS));
         HttpClient {
-            client,
+            for_get: build(following),
+            for_post: build(http_client::builder(tls)),
             timeout,
-            follows_redirects: true,
         }
     }
 
-    /// Treats a redirect as a failure.
-    pub fn without_redirects(self) -> HttpClient {
+    /// Connects through `proxies`, and treats a redirect as a failure, since it could lead to plain HTTP.
+    pub fn for_issuer(tls: ClientConfig, timeout: Duration, proxies: Proxies) -> HttpClient {
+        let client = build(http_client::builder(tls).proxy(proxies.into()));
         HttpClient {
-            follows_redirects: false,
-            ..self
+            for_get: client.clone(),
+            for_post: client,
+            timeout,
         }
     }
 
     /// Sends a GET request and returns the response body.
     pub async fn get(&self, url: &str) -> anyhow::Result<Bytes> {
-        self.send(url, None).await
+        self.send(url, |url| self.for_get.get(url)).await
     }
 
     /// Sends a POST request and returns the response body.
     pub async fn post(&self, url: &str, body: &Body<'_>) -> anyhow::Result<Bytes> {
-        self.send(url, Some(body)).await
+        let request = |url: Url| {
+            self.for_post
+                .post(url)
+                .header(CONTENT_TYPE, body.content_type)
+                .header(ACCEPT, body.accept)
+                .body(body.bytes.to_vec())
+        };
+        self.send(url, request).await
     }
 
-    async fn send(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
-        let result = tokio::time::timeout(self.timeout, self.follow_redirects(url, body)).await;
+    async fn send(
+        &self,
+        url: &str,
+        request: impl FnOnce(Url) -> RequestBuilder,
+    ) -> anyhow::Result<Bytes> {
+        // An invalid URL is not shown, because its password cannot be masked.
+        let url = Url::parse(url).context("could not fetch an invalid URL")?;
+        let result = tokio::time::timeout(self.timeout, fetch(request(url.clone()))).await;
         let result = result.context("request timed out").flatten();
         result.with_context(|| format!("could not fetch <{:?}>", redacted(url)))
     }
-
-    async fn follow_redirects(&self, url: &str, body: Option<&Body<'_>>) -> anyhow::Result<Bytes> {
-        let mut target = Target::parse(url)?;
-        for _ in 0..=MAX_REDIRECTS {
-            let response = self.client.request(target.request(body)?).await?;
-            let redirect = location(&response, &target.uri);
-            if let Some(redirect) = redirect.filter(|_| self.follows_redirects && body.is_none()) {
-                target = Target::parse(&redirect)?;
-                continue;
-            }
-            if !response.status().is_success() {
-                bail!("{}", response.status());
-            }
-            let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect();
-            return match body.await {
-                Ok(body) => Ok(body.to_bytes()),
-                Err(error) => bail!("{error}"),
-            };
-        }
-        bail!("more than {MAX_REDIRECTS} redirects")
-    }
 }
 
-impl Target {
-    fn parse(url: &str) -> anyhow::Result<Target> {
-        let (scheme, rest) = url.split_once("://").context("invalid URL")?;
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (user, host) = match authority.rsplit_once('@') {
-            Some((user, host)) => (Some(user), host),
-            None => (None, authority),
-        };
-        Ok(Target {
-            uri: format!("{scheme}://{host}{path}").parse()?,
-            authorization: user.map(|user| {
-                let user: Vec<u8> = percent_encoding::percent_decode_str(user).collect();
-                format!("Basic {}", STANDARD.encode(user))
-            }),
-        })
-    }
-
-    fn request(&self, body: Option<&Body<'_>>) -> anyhow::Result<Request<Full<Bytes>>> {
-        let mut request = Request::builder()
-            .uri(self.uri.clone())
-            .header(USER_AGENT, PRODUCT);
-        if let Some(authorization) = &self.authorization {
-            request = request.header(AUTHORIZATION, authorization);
-        }
-        Ok(match body {
-            None => request.body(Full::default())?,
-            Some(body) => request
-                .method(Method::POST)
-                .header(CONTENT_TYPE, body.content_type)
-                .header(ACCEPT, body.accept)
-                .body(Full::new(Bytes::copy_from_slice(body.bytes)))?,
-        })
-    }
+fn build(builder: ClientBuilder) -> Client {
+    builder
+        .user_agent(PRODUCT)
+        .pool_max_idle_per_host(MAX_IDLE)
+        .build()
+        .expect("reqwest accepts a configuration of rustls")
 }
 
-/// The target of a redirect. An absolute path is resolved against the request's host.
-fn location<B>(response: &Response<B>, base: &Uri) -> Option<String> {
-    if !response.status().is_redirection() {
-        return None;
-    }
-    let location = response.headers().get(LOCATION)?.to_str().ok()?;
-    match location.starts_with('/') {
-        true => Some(format!(
-            "{}://{}{location}",
-            base.scheme_str()?,
-            base.authority()?
-        )),
-        false => Some(location.to_owned()),
-    }
+async fn fetch(request: RequestBuilder) -> anyhow::Result<Bytes> {
+    let response = request.send().await.map_err(reqwest::Error::without_url)?;
+    ensure!(response.status().is_success(), "{}", response.status());
+    let body = http_client::read_body(response, MAX_RESPONSE_BYTES).await;
+    body.map_err(|error| anyhow!(error))
 }
 
 /// The URL with its password masked.
-fn redacted(url: &str) -> String {
-    let password = url.split_once("://").and_then(|(scheme, rest)| {
-        let (user, rest) = rest.rsplit_once('@')?;
-        let (name, _) = user.split_once(':')?;
-        Some(format!("{scheme}://{name}:xxxxx@{rest}"))
-    });
-    password.unwrap_or_else(|| url.to_owned())
+fn redacted(mut url: Url) -> String {
+    if url.password().is_some() {
+        url.set_password(Some("xxxxx"))
+            .expect("a URL with a password can have another");
+    }
+    url.into()
 }
 
 #[cfg(test)]
@@ -230,6 +171,39 @@ mod tests {
                 "{request}"
             );
         }
+    }
+
+    #[tokio::test]
+    async fn redirects_are_limited_and_only_followed_by_direct_gets() {
+        let requests = Arc::new(Mutex::new(0));
+        let counted = requests.clone();
+        let server = serve(move |_| {
+            *counted.lock() += 1;
+            http_response("302 Found\r\nlocation: /again", b"")
+        })
+        .await;
+        let url = format!("http://{server}/");
+        let count = || std::mem::take(&mut *requests.lock());
+        let timeout = Duration::from_secs(10);
+
+        let client = new_client(timeout);
+        let error = format!("{:#}", client.get(&url).await.unwrap_err());
+        assert!(error.contains("too many redirects"), "{error}");
+        assert_eq!(count(), 1 + MAX_REDIRECTS);
+
+        let body = Body {
+            bytes: b"question",
+            content_type: "a/b",
+            accept: "c/d",
+        };
+        assert!(client.post(&url, &body).await.is_err());
+        assert_eq!(count(), 1);
+
+        let tls = crate::tls::with_system_roots();
+        let client = HttpClient::for_issuer(tls, timeout, Proxies::new(|_| None));
+        let error = format!("{:#}", client.get(&url).await.unwrap_err());
+        assert!(error.contains("302 Found"), "{error}");
+        assert_eq!(count(), 1);
     }
 
     #[tokio::test]

@@ -1,5 +1,5 @@
-//! TLS configurations loaded from files, OCSP revocation checks, and the HTTP client used by OCSP
-//! and account resolvers.
+//! TLS configurations loaded from files, OCSP revocation checks, and the HTTP client used by OCSP,
+//! account resolvers and token issuers.
 
 pub mod http_client;
 mod names;

@@ -35,7 +35,7 @@ pub fn certificates(file: &Path) -> anyhow::Result<Vec<CertificateDer<'static>>>
 pub fn authorities(tls: &Tls) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     match tls.ca_file {
         Some(_) => configured_authorities(tls),
-        None => Ok(rustls_native_certs::load_native_certs().certs),
+        None => Ok(http_client::roots::system_certificates()),
     }
 }
 

@@ -1,16 +1,12 @@
 //! Client configurations that only verify the server.
 
-use std::sync::Arc;
-
-use rustls::crypto::aws_lc_rs;
+use http_client::roots::{system, trusting};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 
 /// Client configuration for HTTPS requests, using the system's trusted CAs.
 pub fn with_system_roots() -> ClientConfig {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    trusting(roots)
+    trusting(system())
 }
 
 /// Client configuration that trusts only the certificate authorities in this PEM text.
@@ -22,14 +18,4 @@ pub fn with_roots(pem: &str) -> anyhow::Result<ClientConfig> {
     }
     anyhow::ensure!(!roots.is_empty(), "no PEM certificate found");
     Ok(trusting(roots))
-}
-
-fn trusting(roots: RootCertStore) -> ClientConfig {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let config =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    config
-        .expect("the provider has what its own versions need")
-        .with_root_certificates(roots)
-        .with_no_client_auth()
 }

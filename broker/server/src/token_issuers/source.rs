@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use identity::token::{KeySet, SharedKeys};
 use parking_lot::Mutex;
-use pki::http_client::HttpClient;
+use pki::http_client::{HttpClient, Proxies};
 use serde::{Deserialize, Serialize};
 use settings::options::{KeySource, TokenKeys, is_key_url};
 
@@ -51,8 +51,8 @@ impl Source {
                     Some(pem) => pki::tls::with_roots(pem).context("ca")?,
                     None => pki::tls::with_system_roots(),
                 };
-                // A redirect could lead to plain HTTP.
-                source.client = Some(HttpClient::new(tls, FETCH_TIMEOUT).without_redirects());
+                let proxies = Proxies::new(|name| std::env::var(name).ok());
+                source.client = Some(HttpClient::for_issuer(tls, FETCH_TIMEOUT, proxies));
                 // A corrupt cache is replaced by the first fetch.
                 if let Some(cache) = source.cache().filter(|cache| cache.url == *url) {
                     source.install(cache.jwks.as_bytes()).ok();

@@ -1,29 +1,29 @@
-//! The HTTP client below `object_store`, which leaves proxies, redirects and timeouts to it.
+//! Connects `object_store` with reqwest. Its own connector cannot sign a redirected request again, or scale a timeout to
+//! the size of an upload.
 
 use std::error::Error;
+use std::fmt;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::header::{AUTHORIZATION, LOCATION, PROXY_AUTHORIZATION};
+use http::header::{AUTHORIZATION, LOCATION};
 use http::{HeaderMap, StatusCode, Uri};
 use http_body_util::BodyExt;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
+use http_client::{Proxies, roots, with_causes};
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpResponseBody, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
 };
 use object_store::{ClientConfigKey, ClientOptions, CredentialProvider};
-use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
 
 use crate::Environment;
-use crate::connect::{self, Dialer};
-use crate::proxy::Proxies;
 
 /// Applies unless `object_store` (for instance metadata) or `AWS_CONNECT_TIMEOUT` sets another.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,18 +39,26 @@ const REGION_HEADER: &str = "x-amz-bucket-region";
 /// Weak, because a credential provider has a client of its own from the same connector.
 type Signer = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Connector {
     tls: ClientConfig,
-    proxies: Arc<Proxies>,
+    proxies: Proxies,
     signer: Arc<OnceLock<Signer>>,
 }
 
 impl Connector {
+    /// Trusts the system's CAs and those in `ca_file`.
     pub fn new(ca_file: Option<&Path>, environment: &Environment) -> io::Result<Connector> {
+        let mut trusted = roots::system();
+        if let Some(path) = ca_file {
+            add_roots(&mut trusted, path).map_err(|error| {
+                let text = format!("cannot use the CA file {}: {error}", path.display());
+                io::Error::new(io::ErrorKind::InvalidInput, text)
+            })?;
+        }
         Ok(Connector {
-            tls: connect::tls(ca_file)?,
-            proxies: Arc::new(Proxies::new(environment)),
+            tls: roots::trusting(trusted),
+            proxies: Proxies::new(|name| environment.get(name).map(str::to_owned)),
             signer: Arc::default(),
         })
     }
@@ -60,26 +68,37 @@ impl Connector {
     }
 }
 
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connector").finish_non_exhaustive()
+    }
+}
+
+fn add_roots(roots: &mut RootCertStore, path: &Path) -> Result<(), Box<dyn Error>> {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_file_iter(path)?.collect();
+    match roots.add_parsable_certificates(certificates?) {
+        (0, _) => Err("it contains no valid PEM certificate".into()),
+        _ => Ok(()),
+    }
+}
+
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let timeout = options
             .get_config_value(&ClientConfigKey::ConnectTimeout)
             .and_then(|text| primitives::duration::parse(&text.replace(' ', "")))
             .and_then(|nanoseconds| u64::try_from(nanoseconds).ok());
-        let dialer = Dialer {
-            proxies: self.proxies.clone(),
-            timeout: timeout.map_or(CONNECT_TIMEOUT, Duration::from_nanos),
-        };
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(self.tls.clone())
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(dialer);
+        let client = http_client::builder(self.tls.clone())
+            .proxy(self.proxies.clone().into())
+            .connect_timeout(timeout.map_or(CONNECT_TIMEOUT, Duration::from_nanos))
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build()
+            .map_err(|error| object_store::Error::Generic {
+                store: "HTTP client",
+                source: error.into(),
+            })?;
         Ok(HttpClient::new(Requests {
-            client: Client::builder(TokioExecutor::new())
-                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-                .build(connector),
-            proxies: self.proxies.clone(),
+            client,
             signer: self.signer.clone(),
         }))
     }
@@ -87,8 +106,7 @@ impl HttpConnector for Connector {
 
 #[derive(Debug)]
 struct Requests {
-    client: Client<HttpsConnector<Dialer>, HttpRequestBody>,
-    proxies: Arc<Proxies>,
+    client: reqwest::Client,
     signer: Arc<OnceLock<Signer>>,
 }
 
@@ -141,26 +159,16 @@ impl Requests {
             .map_err(fatal)
     }
 
-    async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // A tunnel has its authorization in the CONNECT request, which the service does not see.
-        if request.uri().scheme_str() == Some("http")
-            && let Some(proxy) = self.proxies.for_target(request.uri())
-            && let Some(authorization) = proxy.authorization.clone()
-        {
-            let headers = request.headers_mut();
-            headers.insert(PROXY_AUTHORIZATION, authorization);
-        }
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let upload = request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND_MIN;
         let timeout = RESPONSE_TIMEOUT + Duration::from_secs(upload);
-        let response = tokio::time::timeout(timeout, self.client.request(request)).await;
+        let request = request
+            .map(reqwest::Body::wrap)
+            .try_into()
+            .map_err(failed)?;
+        let response = tokio::time::timeout(timeout, self.client.execute(request)).await;
         let response = response.map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?;
-        let response = response.map_err(|error| {
-            let kind = match error.is_connect() {
-                true => HttpErrorKind::Connect,
-                false => HttpErrorKind::Request,
-            };
-            HttpError::new(kind, io::Error::other(with_causes(&error)))
-        })?;
+        let response: http::Response<reqwest::Body> = response.map_err(failed)?.into();
         Ok(response.map(|body| {
             let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
             HttpResponseBody::new(body.map_err(interrupted))
@@ -215,9 +223,14 @@ fn fatal(error: impl Into<Box<dyn Error + Send + Sync>>) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, io::Error::other(error))
 }
 
-/// hyper's own text is only "client error (Connect)".
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |&error| error.source());
-    let causes: Vec<_> = causes.map(ToString::to_string).collect();
-    causes.join(": ")
+/// The kind decides whether `object_store` retries. The URL is left out, because its query may hold a token.
+fn failed(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_builder() {
+        HttpErrorKind::Unknown
+    } else if error.is_connect() {
+        HttpErrorKind::Connect
+    } else {
+        HttpErrorKind::Request
+    };
+    HttpError::new(kind, io::Error::other(with_causes(&error.without_url())))
 }

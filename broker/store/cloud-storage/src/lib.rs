@@ -1,12 +1,10 @@
 //! Object storage for the archive and for backups: Amazon S3, Google Cloud Storage, Azure Blob Storage or a directory.
 
 mod client;
-mod connect;
 mod environment;
 mod location;
 mod options;
 mod profile;
-mod proxy;
 mod services;
 mod store;
 

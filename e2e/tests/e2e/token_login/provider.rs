@@ -1,5 +1,6 @@
 //! The HTTPS endpoints of an OpenID Connect provider, on loopback.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -13,6 +14,7 @@ use tokio_rustls::TlsAcceptor;
 /// Serves until the test's runtime ends.
 pub struct Provider {
     pub url: String,
+    pub address: SocketAddr,
     /// Its certificate, in PEM.
     pub ca: String,
     /// `None` during an outage.
@@ -23,10 +25,21 @@ pub struct Provider {
 impl Provider {
     pub async fn start(jwks: String) -> Arc<Provider> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let own =
-            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+        let address = listener.local_addr().expect("an address");
+        Provider::serve(listener, "127.0.0.1", format!("https://{address}"), jwks)
+    }
+
+    /// Starts a provider whose URL names `host`, so that only a proxy that knows its address can reach it.
+    pub async fn start_as(host: &str, jwks: String) -> Arc<Provider> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        Provider::serve(listener, host, format!("https://{host}"), jwks)
+    }
+
+    fn serve(listener: TcpListener, host: &str, url: String, jwks: String) -> Arc<Provider> {
+        let own = rcgen::generate_simple_self_signed([host.to_owned()]).expect("a certificate");
         let provider = Arc::new(Provider {
-            url: format!("https://{}", listener.local_addr().expect("an address")),
+            url,
+            address: listener.local_addr().expect("an address"),
             ca: own.cert.pem(),
             jwks: Mutex::new(Some(jwks)),
             fetches: AtomicUsize::new(0),

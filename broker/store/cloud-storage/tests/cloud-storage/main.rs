@@ -252,7 +252,7 @@ async fn an_address_that_drops_packets_hits_the_connect_timeout() {
         ("AWS_CONNECT_TIMEOUT", "20ms"),
     ]);
     let error = put(&options).await.unwrap_err();
-    assert!(error.contains("tcp connect error"), "{error}");
+    assert!(error.contains("client error (Connect)"), "{error}");
 }
 
 #[tokio::test]
