@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use procfs_core::{FromRead as _, ProcessCGroups};
+
 /// The limit in bytes, read once at the first call.
 pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<u64> = LazyLock::new(|| {
@@ -69,11 +71,12 @@ fn parse_size(text: &str) -> Option<u64> {
 /// cgroup at the root of the mount, which is the last of them.
 fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let memberships = read(Path::new("/proc/self/cgroup"))?;
-    let limits = memberships.lines().filter_map(|line| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(":/")?;
-        let (mount, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|name| name == "memory") => {
+    let memberships = ProcessCGroups::from_read(memberships.as_bytes()).ok()?;
+    let limits = memberships.into_iter().filter_map(|membership| {
+        let path = membership.pathname.strip_prefix('/')?;
+        let (mount, file) = match membership.controllers.as_slice() {
+            [] => ("/sys/fs/cgroup", "memory.max"),
+            controllers if controllers.iter().any(|name| name == "memory") => {
                 ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
             }
             _ => return None,

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::StatM;
 use sockets::{Hub, SOCKET_BYTES};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -70,13 +72,8 @@ pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
 
 /// Resident memory without the pages of files, which the kernel can drop.
 fn anonymous_bytes() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let mut pages = statm
-        .split_ascii_whitespace()
-        .skip(1)
-        .map(str::parse::<u64>);
-    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
-    Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+    let pages = StatM::from_file("/proc/self/statm").ok()?;
+    Some(pages.resident.saturating_sub(pages.shared) * rustix::param::page_size() as u64)
 }
 
 #[cfg(test)]

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use nats_store::{Fingerprints, Keys, Mode, cluster_stream, fingerprints, meta_fingerprint};
+use procfs_core::FromRead as _;
+use procfs_core::process::MountInfos;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use settings::Options;
@@ -79,13 +81,12 @@ fn is_own_volume(dir: &Path) -> bool {
     };
     let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
     // Only this table shows a bind mount from the same device.
-    let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let escaped = path.to_string_lossy().replace(' ', "\\040");
+    let mounts = MountInfos::from_file("/proc/self/mountinfo");
+    // The table escapes spaces, and `procfs_core` leaves them so.
+    let escaped = PathBuf::from(path.to_string_lossy().replace(' ', "\\040"));
     dir.is_symlink()
         || device(&path) != path.parent().and_then(device)
-        || mounts
-            .lines()
-            .any(|line| line.split(' ').nth(4) == Some(&escaped))
+        || mounts.is_ok_and(|mounts| mounts.iter().any(|mount| mount.mount_point == escaped))
 }
 
 impl StoreLocation {

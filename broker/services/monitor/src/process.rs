@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use cpu_time::ProcessTime;
 use parking_lot::Mutex;
-
-/// Ticks per second in `/proc/self/stat` on every Linux that this runs on.
-const TICKS_PER_SECOND: f64 = 100.0;
+use procfs_core::FromRead as _;
+use procfs_core::process::StatM;
 
 /// Measures CPU usage between two samples.
 pub(crate) struct CpuMeter {
@@ -49,20 +49,13 @@ impl CpuMeter {
 
 /// Processor time of this process so far, user and system; 0 where it cannot be read.
 pub fn cpu_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    parse_cpu_ticks(&stat).map_or(0.0, |(user, system)| {
-        (user + system) as f64 / TICKS_PER_SECOND
-    })
+    ProcessTime::try_now().map_or(0.0, |time| time.as_duration().as_secs_f64())
 }
 
 /// Resident memory of this process in bytes; 0 where it cannot be read.
 pub fn memory_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm
-        .split_ascii_whitespace()
-        .nth(1)
-        .and_then(|pages| pages.parse::<u64>().ok());
-    pages.unwrap_or(0) * rustix::param::page_size() as u64
+    let pages = StatM::from_file("/proc/self/statm").map_or(0, |statm| statm.resident);
+    pages * rustix::param::page_size() as u64
 }
 
 /// File descriptors in use; 0 where they cannot be counted.
@@ -79,29 +72,13 @@ pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Processor time in user mode and in the kernel. The second field is the program's name in
-/// parentheses and may hold anything, so fields are counted from the last parenthesis.
-pub(crate) fn parse_cpu_ticks(stat: &str) -> Option<(u64, u64)> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some((user, system))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn processor_time_is_found_behind_any_program_name() {
-        let stat = "42 (we (i) r) S 1 42 42 0 -1 4194560 5 0 0 0 17 4 0 0 20 0 9 0 100 1000 200";
-        assert_eq!(parse_cpu_ticks(stat), Some((17, 4)));
-        assert_eq!(parse_cpu_ticks("42 (cut off"), None);
-    }
-
-    #[test]
-    fn this_process_uses_memory() {
+    fn this_process_uses_memory_and_processor_time() {
+        assert!(cpu_seconds() > 0.0);
         assert!(memory_bytes() > 100_000);
         assert!(cores() >= 1);
         assert!(open_files() > 0 && max_files().is_none_or(|max| max >= open_files()));

@@ -6,9 +6,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::process::parse_cpu_ticks;
+use procfs_core::FromRead as _;
+use procfs_core::process::Stat;
 
-/// One tick of the system's accounting; see [`crate::process`].
+/// The unit of CPU time in `/proc`, on every Linux that this runs on.
 pub(crate) const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,21 +37,17 @@ pub(crate) fn all() -> Vec<Thread> {
 }
 
 fn look_at(dir: &Path) -> Option<Thread> {
-    let id = dir.file_name()?.to_str()?.parse().ok()?;
-    let stat = fs::read_to_string(dir.join("stat")).ok()?;
+    let stat = Stat::from_file(dir.join("stat")).ok()?;
     let waits_in = fs::read_to_string(dir.join("wchan")).unwrap_or_default();
-    parse(id, &stat, waits_in.trim())
+    describe(stat, waits_in.trim())
 }
 
-fn parse(id: u32, stat: &str, waits_in: &str) -> Option<Thread> {
-    let (head, rest) = stat.rsplit_once(')')?;
-    let (_, name) = head.split_once('(')?;
-    let (user, system) = parse_cpu_ticks(stat)?;
+fn describe(stat: Stat, waits_in: &str) -> Option<Thread> {
     let time = |ticks: u64| TICK.saturating_mul(u32::try_from(ticks).unwrap_or(u32::MAX));
     Some(Thread {
-        id,
-        name: name.to_owned(),
-        state: match rest.trim_start().chars().next()? {
+        id: stat.pid.try_into().ok()?,
+        name: stat.comm,
+        state: match stat.state {
             'R' => "running",
             'S' => "sleeping",
             'D' => "disk sleep",
@@ -61,7 +58,7 @@ fn parse(id: u32, stat: &str, waits_in: &str) -> Option<Thread> {
             "0" => String::new(),
             function => function.to_owned(),
         },
-        used: (time(user), time(system)),
+        used: (time(stat.utime), time(stat.stime)),
     })
 }
 
@@ -96,7 +93,9 @@ mod tests {
     #[test]
     fn a_thread_is_read_whatever_its_name() {
         let stat = "42 (we (i) r) S 1 42 42 0 -1 4194560 5 0 0 0 17 4 0 0 20 0 9 0 100 1000 200";
-        let thread = parse(42, stat, "futex_do_wait").unwrap();
+        let stat = format!("{stat}{}", " 0".repeat(28));
+        let stat = Stat::from_read(stat.as_bytes()).unwrap();
+        let thread = describe(stat, "futex_do_wait").unwrap();
         assert_eq!(
             (thread.name.as_str(), thread.state),
             ("we (i) r", "sleeping")
@@ -106,7 +105,6 @@ mod tests {
         let wanted = "1 threads\n\nthread 42 [sleeping in futex_do_wait]:\nwe (i) r\n\
                       \t0.17s in user mode, 0.04s in kernel mode\n";
         assert_eq!(text(&[thread]), wanted);
-        assert_eq!(parse(42, "42 (cut off", ""), None);
     }
 
     #[test]
