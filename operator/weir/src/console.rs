@@ -20,7 +20,7 @@ use crate::output::print;
 // Here `--context` is that of the nats CLI.
 #[command(mut_arg("kube_context", |it| it.long("kube-context").visible_alias(None).conflicts_with_all(["server", "context"])))]
 pub struct Options {
-    /// Name of a Cluster, which is reached with `kubectl port-forward`. Default: the only one in the namespace.
+    /// Name of a Cluster, which is reached through a forwarded port. Default: the only one in the namespace.
     #[arg(conflicts_with_all = ["server", "context"])]
     cluster: Option<String>,
     /// Namespace of the Cluster. Default: that of the current kubeconfig context.
@@ -54,7 +54,7 @@ struct Access {
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let system = options.system_creds.as_deref().map(Credentials::read);
     let system = system.transpose()?.map(Caller::Given);
-    let (mut access, mut forward) = if is_direct(options).await {
+    let (mut access, forward) = if is_direct(options).await {
         (direct(options)?, None)
     } else {
         let (access, forward) = cluster::access(options).await?;
@@ -97,16 +97,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     eprintln!(
         "Open this address in a browser; anyone on this machine who has it can read what you can. Press Ctrl-C to stop."
     );
-    let forwarding = async {
-        match &mut forward {
-            Some(forward) => forward.keep_running().await,
-            None => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        told = stop => Ok(told?),
-        never = forwarding => match never {},
-    }
+    Ok(stop.await?)
 }
 
 /// Whether to connect directly. Environment variables and the selected context count only if no Kubernetes cluster is

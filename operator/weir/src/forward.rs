@@ -1,97 +1,147 @@
-//! A `kubectl port-forward` to a Service or a pod.
+//! Forwards a port on loopback to a pod, through the API server.
 
-use std::convert::Infallible;
-use std::process::Stdio;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, ChildStdout, Command};
+use anyhow::Context as _;
+use k8s_openapi::api::core::v1::{Pod, Service};
+use kube::api::{ListParams, Portforwarder};
+use kube::{Api, Client, ResourceExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
-use crate::kubeconfig::Kubeconfig;
+/// How long it may take to find a pod and open a tunnel to it.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Further connections wait until one ends.
+const CONNECTIONS_MAX: usize = 1024;
+/// The pause after a failure to accept, such as for lack of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-const START_TIMEOUT: Duration = Duration::from_secs(30);
-const RESTART_DELAY: Duration = Duration::from_secs(2);
+#[derive(Clone)]
+pub enum Target {
+    Pod(String),
+    /// Its pod is chosen for each connection, so a client that reconnects reaches one that still runs.
+    Service(String),
+}
 
 #[derive(Clone)]
 pub struct Remote {
-    pub kubeconfig: Kubeconfig,
+    pub client: Client,
     pub namespace: String,
-    /// Such as `service/main`.
-    pub object: String,
+    pub target: Target,
+    /// The pod's port.
     pub port: u16,
-    /// Whether kubectl's errors are returned instead of printed. Use it only for a short-lived forward, because nothing
-    /// drains kubectl's stderr after startup.
-    pub is_quiet: bool,
 }
 
+/// Forwards connections until it is dropped.
 pub struct Forward {
-    remote: Remote,
     /// On loopback.
     pub port: u16,
-    child: Child,
-    output: BufReader<ChildStdout>,
+    _serving: JoinSet<()>,
 }
 
 impl Forward {
-    /// Port 0 lets kubectl choose.
-    pub async fn start(remote: Remote, port: u16) -> anyhow::Result<Forward> {
-        let Remote {
-            namespace, object, ..
-        } = &remote;
-        let mut child = Command::new("kubectl")
-            .args(["port-forward", "--address=127.0.0.1"])
-            .arg(format!("--namespace={namespace}"))
-            .args(remote.kubeconfig.arguments())
-            .arg(object)
-            .arg(format!("{port}:{}", remote.port))
-            .stderr(if remote.is_quiet {
-                Stdio::piped()
-            } else {
-                Stdio::inherit()
-            })
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .context("cannot run kubectl, which forwards the port; install it, or pass --server")?;
-        let mut output = BufReader::new(child.stdout.take().context("kubectl has no output")?);
-        let mut line = String::new();
-        let read = tokio::time::timeout(START_TIMEOUT, output.read_line(&mut line)).await;
-        read.context("kubectl port-forward did not start in time")??;
-        let port = line.strip_prefix("Forwarding from 127.0.0.1:");
-        let Some(port) = port.and_then(|rest| rest.split(' ').next()?.parse().ok()) else {
-            child.start_kill().ok();
-            let errors = child.wait_with_output().await?.stderr;
-            let failure =
-                format!("kubectl cannot forward a port to {object} in namespace {namespace}");
-            bail!(
-                [&failure, String::from_utf8_lossy(&errors).trim()]
-                    .join(": ")
-                    .trim_end_matches(": ")
-                    .to_owned()
-            );
-        };
+    /// Fails if no tunnel can be opened now. Later failures close their connection, and are passed to `report`.
+    pub async fn start(remote: Remote, report: fn(&str)) -> anyhow::Result<Forward> {
+        remote.open().await?.abort();
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+        let listener = listener.context("cannot listen on loopback")?;
+        let port = listener.local_addr()?.port();
+        let mut serving = JoinSet::new();
+        serving.spawn(serve(listener, remote, report));
         Ok(Forward {
-            remote,
             port,
-            child,
-            output,
+            _serving: serving,
+        })
+    }
+}
+
+async fn serve(listener: TcpListener, remote: Remote, report: fn(&str)) {
+    let mut connections = JoinSet::new();
+    let mut last_failure = None;
+    loop {
+        let outcome = tokio::select! {
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((socket, _)) => {
+                    connections.spawn(remote.clone().relay(socket));
+                    continue;
+                }
+                Err(error) => {
+                    sleep(ACCEPT_RETRY_DELAY).await;
+                    Err(anyhow::Error::new(error).context("cannot accept a connection to forward"))
+                }
+            },
+            Some(ended) = connections.join_next() => ended.map_err(anyhow::Error::new).flatten(),
+        };
+        // Clients reconnect for as long as an outage lasts, so a failure that repeats is reported once.
+        let failure = outcome.err().map(|error| format!("{error:#}"));
+        if let Some(text) = &failure
+            && failure != last_failure
+        {
+            report(text);
+        }
+        last_failure = failure;
+    }
+}
+
+impl Remote {
+    async fn relay(self, mut socket: TcpStream) -> anyhow::Result<()> {
+        let mut tunnel = self.open().await?;
+        let stream = tunnel.take_stream(self.port);
+        let mut stream = stream.context("the tunnel lacks the requested port")?;
+        socket.set_nodelay(true)?;
+        // Either end may reset its connection. The client sees that, and decides whether to reconnect.
+        let _ = tokio::io::copy_bidirectional(&mut socket, &mut stream).await;
+        tunnel.abort();
+        Ok(())
+    }
+
+    async fn open(&self) -> anyhow::Result<Portforwarder> {
+        let pods = Api::<Pod>::namespaced(self.client.clone(), &self.namespace);
+        let open = async {
+            let pod = match &self.target {
+                Target::Pod(name) => name.clone(),
+                Target::Service(name) => self.pod_of_service(&pods, name).await?,
+            };
+            anyhow::Ok(pods.portforward(&pod, &[self.port]).await?)
+        };
+        let opened = timeout(OPEN_TIMEOUT, open).await.ok();
+        let opened = opened.context("Kubernetes did not respond in time");
+        opened.flatten().with_context(|| {
+            let object = match &self.target {
+                Target::Pod(name) => format!("pod/{name}"),
+                Target::Service(name) => format!("service/{name}"),
+            };
+            let namespace = &self.namespace;
+            format!("cannot forward a port to {object} in namespace {namespace}")
         })
     }
 
-    /// Restarts kubectl when its pod goes away.
-    pub async fn keep_running(&mut self) -> Infallible {
-        loop {
-            // Drain kubectl's output: it prints a line for each connection, and would block on a full pipe. Both calls
-            // fail only if kubectl has exited.
-            let _ = tokio::io::copy(&mut self.output, &mut tokio::io::sink()).await;
-            let _ = self.child.wait().await;
-            tokio::time::sleep(RESTART_DELAY).await;
-            match Forward::start(self.remote.clone(), self.port).await {
-                Ok(forward) => *self = forward,
-                Err(error) => eprintln!("weir: {error:#}; retrying"),
-            }
-        }
+    async fn pod_of_service(&self, pods: &Api<Pod>, name: &str) -> anyhow::Result<String> {
+        let services = Api::<Service>::namespaced(self.client.clone(), &self.namespace);
+        let service = services.get(name).await?;
+        let selector = service.spec.and_then(|spec| spec.selector);
+        let selector = selector.filter(|labels| !labels.is_empty());
+        let selector = selector.context("it has no selector")?;
+        let selected = ListParams::default().labels_from(&selector.into_iter().collect());
+        let pods = pods.list(&selected).await?;
+        let running = pods.iter().filter(|pod| is_running(pod));
+        let is_ending = |pod: &Pod| pod.metadata.deletion_timestamp.is_some();
+        let best = running.min_by_key(|pod| (is_ending(pod), !is_ready(pod), pod.name_any()));
+        Ok(best.context("none of its pods is running")?.name_any())
     }
 }
+
+fn is_running(pod: &Pod) -> bool {
+    let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
+    phase == Some("Running")
+}
+
+pub fn is_ready(pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|it| &it.conditions).flatten();
+    conditions.any(|it| it.type_ == "Ready" && it.status == "True")
+}
+
+#[cfg(test)]
+mod tests;

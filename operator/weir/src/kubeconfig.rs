@@ -1,6 +1,5 @@
 //! kubectl's flags that choose a Kubernetes cluster.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
@@ -39,18 +38,5 @@ impl Kubeconfig {
                 .context("cannot load a kubeconfig; set KUBECONFIG")?,
         };
         Client::try_from(config).context("cannot use the kubeconfig")
-    }
-
-    /// The same choice, for kubectl.
-    pub fn arguments(&self) -> Vec<OsString> {
-        let file = self
-            .kubeconfig
-            .iter()
-            .map(|path| ["--kubeconfig".into(), path.into()]);
-        let context = self
-            .kube_context
-            .iter()
-            .map(|name| ["--context".into(), name.into()]);
-        file.chain(context).flatten().collect()
     }
 }

@@ -172,7 +172,6 @@ impl Console {
         console.map(Console).context("the console did not start")
     }
 
-    /// With a signal that lets it end its port forward.
     async fn stop(self) {
         self.0.process.stop().await;
     }

@@ -12,7 +12,7 @@ use kube::{Api, Client, ResourceExt as _};
 use reconcile::{Caller, Environment, Servers, Tls};
 
 use super::{Access, Options, account_title, name_of};
-use crate::forward::{Forward, Remote};
+use crate::forward::{Forward, Remote, Target};
 use crate::{kubernetes, system};
 
 const CLIENT_PORT: u16 = 4222;
@@ -70,13 +70,12 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
         );
     }
     let remote = Remote {
-        kubeconfig: options.kubeconfig.clone(),
+        client: client.clone(),
         namespace: namespace.to_owned(),
-        object: format!("service/{name}"),
+        target: Target::Service(name),
         port: CLIENT_PORT,
-        is_quiet: false,
     };
-    let forward = Forward::start(remote, 0).await?;
+    let forward = Forward::start(remote, |failure| eprintln!("weir: {failure}")).await?;
     login.urls = vec![format!("nats://127.0.0.1:{}", forward.port)];
     let inbox_prefix = login.inbox_prefix.take();
     let (mut servers, _) = Servers::with_login(login, Environment::system());

@@ -103,7 +103,7 @@ async fn brokers(
             }
         };
         let (outcome, log, ended) =
-            tokio::join!(examine(options, pod), log, ended_log(client, pod));
+            tokio::join!(examine(options, client, pod), log, ended_log(client, pod));
         (pod.name_any(), outcome, log, ended)
     });
     let mut evidence = Evidence::default();
@@ -172,11 +172,11 @@ async fn ended_log(client: &Client, pod: &Pod) -> Option<anyhow::Result<String>>
     Some(pods::log(client, pod, is_previous).await)
 }
 
-async fn examine(options: &Options, pod: &Pod) -> Outcome {
+async fn examine(options: &Options, client: &Client, pod: &Pod) -> Outcome {
     if let Some(reason) = why_not_running(pod) {
         return Outcome::NotRunning(reason);
     }
-    match pods::forward(options, pod, MONITOR_PORT).await {
+    match pods::forward(client, pod, MONITOR_PORT).await {
         Ok(forward) => Outcome::Sampled(Box::new(
             monitor::sample(
                 (Ipv4Addr::LOCALHOST, forward.port).into(),

@@ -9,6 +9,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::pods::{self, in_time};
 use super::{Evidence, Options};
+use crate::forward::is_ready;
 use crate::kubernetes::OPERATOR_PODS;
 
 const METRICS_PORT: u16 = 8080;
@@ -28,7 +29,7 @@ pub async fn examine(options: &Options, client: &Client) -> Evidence {
     let pages = join_all(
         all.iter()
             .filter(|pod| is_ready(pod))
-            .map(|pod| metrics(options, pod)),
+            .map(|pod| metrics(client, pod)),
     )
     .await;
     let lines = || pages.iter().flatten().flat_map(|page| page.lines());
@@ -54,13 +55,8 @@ pub async fn examine(options: &Options, client: &Client) -> Evidence {
     evidence
 }
 
-fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|it| &it.conditions).flatten();
-    conditions.any(|it| it.type_ == "Ready" && it.status == "True")
-}
-
-async fn metrics(options: &Options, pod: &Pod) -> anyhow::Result<String> {
-    let forward = pods::forward(options, pod, METRICS_PORT).await?;
+async fn metrics(client: &Client, pod: &Pod) -> anyhow::Result<String> {
+    let forward = pods::forward(client, pod, METRICS_PORT).await?;
     Ok(reconcile::pages::read_text((Ipv4Addr::LOCALHOST, forward.port).into(), "/metrics").await?)
 }
 

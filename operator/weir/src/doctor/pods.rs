@@ -8,9 +8,8 @@ use kube::api::LogParams;
 use kube::{Api, Client, ResourceExt as _};
 use tokio::time::timeout;
 
-use super::Options;
 use super::bundle::LOG_BYTES_MAX;
-use crate::forward::{Forward, Remote};
+use crate::forward::{Forward, Remote, Target};
 
 /// The timeout of each step that queries Kubernetes.
 const STEP_TIMEOUT: Duration = Duration::from_secs(8);
@@ -43,13 +42,13 @@ pub async fn log(client: &Client, pod: &Pod, previous: bool) -> anyhow::Result<S
     in_time(api.logs(&pod.name_any(), &tail)).await
 }
 
-pub async fn forward(options: &Options, pod: &Pod, port: u16) -> anyhow::Result<Forward> {
+pub async fn forward(client: &Client, pod: &Pod, port: u16) -> anyhow::Result<Forward> {
     let remote = Remote {
-        kubeconfig: options.kubeconfig.clone(),
+        client: client.clone(),
         namespace: pod.namespace().unwrap_or_default(),
-        object: format!("pod/{}", pod.name_any()),
+        target: Target::Pod(pod.name_any()),
         port,
-        is_quiet: true,
     };
-    in_time(Forward::start(remote, 0)).await
+    // The request whose connection fails is reported as a finding.
+    in_time(Forward::start(remote, |_| ())).await
 }
