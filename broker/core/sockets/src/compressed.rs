@@ -4,21 +4,21 @@ mod block_size;
 
 use std::{
     io::{self, ErrorKind},
-    pin::{Pin, pin},
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU8, Ordering},
     },
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::Instant,
 };
 
 use bytes::{Buf, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncReadExt, ReadBuf};
 use wire::route::{block, compression::Level, s2};
 
 use self::block_size::{BlockSize, SMALL_BYTES};
-use crate::stream::{AsyncStream, StreamMemory, Tcp};
+use crate::stream::{AsyncStream, Codec, Decoded, Layer, Output, StreamMemory};
 
 /// Buffer space reserved for one read, in bytes.
 const READ_BYTES: usize = 64 * 1024;
@@ -64,9 +64,36 @@ enum Framing {
     S2,
 }
 
+pub(crate) type Compressed = Layer<Compression>;
+
+impl Compressed {
+    /// `early` holds the bytes already read from the stream.
+    pub fn new(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
+        Layer {
+            below: stream,
+            codec: Compression {
+                level,
+                framing: Framing::Blocks,
+                block_size: BlockSize::new(Instant::now()),
+                input: BytesMut::from(early),
+                content: Vec::new(),
+                read: 0,
+                output: Output::default(),
+            },
+        }
+    }
+
+    /// Like [`Compressed::new`], in the S2 stream format.
+    pub fn s2(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
+        let mut compressed = Compressed::new(stream, early, level);
+        compressed.codec.framing = Framing::S2;
+        compressed.codec.output.bytes = s2::IDENTIFIER.to_vec();
+        compressed
+    }
+}
+
 /// Compresses writes and decompresses reads. Holds at most one block per direction.
-pub(crate) struct Compressed {
-    stream: Box<dyn AsyncStream>,
+pub(crate) struct Compression {
     level: Arc<CurrentLevel>,
     framing: Framing,
     block_size: BlockSize,
@@ -75,142 +102,86 @@ pub(crate) struct Compressed {
     /// Content of the last block, and how much of it was read.
     content: Vec<u8>,
     read: usize,
-    /// The outgoing block, and how much of it has been written.
-    output: Vec<u8>,
-    written: usize,
+    output: Output,
 }
 
-impl Compressed {
-    /// `early` holds the bytes already read from the stream.
-    pub fn new(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
-        Compressed {
-            stream,
-            level,
-            framing: Framing::Blocks,
-            block_size: BlockSize::new(Instant::now()),
-            input: BytesMut::from(early),
-            content: Vec::new(),
-            read: 0,
-            output: Vec::new(),
-            written: 0,
-        }
-    }
+impl Codec for Compression {
+    type Below = Box<dyn AsyncStream>;
 
-    /// Like [`Compressed::new`], in the S2 stream format.
-    pub fn s2(stream: Box<dyn AsyncStream>, early: &[u8], level: Arc<CurrentLevel>) -> Compressed {
-        Compressed {
-            framing: Framing::S2,
-            output: s2::IDENTIFIER.to_vec(),
-            ..Compressed::new(stream, early, level)
+    fn decode(&mut self, _: &mut Self::Below, buf: &mut ReadBuf<'_>) -> io::Result<Decoded> {
+        let rest = &self.content[self.read..];
+        if !rest.is_empty() {
+            let count = rest.len().min(buf.remaining());
+            buf.put_slice(&rest[..count]);
+            self.read += count;
+            return Ok(Decoded::Progress);
         }
-    }
-
-    /// Writes the rest of the outgoing block.
-    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.written < self.output.len() {
-            let rest = &self.output[self.written..];
-            match ready!(Pin::new(&mut self.stream).poll_write(cx, rest))? {
-                0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                written => self.written += written,
+        self.content.clear();
+        self.read = 0;
+        let content_max = match self.level.is_anonymous.load(Ordering::Relaxed) {
+            true => ANONYMOUS_BLOCK_BYTES,
+            false => usize::MAX,
+        };
+        let unpacked = match self.framing {
+            Framing::Blocks => block::unpack(&self.input, content_max, &mut self.content),
+            Framing::S2 => s2::unpack(&self.input, content_max, &mut self.content),
+        };
+        match unpacked.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))? {
+            Some(length) => {
+                self.input.advance(length);
+                Ok(Decoded::Progress)
             }
+            None => Ok(Decoded::NeedsInput),
         }
-        // An idle route owns no buffer.
-        self.output = Vec::new();
-        self.written = 0;
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncStream for Compressed {
-    fn memory(&self) -> StreamMemory {
-        let bytes = self.input.capacity() + self.content.capacity() + self.output.capacity();
-        self.stream.memory().with_buffered(bytes)
     }
 
-    fn tcp(&mut self) -> Option<&mut Tcp> {
-        self.stream.tcp()
-    }
-}
-
-impl AsyncRead for Compressed {
-    fn poll_read(
-        self: Pin<&mut Self>,
+    fn poll_fill(
+        &mut self,
+        below: &mut Self::Below,
         cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        loop {
-            let rest = &this.content[this.read..];
-            if !rest.is_empty() {
-                let count = rest.len().min(buf.remaining());
-                buf.put_slice(&rest[..count]);
-                this.read += count;
-                return Poll::Ready(Ok(()));
-            }
-            this.content.clear();
-            this.read = 0;
-            let content_max = match this.level.is_anonymous.load(Ordering::Relaxed) {
-                true => ANONYMOUS_BLOCK_BYTES,
-                false => usize::MAX,
-            };
-            let decoded = match this.framing {
-                Framing::Blocks => block::unpack(&this.input, content_max, &mut this.content),
-                Framing::S2 => s2::unpack(&this.input, content_max, &mut this.content),
-            };
-            if let Some(length) =
-                decoded.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?
-            {
-                this.input.advance(length);
-                continue;
-            }
-            if this.input.is_empty() {
-                this.content = Vec::new();
-            }
-            this.input.reserve(READ_BYTES);
-            let read = pin!(this.stream.read_buf(&mut this.input)).poll(cx);
-            if this.input.is_empty() {
-                // An idle link owns no buffer.
-                this.input = BytesMut::new();
-            }
-            if ready!(read)? == 0 {
-                return Poll::Ready(Ok(()));
-            }
+        _: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<bool>> {
+        if self.input.is_empty() {
+            self.content = Vec::new();
         }
+        self.input.reserve(READ_BYTES);
+        let read = pin!(below.read_buf(&mut self.input)).poll(cx);
+        if self.input.is_empty() {
+            // An idle link owns no buffer.
+            self.input = BytesMut::new();
+        }
+        read.map_ok(|count| count == 0)
     }
-}
 
-impl AsyncWrite for Compressed {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
+    fn encode(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let bytes = match bytes.len() {
             ..=SMALL_BYTES => bytes,
-            length => &bytes[..length.min(this.block_size.limit(Instant::now()))],
+            length => &bytes[..length.min(self.block_size.limit(Instant::now()))],
         };
-        let taken = match this.framing {
-            Framing::Blocks => block::pack(bytes, this.level.get(), &mut this.output),
-            Framing::S2 => s2::pack(bytes, this.level.get(), &mut this.output),
+        let output = &mut self.output.bytes;
+        let taken = match self.framing {
+            Framing::Blocks => block::pack(bytes, self.level.get(), output),
+            Framing::S2 => s2::pack(bytes, self.level.get(), output),
         };
-        this.block_size.record(taken, this.output.len());
-        // Write as much as possible now; the rest is written before the next block or on flush.
-        let _ = this.poll_drain(cx)?;
-        Poll::Ready(Ok(taken))
+        self.block_size.record(taken, output.len());
+        Ok(taken)
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
-        Pin::new(&mut this.stream).poll_flush(cx)
+    fn poll_drain(
+        &mut self,
+        below: &mut Self::Below,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.output.poll_drain(below, cx)
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
-        Pin::new(&mut this.stream).poll_shutdown(cx)
+    fn memory(&self) -> StreamMemory {
+        StreamMemory {
+            idle: 0,
+            buffered: self.input.capacity()
+                + self.content.capacity()
+                + self.output.bytes.capacity(),
+        }
     }
 }
 
@@ -219,6 +190,7 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
+    use crate::stream::Tcp;
 
     #[tokio::test]
     async fn round_trips_at_every_level_through_a_small_pipe() {

@@ -16,7 +16,7 @@ use std::{
 use budget::{Purpose, Share};
 use routing::connection::PeerTls;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, ReadBuf},
     net::TcpStream,
 };
 use tokio_rustls::{
@@ -31,7 +31,7 @@ pub(crate) use self::errors::{describe, is_plain_text};
 
 use crate::{
     linger,
-    stream::{AsyncStream, StreamMemory, Tcp},
+    stream::{Codec, Decoded, Layer, StreamMemory, Tcp},
 };
 
 /// Bytes read from a socket at once.
@@ -52,8 +52,9 @@ thread_local! {
 }
 
 /// A socket with a completed TLS handshake.
-pub(crate) struct Encrypted {
-    socket: Tcp,
+pub(crate) type Encrypted = Layer<Encryption>;
+
+pub(crate) struct Encryption {
     session: Connection,
     /// Received ciphertext whose plaintext did not fit into the caller's buffer.
     unread: Vec<u8>,
@@ -101,24 +102,23 @@ impl Encrypted {
 
     fn new(socket: TcpStream, mut session: Connection) -> Encrypted {
         session.set_buffer_limit(Some(WRITE_BYTES));
-        Encrypted {
-            socket: Tcp::new(socket),
-            session,
-            unread: Vec::new(),
-            unwritten: 0,
+        Layer {
+            below: Tcp::new(socket),
+            codec: Encryption {
+                session,
+                unread: Vec::new(),
+                unwritten: 0,
+            },
         }
     }
 
     /// The negotiated parameters and the peer's certificates.
     pub fn peer(&self) -> PeerTls {
-        peer_of(&self.session)
+        peer_of(&self.codec.session)
     }
+}
 
-    /// Queues `close_notify`, so that the peer knows that the stream was not truncated.
-    pub fn queue_close(&mut self) {
-        self.session.send_close_notify();
-    }
-
+impl Encryption {
     /// Moves plaintext into `buf`. Returns whether the stream has ended.
     fn take_decrypted(&mut self, buf: &mut ReadBuf<'_>) -> io::Result<bool> {
         let mut reader = self.session.reader();
@@ -137,7 +137,12 @@ impl Encrypted {
     }
 
     /// Decrypts into `buf`. Input that does not fit is kept for the next call.
-    fn decrypt(&mut self, mut ciphertext: &[u8], buf: &mut ReadBuf<'_>) -> io::Result<()> {
+    fn decrypt(
+        &mut self,
+        socket: &mut Tcp,
+        mut ciphertext: &[u8],
+        buf: &mut ReadBuf<'_>,
+    ) -> io::Result<()> {
         while !ciphertext.is_empty() && buf.remaining() > 0 {
             if self.session.read_tls(&mut ciphertext)? == 0 {
                 // These bytes followed the peer's `close_notify`.
@@ -145,7 +150,7 @@ impl Encrypted {
             }
             if let Err(error) = self.session.process_new_packets() {
                 // Send the alert if that is possible without blocking.
-                let _ = self.session.write_tls(&mut self.socket);
+                let _ = self.session.write_tls(socket);
                 return Err(io::Error::new(ErrorKind::InvalidData, error));
             }
             self.take_decrypted(buf)?;
@@ -153,23 +158,56 @@ impl Encrypted {
         self.unread = ciphertext.to_vec();
         Ok(())
     }
+}
 
-    /// Reads from the socket and decrypts. Returns whether the socket is at EOF.
-    fn poll_fill(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<bool>> {
+impl Codec for Encryption {
+    type Below = Tcp;
+
+    fn decode(&mut self, socket: &mut Tcp, buf: &mut ReadBuf<'_>) -> io::Result<Decoded> {
+        let before = buf.filled().len();
+        if self.take_decrypted(buf)? {
+            return Ok(Decoded::Ended);
+        }
+        if buf.remaining() == 0 || buf.filled().len() > before {
+            return Ok(Decoded::Progress);
+        }
+        let unread = std::mem::take(&mut self.unread);
+        if unread.is_empty() {
+            return Ok(Decoded::NeedsInput);
+        }
+        self.decrypt(socket, &unread, buf)?;
+        Ok(Decoded::Progress)
+    }
+
+    fn poll_fill(
+        &mut self,
+        socket: &mut Tcp,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<bool>> {
         SCRATCH.with_borrow_mut(|scratch| {
             let wanted = (buf.remaining() + RECORD_BYTES).min(READ_BYTES);
             let mut ciphertext = ReadBuf::new(&mut scratch[..wanted]);
-            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut ciphertext))?;
-            self.decrypt(ciphertext.filled(), buf)?;
+            ready!(Pin::new(&mut *socket).poll_read(cx, &mut ciphertext))?;
+            self.decrypt(socket, ciphertext.filled(), buf)?;
             Poll::Ready(Ok(ciphertext.filled().is_empty()))
         })
     }
 
-    /// Writes the buffered ciphertext.
-    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn encode(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.unwritten = self.session.writer().write(bytes)?;
+        Ok(self.unwritten)
+    }
+
+    /// Queues `close_notify`, so that the peer knows that the stream was not truncated.
+    fn finish(&mut self) {
+        self.session.send_close_notify();
+    }
+
+    fn poll_drain(&mut self, socket: &mut Tcp, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
-            ready!(self.socket.poll_write_ready(cx))?;
-            match self.session.write_tls(&mut self.socket) {
+            ready!(socket.poll_write_ready(cx))?;
+            match self.session.write_tls(socket) {
                 Ok(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
                 Ok(written) => self.unwritten = self.unwritten.saturating_sub(written),
                 Err(error)
@@ -179,68 +217,12 @@ impl Encrypted {
         }
         Poll::Ready(Ok(()))
     }
-}
 
-impl AsyncStream for Encrypted {
     fn memory(&self) -> StreamMemory {
         StreamMemory {
             idle: SESSION_BYTES,
             buffered: self.unread.capacity() + self.unwritten,
         }
-    }
-
-    fn tcp(&mut self) -> Option<&mut Tcp> {
-        Some(&mut self.socket)
-    }
-}
-
-impl AsyncRead for Encrypted {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        let before = buf.filled().len();
-        loop {
-            let is_eof = this.take_decrypted(buf)?;
-            if is_eof || buf.remaining() == 0 || buf.filled().len() > before {
-                return Poll::Ready(Ok(()));
-            }
-            let unread = std::mem::take(&mut this.unread);
-            if !unread.is_empty() {
-                this.decrypt(&unread, buf)?;
-            } else if ready!(this.poll_fill(cx, buf))? {
-                return Poll::Ready(Ok(()));
-            }
-        }
-    }
-}
-
-impl AsyncWrite for Encrypted {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
-        let taken = this.session.writer().write(bytes)?;
-        this.unwritten = taken;
-        // Write as much as possible now; the rest is written before the next bytes or on flush.
-        let _ = this.poll_drain(cx)?;
-        Poll::Ready(Ok(taken))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.get_mut().poll_drain(cx)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        this.queue_close();
-        ready!(this.poll_drain(cx))?;
-        Pin::new(&mut this.socket).poll_shutdown(cx)
     }
 }
 
@@ -297,10 +279,8 @@ mod tests {
         let config = Arc::new(config);
         // Browsers begin with a GREASE value.
         let unknown = CipherSuite::Unknown(0x0a0a);
-        let (aes, chacha) = (
-            CipherSuite::TLS13_AES_256_GCM_SHA384,
-            CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
-        );
+        let aes = CipherSuite::TLS13_AES_256_GCM_SHA384;
+        let chacha = CipherSuite::TLS13_CHACHA20_POLY1305_SHA256;
         let uses_server_order =
             |offered: &[CipherSuite]| config_for_client(&config, offered).ignore_client_order;
         assert!(

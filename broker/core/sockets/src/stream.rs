@@ -1,5 +1,6 @@
 //! A byte stream of any transport.
 
+mod layer;
 mod tcp;
 
 use tokio::{
@@ -7,7 +8,10 @@ use tokio::{
     net::TcpStream,
 };
 
-pub(crate) use self::tcp::Tcp;
+pub(crate) use self::{
+    layer::{Codec, Decoded, Layer, Output},
+    tcp::Tcp,
+};
 
 /// A socket with any layers above it.
 pub trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {
@@ -34,6 +38,16 @@ impl StreamMemory {
             buffered: self.buffered + bytes,
             ..self
         }
+    }
+}
+
+impl AsyncStream for Box<dyn AsyncStream> {
+    fn memory(&self) -> StreamMemory {
+        (**self).memory()
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        (**self).tcp()
     }
 }
 

@@ -12,7 +12,7 @@ use wire::CloseReason;
 use crate::{
     compressed::Compressed,
     encrypted::Encrypted,
-    stream::{AsyncStream, StreamMemory, Tcp},
+    stream::{AsyncStream, Codec, StreamMemory, Tcp},
     websocket::WebSocket,
 };
 
@@ -31,7 +31,7 @@ impl Transport {
     /// Queues the transport's own close message, if it has one.
     pub fn queue_close(&mut self, reason: CloseReason) {
         match self {
-            Transport::Tls(tls) => tls.queue_close(),
+            Transport::Tls(tls) => tls.codec.finish(),
             Transport::Compressed(_) | Transport::Tunnelled(_) => {}
             Transport::WebSocket(websocket) => websocket.queue_close(reason),
         }

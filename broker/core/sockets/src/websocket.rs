@@ -9,13 +9,13 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 use websocket::{CloseCode, Event, Failure, Reader, ReaderOptions, Writer, WriterOptions};
 use wire::CloseReason;
 
 use routing::{claimed::CookieLogin, connection::PeerTls};
 
-use crate::stream::{AsyncStream, StreamMemory, Tcp};
+use crate::stream::{AsyncStream, Codec, Decoded, Layer, Output, StreamMemory};
 
 /// Bytes read from the socket at once.
 const READ_BYTES: usize = 16 * 1024;
@@ -66,17 +66,16 @@ impl Parameters {
     }
 }
 
-pub(crate) struct WebSocket {
+/// Frames over TCP or TLS.
+pub(crate) type WebSocket = Layer<Framing>;
+
+pub(crate) struct Framing {
     is_compressed: bool,
-    /// TCP, or TLS over it.
-    stream: Box<dyn AsyncStream>,
     reader: Reader,
     writer: Writer,
     /// Received bytes that did not fit into the caller's buffer.
     unread: Vec<u8>,
-    /// Outgoing frames, and how many of their bytes have been written.
-    frames: Vec<u8>,
-    written: usize,
+    frames: Output,
     /// Either side has sent a close frame.
     is_closing: bool,
     /// No more input follows.
@@ -86,10 +85,10 @@ pub(crate) struct WebSocket {
 impl WebSocket {
     /// `unread` holds the bytes that followed the HTTP head.
     pub fn new(stream: Box<dyn AsyncStream>, parameters: Parameters, unread: Vec<u8>) -> WebSocket {
-        let (compression, masking) = (parameters.compression, parameters.masking);
-        WebSocket {
+        let compression = parameters.compression;
+        let masking = parameters.masking;
+        let codec = Framing {
             is_compressed: compression,
-            stream,
             reader: Reader::new(ReaderOptions {
                 compression,
                 max_message: parameters.max_message,
@@ -102,10 +101,13 @@ impl WebSocket {
             })
             .masking(masking == Masking::Outbound),
             unread,
-            frames: Vec::new(),
-            written: 0,
+            frames: Output::default(),
             is_closing: false,
             is_eof: false,
+        };
+        Layer {
+            below: stream,
+            codec,
         }
     }
 
@@ -115,29 +117,31 @@ impl WebSocket {
         layer: impl FnOnce(Box<dyn AsyncStream>) -> Box<dyn AsyncStream>,
     ) -> WebSocket {
         WebSocket {
-            stream: layer(self.stream),
-            ..self
+            below: layer(self.below),
+            codec: self.codec,
         }
     }
 
     pub fn is_compressed(&self) -> bool {
-        self.is_compressed
+        self.codec.is_compressed
     }
 
     pub fn queue_close(&mut self, reason: CloseReason) {
-        if !self.is_closing {
+        if !self.codec.is_closing {
             let code = close_code(reason).number();
-            self.close(Some(code), reason.name());
+            self.codec.close(Some(code), reason.name());
         }
     }
+}
 
+impl Framing {
     fn close(&mut self, code: Option<u16>, reason: &str) {
-        self.writer.close(code, reason, &mut self.frames);
+        self.writer.close(code, reason, &mut self.frames.bytes);
         self.is_closing = true;
     }
 
     /// Decodes received bytes until `buf` is full. Returns the number of bytes consumed.
-    fn decode(&mut self, bytes: &mut [u8], buf: &mut ReadBuf<'_>) -> io::Result<usize> {
+    fn unframe(&mut self, bytes: &mut [u8], buf: &mut ReadBuf<'_>) -> io::Result<usize> {
         let mut done = 0;
         loop {
             let rest = &mut bytes[done..];
@@ -160,13 +164,13 @@ impl WebSocket {
     }
 
     fn pong(&mut self, payload: &[u8]) -> io::Result<()> {
-        if self.frames.len() - self.written > MAX_UNREAD_CONTROL_BYTES {
+        if self.frames.unwritten().len() > MAX_UNREAD_CONTROL_BYTES {
             return Err(io::Error::new(
                 ErrorKind::InvalidData,
                 "too many unread WebSocket pongs",
             ));
         }
-        self.writer.pong(payload, &mut self.frames);
+        self.writer.pong(payload, &mut self.frames.bytes);
         Ok(())
     }
 
@@ -176,112 +180,78 @@ impl WebSocket {
         }
         io::Error::new(ErrorKind::InvalidData, failure)
     }
+}
 
-    /// Writes the queued frames.
-    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while let Some(rest) = self
-            .frames
-            .get(self.written..)
-            .filter(|rest| !rest.is_empty())
-        {
-            match ready!(Pin::new(&mut self.stream).poll_write(cx, rest))? {
-                0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-                written => self.written += written,
+impl Codec for Framing {
+    type Below = Box<dyn AsyncStream>;
+
+    /// Pongs and close frames.
+    const QUEUES_REPLIES: bool = true;
+
+    fn decode(&mut self, _: &mut Self::Below, buf: &mut ReadBuf<'_>) -> io::Result<Decoded> {
+        let has_input = !self.unread.is_empty() || self.reader.has_more();
+        if has_input {
+            let mut unread = std::mem::take(&mut self.unread);
+            let done = self.unframe(&mut unread, buf)?;
+            unread.drain(..done);
+            if !unread.is_empty() {
+                self.unread = unread;
             }
         }
-        // An idle connection owns no buffer.
-        self.frames = Vec::new();
-        self.written = 0;
-        Poll::Ready(Ok(()))
+        Ok(if self.is_eof {
+            Decoded::Ended
+        } else if has_input {
+            Decoded::Progress
+        } else {
+            Decoded::NeedsInput
+        })
     }
 
-    /// Reads from the socket and decodes. Input that does not fit is kept for the next call.
-    fn poll_fill(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    /// Input that does not fit into `buf` is kept for the next call.
+    fn poll_fill(
+        &mut self,
+        below: &mut Self::Below,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<bool>> {
         SCRATCH.with_borrow_mut(|scratch| {
             let mut raw = ReadBuf::new(scratch);
-            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut raw))?;
+            ready!(Pin::new(below).poll_read(cx, &mut raw))?;
             let bytes = raw.filled_mut();
             if bytes.is_empty() {
                 self.is_eof = true;
-                return Poll::Ready(Ok(()));
+            } else {
+                let done = self.unframe(bytes, buf)?;
+                self.unread.extend_from_slice(&bytes[done..]);
             }
-            let done = self.decode(bytes, buf)?;
-            self.unread.extend_from_slice(&bytes[done..]);
-            Poll::Ready(Ok(()))
+            Poll::Ready(Ok(self.is_eof))
         })
     }
-}
 
-impl AsyncStream for WebSocket {
-    fn memory(&self) -> StreamMemory {
-        let bytes = self.unread.capacity() + self.frames.capacity() + self.reader.memory_bytes();
-        self.stream.memory().with_buffered(bytes)
-    }
-
-    fn tcp(&mut self) -> Option<&mut Tcp> {
-        self.stream.tcp()
-    }
-}
-
-impl AsyncRead for WebSocket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        let before = buf.filled().len();
-        loop {
-            if !this.unread.is_empty() || this.reader.has_more() {
-                let mut unread = std::mem::take(&mut this.unread);
-                let done = this.decode(&mut unread, buf)?;
-                unread.drain(..done);
-                if !unread.is_empty() {
-                    this.unread = unread;
-                }
-            } else if !this.is_eof
-                && let Poll::Pending = this.poll_fill(cx, buf)?
-            {
-                // Pongs must be sent even while nothing else is written.
-                let _ = this.poll_drain(cx)?;
-                return Poll::Pending;
-            }
-            if this.is_eof || buf.filled().len() > before {
-                let _ = this.poll_drain(cx)?;
-                return Poll::Ready(Ok(()));
-            }
-        }
-    }
-}
-
-impl AsyncWrite for WebSocket {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
-        if this.is_closing {
-            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+    fn encode(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.is_closing {
+            return Err(ErrorKind::BrokenPipe.into());
         }
         let message = &bytes[..bytes.len().min(MESSAGE_BYTES)];
-        this.writer.data(message, &mut this.frames);
-        // The socket may take them later; the next write waits for that.
-        let _ = this.poll_drain(cx)?;
-        Poll::Ready(Ok(message.len()))
+        self.writer.data(message, &mut self.frames.bytes);
+        Ok(message.len())
     }
 
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
-        Pin::new(&mut this.stream).poll_flush(cx)
+    fn poll_drain(
+        &mut self,
+        below: &mut Self::Below,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.frames.poll_drain(below, cx)
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        ready!(this.poll_drain(cx))?;
-        Pin::new(&mut this.stream).poll_shutdown(cx)
+    fn memory(&self) -> StreamMemory {
+        StreamMemory {
+            idle: 0,
+            buffered: self.unread.capacity()
+                + self.frames.bytes.capacity()
+                + self.reader.memory_bytes(),
+        }
     }
 }
 

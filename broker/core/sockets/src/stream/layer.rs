@@ -1,0 +1,168 @@
+//! Turns a codec, such as TLS, WebSocket framing or compression, into a stream.
+
+use std::{
+    io::{self, ErrorKind},
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::{AsyncStream, StreamMemory, Tcp};
+
+/// Translates between the bytes of a connection and those of the stream below it.
+///
+/// A codec keeps its own buffers, because each avoids copies in a different way.
+pub(crate) trait Codec: Unpin + Send {
+    type Below: AsyncStream;
+
+    /// Whether decoding queues replies, which must be sent even while nothing else is written.
+    const QUEUES_REPLIES: bool = false;
+
+    /// Continues to decode the input that the codec holds.
+    fn decode(&mut self, below: &mut Self::Below, buf: &mut ReadBuf<'_>) -> io::Result<Decoded>;
+
+    /// Reads once from below, and may decode into `buf`. Returns whether the stream has ended.
+    fn poll_fill(
+        &mut self,
+        below: &mut Self::Below,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<bool>>;
+
+    /// Queues the output for the start of `bytes`, and returns how many it took. Earlier output has been written by then.
+    fn encode(&mut self, bytes: &[u8]) -> io::Result<usize>;
+
+    /// Queues the output that must precede a shutdown.
+    fn finish(&mut self) {}
+
+    /// Writes all queued output.
+    fn poll_drain(&mut self, below: &mut Self::Below, cx: &mut Context<'_>)
+    -> Poll<io::Result<()>>;
+
+    /// The codec's own memory, without that of the stream below.
+    fn memory(&self) -> StreamMemory;
+}
+
+/// The outcome of one step of decoding.
+pub(crate) enum Decoded {
+    /// The step produced bytes or consumed input.
+    Progress,
+    /// The step produced nothing, and cannot without more input.
+    NeedsInput,
+    Ended,
+}
+
+/// A stream that passes through a codec. It queues the output of at most one write.
+pub(crate) struct Layer<C: Codec> {
+    pub below: C::Below,
+    pub codec: C,
+}
+
+impl<C: Codec> Layer<C> {
+    fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.codec.poll_drain(&mut self.below, cx)
+    }
+
+    fn poll_decode(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        loop {
+            let has_ended = match self.codec.decode(&mut self.below, buf)? {
+                Decoded::Progress => false,
+                Decoded::NeedsInput => ready!(self.codec.poll_fill(&mut self.below, cx, buf))?,
+                Decoded::Ended => true,
+            };
+            if has_ended || buf.filled().len() > before || buf.remaining() == 0 {
+                return Poll::Ready(Ok(()));
+            }
+        }
+    }
+}
+
+impl<C: Codec> AsyncStream for Layer<C> {
+    fn memory(&self) -> StreamMemory {
+        let below = self.below.memory();
+        let own = self.codec.memory();
+        StreamMemory {
+            idle: below.idle + own.idle,
+            buffered: below.buffered + own.buffered,
+        }
+    }
+
+    fn tcp(&mut self) -> Option<&mut Tcp> {
+        self.below.tcp()
+    }
+}
+
+impl<C: Codec> AsyncRead for Layer<C> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let read = this.poll_decode(cx, buf)?;
+        if C::QUEUES_REPLIES {
+            let _ = this.poll_drain(cx)?;
+        }
+        read.map(Ok)
+    }
+}
+
+impl<C: Codec> AsyncWrite for Layer<C> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        ready!(this.poll_drain(cx))?;
+        let taken = this.codec.encode(bytes)?;
+        // Write as much as possible now; the rest is written before the next bytes or on flush.
+        let _ = this.poll_drain(cx)?;
+        Poll::Ready(Ok(taken))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        ready!(this.poll_drain(cx))?;
+        Pin::new(&mut this.below).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        this.codec.finish();
+        ready!(this.poll_drain(cx))?;
+        Pin::new(&mut this.below).poll_shutdown(cx)
+    }
+}
+
+/// The queued output of a codec.
+#[derive(Default)]
+pub(crate) struct Output {
+    /// Codecs append to it.
+    pub bytes: Vec<u8>,
+    written: usize,
+}
+
+impl Output {
+    pub fn unwritten(&self) -> &[u8] {
+        &self.bytes[self.written..]
+    }
+
+    pub fn poll_drain(
+        &mut self,
+        below: &mut impl AsyncStream,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        while !self.unwritten().is_empty() {
+            match ready!(Pin::new(&mut *below).poll_write(cx, self.unwritten()))? {
+                0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                written => self.written += written,
+            }
+        }
+        // An idle connection owns no buffer.
+        *self = Output::default();
+        Poll::Ready(Ok(()))
+    }
+}
