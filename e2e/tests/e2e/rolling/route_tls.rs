@@ -174,3 +174,27 @@ async fn a_plaintext_handshake_cannot_outlast_the_reload_that_pins_certificates(
         assert!(closed.is_ok(), "still connected after {text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_that_disagree_about_tls_both_name_the_remedy() {
+    let files = tempfile::tempdir().unwrap();
+    let dir = files.path();
+    let own = issue(dir, &authority());
+    let start = async |name: &str, port: u16, other: u16, options: &str| {
+        let mut setup = Setup::alone(name, dir);
+        setup.extra = format!(
+            "jetstream: false\ncluster {{ name: e2e, listen: \"127.0.0.1:{port}\", \
+             routes: [\"nats://127.0.0.1:{other}\"], {options} }}\n\
+             connect_error_reports: 1"
+        );
+        Broker::start(setup).await
+    };
+    let plain_port = e2e::free_port();
+    let tls_port = e2e::free_port();
+    let tls_block = format!("tls {{ {} }}", tls(dir, &own, &[]));
+    let short_timeout = "authorization { timeout: 1 }";
+    let encrypted = start("encrypted", tls_port, plain_port, &tls_block).await;
+    let plain = start("plain", plain_port, tls_port, short_timeout).await;
+    encrypted.logs("has no TLS: add a tls block").await;
+    plain.logs("if it requires TLS, add a tls block").await;
+}

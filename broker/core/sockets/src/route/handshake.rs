@@ -28,7 +28,7 @@ use crate::{
     drive::{Driver, Endpoint},
     encrypted::{Encrypted, is_plain_text},
     link::refused,
-    options::{ClusterOptions, RouteTls},
+    options::ClusterOptions,
     shared::Phase,
     stream::{AsyncStream, Tcp},
     transport::Transport,
@@ -40,9 +40,6 @@ const PENDING_BYTES_MAX: usize = 256 * 1024 * 1024;
 const LINE_MAX_BYTES: usize = 1024 * 1024;
 /// Bytes read at once while looking for that line.
 const READ_BYTES: usize = 4096;
-/// How long to wait for the dialler's TLS ClientHello. A dialler that has sent none by then is a release before 0.3.0,
-/// which expects a plaintext INFO first.
-const CLIENT_HELLO_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A connection to another server that has not become a route yet.
 pub(super) struct Opened {
@@ -155,11 +152,7 @@ impl Routes {
             let text = "cannot connect to a peer: no cluster is configured";
             return Err(io::Error::other(text));
         };
-        let opened = timeout(
-            cluster.configured.auth_timeout(),
-            open(&cluster, address, host),
-        )
-        .await??;
+        let opened = open(&cluster, address, host).await?;
         if !self.admit_to_cluster(&opened.info) {
             let theirs = &opened.info.cluster;
             let text = format!("{address} belongs to a different cluster: {theirs:?}");
@@ -174,41 +167,37 @@ impl Routes {
 }
 
 async fn open(cluster: &ClusterOptions, address: &str, host: &str) -> io::Result<Opened> {
-    let connect = async || {
-        let stream = TcpStream::connect(address).await?;
-        let _ = stream.set_nodelay(true);
-        io::Result::Ok((stream.peer_addr()?, stream))
+    let deadline = Instant::now() + cluster.configured.auth_timeout();
+    let stream = timeout_at(deadline, TcpStream::connect(address)).await??;
+    let _ = stream.set_nodelay(true);
+    let peer = stream.peer_addr()?;
+    let Some(tls) = &cluster.tls else {
+        let opened = timeout_at(deadline, Opened::read(Io::Plain(stream), peer)).await;
+        let opened = opened.map_err(io::Error::from).flatten();
+        return opened.map_err(|error| explain_missing_info(error, address));
     };
-    let encrypt = async |stream, tls: &RouteTls| {
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let handshake = Encrypted::connect(stream, &tls.client, name);
-        io::Result::Ok(Io::Tls(Box::new(timeout(tls.timeout, handshake).await??)))
-    };
-    if let Some(tls) = &cluster.tls {
-        let (peer, stream) = connect().await?;
-        match encrypt(stream, tls).await {
-            // Releases before 0.3.0 send their INFO first.
-            Err(error) if is_plain_text(&error) => {}
-            encrypted => return Opened::read(encrypted?, peer).await,
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let handshake = Encrypted::connect(stream, &tls.client, name);
+    let encrypted = match timeout_at(deadline, timeout(tls.timeout, handshake)).await?? {
+        Err(error) if is_plain_text(&error) => {
+            let text =
+                format!("{address} has no TLS: add a tls block to its cluster configuration");
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
+        encrypted => encrypted?,
+    };
+    timeout_at(deadline, Opened::read(Io::Tls(Box::new(encrypted)), peer)).await?
+}
+
+/// A server with TLS sends nothing before the handshake, so to a server without TLS it looks like one that hangs.
+fn explain_missing_info(error: io::Error, address: &str) -> io::Error {
+    match error.kind() {
+        kind @ (io::ErrorKind::TimedOut | io::ErrorKind::UnexpectedEof) => {
+            let remedy = "if it requires TLS, add a tls block to the cluster configuration";
+            io::Error::new(kind, format!("{address} sent no INFO: {remedy}"))
+        }
+        _ => error,
     }
-    let (peer, stream) = connect().await?;
-    let opened = Opened::read(Io::Plain(stream), peer).await?;
-    let denied = |text| {
-        let text = format!("{address} {text}");
-        Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
-    };
-    let io = match (&cluster.tls, opened.io) {
-        (Some(_), _) if !opened.info.tls_required => {
-            denied("has no TLS: add a tls block to its cluster configuration")
-        }
-        (None, _) if opened.info.tls_required => {
-            denied("requires TLS: add a tls block to the cluster configuration")
-        }
-        (Some(tls), Io::Plain(stream)) => encrypt(stream, tls).await,
-        (_, io) => Ok(io),
-    }?;
-    Ok(Opened { io, ..opened })
 }
 
 /// A connection that is about to become a route.
@@ -270,10 +259,8 @@ impl Routes {
         };
         let mut line = Vec::new();
         encode::connect(&mut line, &options);
-        let (json, is_nats_server) = (
-            self.info_with(Some(&assignment)),
-            opened.info.is_nats_server,
-        );
+        let json = self.info_with(Some(&assignment));
+        let is_nats_server = opened.info.is_nats_server;
         if is_nats_server {
             info_line(&mut line, &json);
         }
@@ -306,7 +293,9 @@ impl Routes {
     }
 
     fn start_route(self: &Arc<Self>, candidate: Candidate) -> Driver<RouteSession> {
-        let (io, level, mut leftover) = (candidate.io, candidate.level, candidate.first_line);
+        let io = candidate.io;
+        let level = candidate.level;
+        let mut leftover = candidate.first_line;
         let encrypted = match &io {
             Io::Plain(_) => None,
             Io::Tls(stream) => Some(Box::new(stream.peer())),
@@ -429,25 +418,18 @@ async fn read_first_line(
     Ok((io, buffer, line_len?))
 }
 
-/// Sends INFO, and encrypts if configured.
-async fn greet(routes: &Routes, mut stream: TcpStream) -> io::Result<Io> {
+/// Starts TLS if that is configured, and sends INFO.
+async fn greet(routes: &Routes, stream: TcpStream) -> io::Result<Io> {
     let mut line = Vec::new();
     info_line(&mut line, &routes.info());
-    let Some(tls) = routes.options().and_then(|cluster| cluster.tls.clone()) else {
-        stream.write_all(&line).await?;
-        return Ok(Io::Plain(stream));
+    let mut io = match routes.options().and_then(|cluster| cluster.tls.clone()) {
+        Some(tls) => {
+            let handshake = Encrypted::accept(stream, &tls.server, &routes.shared.server_share);
+            Io::Tls(Box::new(handshake.await?))
+        }
+        None => Io::Plain(stream),
     };
-    let starts_with_tls = timeout(CLIENT_HELLO_TIMEOUT, stream.peek(&mut [0]))
-        .await
-        .is_ok();
-    if !starts_with_tls {
-        stream.write_all(&line).await?;
-    }
-    let encrypted = Encrypted::accept(stream, &tls.server, &routes.shared.server_share).await?;
-    let mut io = Io::Tls(Box::new(encrypted));
-    if starts_with_tls {
-        io.write(&line).await?;
-    }
+    io.write(&line).await?;
     Ok(io)
 }
 

@@ -45,7 +45,6 @@ pub(super) struct PeerInfo {
     /// The other servers it has routes to.
     pub peers: Vec<KnownPeer>,
     pub extra: Value,
-    pub tls_required: bool,
     /// The name of its compression mode; empty if it does not support compression.
     pub compression: String,
     /// Its route permissions; `None` = everything is allowed.
@@ -135,7 +134,6 @@ impl PeerInfo {
             ws_connect_urls: unless_draining(info.ws_connect_urls),
             peers: extension.peers,
             extra: extension.extra,
-            tls_required: info.tls_required,
             compression: info.compression,
             import: info.import,
             export: info.export,
