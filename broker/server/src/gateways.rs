@@ -5,7 +5,7 @@ use pki::tls;
 use settings::{Options, options};
 use sockets::{ClientTls, GatewayOptions, GatewayRemote, RouteUrl};
 
-use crate::server_url::ServerUrl;
+use crate::routes::parse_url;
 use crate::transport;
 
 /// The port of gateways whose URL names none.
@@ -51,7 +51,7 @@ pub fn hub_options(options: &Options) -> anyhow::Result<Option<GatewayOptions>> 
 }
 
 fn remote(configured: &options::GatewayRemote) -> anyhow::Result<GatewayRemote> {
-    let parse = |url: &String| Ok(ServerUrl::parse(url, "gateway", DEFAULT_PORT)?.into());
+    let parse = |url: &String| parse_url(url, "gateway", DEFAULT_PORT);
     let urls: Vec<RouteUrl> = configured
         .urls
         .iter()

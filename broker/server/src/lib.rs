@@ -36,7 +36,6 @@ mod reload;
 mod resident;
 mod routes;
 mod runtime;
-mod server_url;
 mod sharing;
 mod signals;
 mod sizing;

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 
 use anyhow::Context;
-use settings::Options;
+use settings::{Options, ServerUrl};
 use sockets::{ClusterOptions, RouteUrl};
 
-use crate::server_url::ServerUrl;
 use crate::{auth_rules, transport};
 
 /// The name of a cluster without a configured one.
@@ -120,7 +119,19 @@ fn is_self(options: &Options, host: &str, port: u16) -> bool {
 }
 
 fn parse(url: &str) -> anyhow::Result<RouteUrl> {
-    Ok(ServerUrl::parse(url, "route", DEFAULT_PORT)?.into())
+    parse_url(url, "route", DEFAULT_PORT)
+}
+
+/// Parses the URL of a route or a gateway, which `what` names in errors.
+pub fn parse_url(url: &str, what: &str, default_port: u16) -> anyhow::Result<RouteUrl> {
+    let url = ServerUrl::parse(url, what).map_err(anyhow::Error::msg)?;
+    Ok(RouteUrl {
+        host: url.host,
+        port: url.port.unwrap_or(default_port),
+        user: url
+            .user
+            .map(|(name, password)| (name, password.unwrap_or_default())),
+    })
 }
 
 #[cfg(test)]

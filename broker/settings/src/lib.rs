@@ -32,6 +32,7 @@ mod problem;
 mod read;
 mod redact;
 pub mod reload;
+mod server_url;
 mod syntax;
 pub mod unserved;
 pub mod value;
@@ -41,7 +42,7 @@ use std::path::Path;
 
 pub use options::Options;
 pub use problem::{Position, Problem, Problems};
-pub use read::unescaped;
+pub use server_url::ServerUrl;
 pub use syntax::parse;
 pub use value::{Entry, Map, Node, Value};
 

@@ -31,8 +31,6 @@ mod url;
 mod users;
 mod websocket;
 
-pub use url::unescaped;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -12,12 +12,11 @@ use identity::creds::Creds;
 use identity::nkey::KeyPair;
 use pki::ocsp::clients::Registry;
 use pki::tls;
+use settings::ServerUrl;
 use settings::options::{self, HandshakeFirst, Leafnodes, RemoteCredentials, Tls, scheme_of};
 use sockets::{
     ClientTls, HttpProxy, LeafRemote, LeafUrl, RemoteSettings, SignedCredentials, Signer,
 };
-
-use crate::server_url::ServerUrl;
 
 /// The port of remotes whose URL names none, also over WebSocket.
 const DEFAULT_PORT: u16 = 7422;
@@ -60,11 +59,11 @@ fn resolve(remote: &options::LeafRemote, leafnodes: &Leafnodes) -> anyhow::Resul
     let tls = remote.tls.as_ref();
     let dial_timeout = remote.dial_timeout.unwrap_or(leafnodes.dial_timeout);
     let proxy = remote.proxy.as_ref().map(|configured| {
-        let is_https = scheme_of(&configured.url) == "https";
-        let url = ServerUrl::parse(&configured.url, "proxy", if is_https { 443 } else { 80 })?;
+        let url = ServerUrl::parse(&configured.url, "proxy").map_err(anyhow::Error::msg)?;
+        let default_port = if url.scheme == "https" { 443 } else { 80 };
         anyhow::Ok(HttpProxy {
             host: url.host,
-            port: url.port,
+            port: url.port.unwrap_or(default_port),
             user: configured.user.clone().zip(configured.password.clone()),
             timeout: configured.timeout.unwrap_or(dial_timeout),
         })
@@ -89,11 +88,11 @@ fn resolve(remote: &options::LeafRemote, leafnodes: &Leafnodes) -> anyhow::Resul
 }
 
 fn url(text: &str) -> anyhow::Result<LeafUrl> {
-    let url = ServerUrl::parse(text, "leafnode", DEFAULT_PORT)?;
+    let url = ServerUrl::parse(text, "leafnode").map_err(anyhow::Error::msg)?;
     Ok(LeafUrl {
         websocket_path: matches!(url.scheme.as_str(), "ws" | "wss").then_some(url.path),
         host: url.host,
-        port: url.port,
+        port: url.port.unwrap_or(DEFAULT_PORT),
         user: url.user,
     })
 }
