@@ -3,11 +3,14 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
+use primitives::duration::{Term, sum_with_units};
+use regex::Regex;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-const UNITS: [(&str, u64); 8] = [
+const UNITS: [(&str, i64); 8] = [
     ("ns", 1),
     ("us", 1_000),
     ("µs", 1_000),
@@ -30,6 +33,7 @@ const SHOWN: [(&str, u64); 7] = [
 /// Servers count nanoseconds in 64 bits with a sign, so this is about 292 years.
 const MAX_NS: u64 = i64::MAX as u64;
 pub(crate) const PATTERN: &str = r"^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$";
+static FORM: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("a valid pattern"));
 
 /// A length of time, such as `7d`, `2m30s` or `1.5h`. A day is 24 hours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -78,42 +82,15 @@ impl FromStr for Duration {
     type Err = DurationError;
 
     fn from_str(text: &str) -> Result<Duration, DurationError> {
-        if text == "0" {
-            return Ok(Duration::ZERO);
+        if !FORM.is_match(text) {
+            return Err(DurationError::Form(text.to_owned()));
         }
-        let form = || DurationError::Form(text.to_owned());
-        let too_long = || DurationError::TooLong(text.to_owned());
-        let mut rest = text;
-        let mut total: u64 = 0;
-        if rest.is_empty() {
-            return Err(form());
-        }
-        while !rest.is_empty() {
-            let (whole, after) = digits(rest).ok_or_else(form)?;
-            let (fraction, after) = match after.strip_prefix('.') {
-                Some(after) => digits(after).ok_or_else(form)?,
-                None => ("", after),
-            };
-            let end = after
-                .find(|c: char| c.is_ascii_digit())
-                .unwrap_or(after.len());
-            let (unit, after) = after.split_at(end);
-            let unit_ns = UNITS
-                .iter()
-                .find_map(|(name, ns)| (*name == unit).then_some(*ns))
-                .ok_or_else(form)?;
-            let whole: u64 = whole.parse().map_err(|_| too_long())?;
-            let part = whole
-                .checked_mul(unit_ns)
-                .and_then(|ns| ns.checked_add(fraction_ns(fraction, unit_ns)))
-                .ok_or_else(too_long)?;
-            total = total
-                .checked_add(part)
-                .filter(|total| *total <= MAX_NS)
-                .ok_or_else(too_long)?;
-            rest = after;
-        }
-        Ok(Duration { ns: total })
+        let total = sum_with_units(text, &UNITS, term_ns).ok();
+        total
+            .and_then(|ns| u64::try_from(ns).ok())
+            .filter(|ns| *ns <= MAX_NS)
+            .map(Duration::from_nanos)
+            .ok_or_else(|| DurationError::TooLong(text.to_owned()))
     }
 }
 
@@ -161,12 +138,11 @@ impl JsonSchema for Duration {
     }
 }
 
-/// The digits at the start, at least one, and what follows them.
-fn digits(text: &str) -> Option<(&str, &str)> {
-    let end = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    (end > 0).then(|| text.split_at(end))
+fn term_ns(term: Term<'_>) -> Option<i128> {
+    let unit_ns = term.unit_ns.unsigned_abs();
+    let whole_ns = term.whole.parse::<u64>().ok()?.checked_mul(unit_ns)?;
+    let ns = whole_ns.checked_add(fraction_ns(term.fraction, unit_ns))?;
+    Some(ns.into())
 }
 
 /// The part of a unit that the digits behind the point say, rounded down.

@@ -53,7 +53,7 @@ pub use duration::{Duration, DurationError};
 pub use kv_bucket::{KVBucket, KVBucketSpec, KVBucketStatus};
 pub use object_store::{ObjectStore, ObjectStoreSpec, ObjectStoreStatus};
 pub use policy::{AdoptionPolicy, DeletionPolicy, ManagementPolicy, Policies};
-pub use quantity::{Quantity, QuantityError};
+pub use quantity::{Quantity, QuantityError, quantity_value};
 pub use rate_limits::{RateLimits, StreamRateLimits};
 pub use reason::{Explanation, Reason};
 pub use reference::{AccountRef, ClusterRef, Connection, ConnectionTls, SecretKeyRef, StreamRef};

@@ -1,9 +1,11 @@
-//! Amounts of bytes as people write them.
+//! Quantities in the notation of Kubernetes.
 
 use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
+use regex::Regex;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{Error as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -23,11 +25,14 @@ const SUFFIXES: [(&str, u64); 13] = [
     ("Pi", 1 << 50),
     ("Ei", 1 << 60),
 ];
+/// Kubernetes has these too, but they are no use for bytes.
+const FRACTIONAL_SUFFIXES: [(&str, f64); 3] = [("n", 1e-9), ("u", 1e-6), ("m", 1e-3)];
 /// Servers count bytes in 64 bits with a sign.
 const MAX_BYTES: u64 = i64::MAX as u64;
 /// Further digits behind the point make no difference of a byte.
 const FRACTION_DIGITS_MAX: usize = 18;
 pub(crate) const PATTERN: &str = r"^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$";
+static FORM: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("a valid pattern"));
 
 /// A number of bytes, such as `1Gi`, `256Mi` or `1000`, in the notation of Kubernetes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,21 +66,13 @@ impl FromStr for Quantity {
     fn from_str(text: &str) -> Result<Quantity, QuantityError> {
         let form = || QuantityError::Form(text.to_owned());
         let too_large = || QuantityError::TooLarge(text.to_owned());
-        let is_number = |c: char| c.is_ascii_digit() || c == '.';
-        let end = text.find(|c| !is_number(c)).unwrap_or(text.len());
-        let (number, suffix) = text.split_at(end);
-        let (whole, fraction) = match number.split_once('.') {
-            Some((_, "")) => return Err(form()),
-            Some((whole, fraction)) => (whole, fraction.trim_end_matches('0')),
-            None => (number, ""),
-        };
-        if whole.is_empty() || fraction.contains('.') {
+        if !FORM.is_match(text) {
             return Err(form());
         }
-        let scale = SUFFIXES
-            .iter()
-            .find_map(|(name, scale)| (*name == suffix).then_some(*scale))
-            .ok_or_else(form)?;
+        let (number, suffix) = split(text);
+        let scale = scale_of(&SUFFIXES, suffix).ok_or_else(form)?;
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let fraction = fraction.trim_end_matches('0');
         let whole: u64 = whole.parse().map_err(|_| too_large())?;
         whole
             .checked_mul(scale)
@@ -158,6 +155,26 @@ pub(crate) fn short_text(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "string", "maxLength": 32, "pattern": PATTERN })
 }
 
+/// The approximate value of any quantity that Kubernetes accepts for a resource, such as `500m`, `1e3` or `1Gi`.
+pub fn quantity_value(text: &str) -> Option<f64> {
+    let (number, suffix) = split(text);
+    let scale = scale_of(&SUFFIXES, suffix).map(|scale| scale as f64);
+    let scale = scale.or_else(|| scale_of(&FRACTIONAL_SUFFIXES, suffix))?;
+    let value = number.parse::<f64>().ok()? * scale;
+    (value.is_finite() && value >= 0.0).then_some(value)
+}
+
+/// Splits a quantity into its number and its suffix.
+fn split(text: &str) -> (&str, &str) {
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    text.split_at(number.len())
+}
+
+fn scale_of<T: Copy>(suffixes: &[(&str, T)], suffix: &str) -> Option<T> {
+    let found = suffixes.iter().find(|(name, _)| *name == suffix);
+    found.map(|(_, scale)| *scale)
+}
+
 /// The bytes that the digits behind the point stand for, rounded up as Kubernetes does it.
 fn fraction_bytes(digits: &str, scale: u64) -> u64 {
     let (counted, rest) = digits.split_at(digits.len().min(FRACTION_DIGITS_MAX));
@@ -217,6 +234,25 @@ mod tests {
             "99999999999999999999",
         ] {
             assert!(text.parse::<Quantity>().is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn the_quantities_of_resources_have_further_forms() {
+        for (text, value) in [
+            ("500m", 0.5),
+            ("2", 2.0),
+            ("1Ki", 1024.0),
+            ("1e3", 1e3),
+            ("1E3", 1e3),
+            ("1E", 1e18),
+            ("+.5k", 500.0),
+            ("1.k", 1e3),
+        ] {
+            assert_eq!(quantity_value(text), Some(value), "{text}");
+        }
+        for wrong in ["", "abc", "1 Gi", "-1", "inf", "1Xi", "nan", "1e999"] {
+            assert_eq!(quantity_value(wrong), None, "{wrong}");
         }
     }
 

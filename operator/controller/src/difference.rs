@@ -7,8 +7,6 @@ use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::quantity;
-
 /// The annotation with the hash of the last applied object.
 pub const APPLIED_ANNOTATION: &str = "weir.dev/applied";
 const HASH_BYTES: usize = 8;
@@ -51,7 +49,7 @@ fn contains(found: &Value, desired: &Value) -> bool {
         }
         // The API server normalizes quantities, so compare their values.
         (Value::String(found), Value::String(desired)) if found != desired => {
-            let amounts = quantity::parse(found).zip(quantity::parse(desired));
+            let amounts = api::quantity_value(found).zip(api::quantity_value(desired));
             amounts.is_some_and(|(found, desired)| found == desired)
         }
         (found, desired) => found == desired,

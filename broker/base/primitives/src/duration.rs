@@ -78,6 +78,15 @@ pub fn parse(text: &str) -> Option<i64> {
 
 /// Checks the syntax of a duration and adds up the nanoseconds that `value` gives for its terms.
 pub fn sum(text: &str, value: impl Fn(Term<'_>) -> Option<i128>) -> Result<i128, Error<'_>> {
+    sum_with_units(text, &UNITS, value)
+}
+
+/// Like [`sum`], with these units and their nanoseconds in place of Go's.
+pub fn sum_with_units<'a>(
+    text: &'a str,
+    units: &[(&str, i64)],
+    value: impl Fn(Term<'_>) -> Option<i128>,
+) -> Result<i128, Error<'a>> {
     let (sign, mut rest) = match text.strip_prefix('-') {
         Some(rest) => (-1, rest),
         None => (1, text.strip_prefix('+').unwrap_or(text)),
@@ -93,8 +102,8 @@ pub fn sum(text: &str, value: impl Fn(Term<'_>) -> Option<i128>) -> Result<i128,
         let (number, tail) =
             rest.split_at(rest.find(|c| !is_numeric(c)).ok_or(Error::MissingUnit)?);
         let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let known = UNITS.into_iter().find(|(name, _)| *name == unit);
-        let (_, unit_ns) = known.ok_or(Error::UnknownUnit(unit))?;
+        let known = units.iter().find(|(name, _)| *name == unit);
+        let &(_, unit_ns) = known.ok_or(Error::UnknownUnit(unit))?;
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if fraction.contains('.') || (whole.is_empty() && fraction.is_empty()) {
             return Err(Error::Invalid);

@@ -23,7 +23,6 @@ use super::trouble::Trouble;
 use super::{build, claim_settings, volumes};
 use crate::names;
 use crate::pod::{Extensions, PodDefaults};
-use crate::quantity;
 
 /// A cluster with more servers than this is assumed to be a mistake.
 const MAX_SERVERS: u16 = 64;
@@ -421,7 +420,7 @@ fn amounts(
     let mut checked = BTreeMap::new();
     for (name, amount) in amounts {
         let text = amount.to_string();
-        if quantity::parse(&text).is_none() {
+        if api::quantity_value(&text).is_none() {
             return Err(Invalid::NoAmount {
                 field: format!("{field}.{name}"),
                 value: text,

@@ -10,7 +10,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use super::build::Sizes;
 use super::validate::ValidCluster;
 use crate::names;
-use crate::quantity;
 
 /// The changes to make to PVCs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -42,7 +41,7 @@ pub fn least(
 ) -> api::Quantity {
     let names = (0..servers).map(|ordinal| names::claim(&names::server(stateful_set, ordinal)));
     let bound = names.filter_map(|name| capacity(claims.get(&name)?));
-    let sizes = bound.filter_map(|amount| quantity::parse(&amount.0));
+    let sizes = bound.filter_map(|amount| api::quantity_value(&amount.0));
     sizes.fold(desired, |least, bytes| {
         least.min(api::Quantity::from_bytes(bytes as u64))
     })
@@ -83,7 +82,7 @@ pub fn changes(
             continue;
         }
         let desired = pool.storage.size;
-        let requested_bytes = requested(claim).and_then(|amount| quantity::parse(&amount.0));
+        let requested_bytes = requested(claim).and_then(|amount| api::quantity_value(&amount.0));
         if requested_bytes.is_some_and(|requested_bytes| requested_bytes < desired.bytes() as f64) {
             let spec = claim.spec.as_ref();
             changes.grow.push(Growth {
@@ -94,7 +93,7 @@ pub fn changes(
             continue;
         }
         // An unbound PVC has no capacity yet, and will get a volume of the right size.
-        let has = capacity(claim).and_then(|amount| quantity::parse(&amount.0));
+        let has = capacity(claim).and_then(|amount| api::quantity_value(&amount.0));
         if requested_bytes
             .zip(has)
             .is_some_and(|(requested_bytes, has)| requested_bytes > has)
