@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use budget::Backoff;
 use clap::Args;
 use reconcile::{
     Broker, Caller, Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report,
@@ -27,9 +28,10 @@ use crate::{lifetime, notice, system};
 
 /// The installation name in the ownership marks of `weir up`.
 const INSTALLATION: &str = "weir-up";
-/// First and longest pause after a pass that left something to do.
-const RETRY_MIN: Duration = Duration::from_millis(200);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The pauses after passes that left something to do.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(400), Duration::from_secs(5));
+/// How often `weir up` checks whether all brokers have joined.
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often drift is looked for when nothing changed.
 const RESYNC: Duration = Duration::from_secs(30);
 /// How often bridges are asked for their status.
@@ -177,7 +179,7 @@ async fn until_routed(connections: &dyn Broker, system: &Caller, brokers: u16) {
     let routed = async {
         let ping = || connections.gather(system, "$SYS.REQ.SERVER.PING.IDZ", Vec::new());
         while brokers > 1 && ping().await.map_or(0, |it| it.len()) < brokers.into() {
-            tokio::time::sleep(RETRY_MIN).await;
+            tokio::time::sleep(JOIN_POLL_INTERVAL).await;
         }
     };
     // The first pass reports what is wrong.
@@ -246,7 +248,7 @@ impl Session {
         self.reconciler.adopt(&keys.users()?).await?;
         let began = Instant::now();
         let mut welcomed = false;
-        let mut pause = RETRY_MIN;
+        let mut retries = 0;
         let mut told = String::new();
         let mqtt = layout
             .mqtt_port
@@ -308,12 +310,11 @@ impl Session {
                 }
                 told = failures;
             }
-            pause = if may_pass {
-                (pause * 2).min(RETRY_MAX)
-            } else {
-                RETRY_MIN
+            let wait = match may_pass {
+                true => RETRY_BACKOFF.delay(retries),
+                false => RESYNC,
             };
-            let wait = if may_pass { pause } else { RESYNC };
+            retries = if may_pass { retries + 1 } else { 0 };
             let now = self.reconciler.environment().now();
             let overlaps = report
                 .outcomes

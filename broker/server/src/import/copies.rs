@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use budget::Backoff;
 use consensus::NodeId;
 use engine::meta::Assignment;
 use engine::{Engine, Replica};
@@ -19,9 +20,8 @@ use super::{LOCAL_POLL_INTERVAL, POLL_INTERVAL, upload};
 
 const CONCURRENT_STREAMS: usize = 4;
 /// Elections and restarts of other servers interrupt a restore. The delay doubles after each failure.
-const ATTEMPTS_MAX: u32 = 12;
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+const ATTEMPTS_MAX: u64 = 12;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// How long a stream may take to be deleted, or a restore's result to reach this server's replica.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -117,16 +117,17 @@ impl Copies<'_> {
     }
 
     async fn copy(&self, stream: &PlannedStream) -> anyhow::Result<(String, Summary)> {
-        let (label, mut attempts, mut delay) = (stream.label(), 1..ATTEMPTS_MAX, RETRY_DELAY_MIN);
+        let label = stream.label();
+        let mut retries = 0;
         let compared = loop {
             match self.attempt(stream).await {
-                Err(error) if attempts.next().is_some() => {
+                Err(error) if retries + 1 < ATTEMPTS_MAX => {
                     tracing::warn!("import: {label} will be tried again: {error:#}")
                 }
                 outcome => break outcome.flatten(),
             }
-            sleep(delay).await;
-            delay = (delay * 2).min(RETRY_DELAY_MAX);
+            sleep(RETRY_BACKOFF.delay(retries)).await;
+            retries += 1;
         };
         let summary = compared
             .with_context(|| format!("cannot import {label}, which import_skip can leave out"))?;

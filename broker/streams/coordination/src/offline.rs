@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use budget::Backoff;
 use parking_lot::Mutex;
 use replicas::meta::StreamKey;
 use replicas::replica;
@@ -10,9 +11,9 @@ use tokio::time::Instant;
 
 use super::meta_group::MetaGroup;
 
-/// The backoff before a replica is reopened. It doubles from this value up to its maximum.
-pub const FIRST_WAIT: Duration = Duration::from_secs(1);
-pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// The delays before a replica is reopened.
+pub const REOPEN_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
 /// Replicas of this server that are out of service, by stream.
 #[derive(Default)]
 pub struct OfflineReplicas(Mutex<BTreeMap<StreamKey, Entry>>);
@@ -81,9 +82,9 @@ impl OfflineReplicas {
             next_try: Instant::now(),
             is_recovering: false,
         });
-        let wait = FIRST_WAIT * 2u32.saturating_pow(entry.attempts.min(16));
+        let wait = REOPEN_BACKOFF.delay(entry.attempts.into());
         entry.attempts += 1;
-        entry.next_try = Instant::now() + wait.min(LONGEST_WAIT);
+        entry.next_try = Instant::now() + wait;
         entry.is_recovering = false;
         if entry.reason != reason {
             let (account, stream) = key;
@@ -123,7 +124,7 @@ impl OfflineReplicas {
     pub fn reset_backoff(&self) {
         for entry in self.0.lock().values_mut() {
             entry.attempts = 0;
-            entry.next_try = entry.next_try.min(Instant::now() + FIRST_WAIT);
+            entry.next_try = entry.next_try.min(Instant::now() + REOPEN_BACKOFF.delay(0));
         }
     }
 

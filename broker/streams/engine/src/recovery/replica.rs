@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use consensus::{Group, GroupId, NodeId, OpenError, Release, Start};
 use coordination::meta_group::MetaGroup;
-use coordination::offline::{FIRST_WAIT, LONGEST_WAIT, Reason};
+use coordination::offline::{REOPEN_BACKOFF, Reason};
 use coordination::{Cluster, Registry, Servers, read_index};
 use replicas::activity::Duty;
 use replicas::env::{Env, StorageEnv};
@@ -93,8 +93,9 @@ impl ReplicaRecovery {
 
     /// Opens the meta group's replica, retrying until it succeeds.
     pub(crate) async fn open_meta(&self, mut start: Start) {
-        let (consensus, meta) = (&self.env.consensus, &self.meta);
-        let mut wait = FIRST_WAIT;
+        let consensus = &self.env.consensus;
+        let meta = &self.meta;
+        let mut retries = 0;
         loop {
             let opened = consensus.replicated(META_GROUP, start.clone(), meta.clone());
             match opened.await {
@@ -111,8 +112,8 @@ impl ReplicaRecovery {
                 }
                 Err(error) => tracing::error!(%error, "cannot open the meta group"),
             }
-            tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(LONGEST_WAIT);
+            tokio::time::sleep(REOPEN_BACKOFF.delay(retries)).await;
+            retries += 1;
         }
     }
 
