@@ -1,7 +1,9 @@
 //! What the `upgrade-e2e` program and the `compatibility` tests share. `e2e/compatibility/upgrade/README.md` describes both.
 
 pub mod archive_claim;
+pub mod backlogs;
 pub mod bridges;
+pub mod complete_objects;
 pub mod content;
 pub mod dead_letters;
 pub mod epochs;
@@ -9,13 +11,17 @@ pub mod fixture;
 pub mod inventory;
 pub mod lanes;
 pub mod ledger;
+pub mod lost_object;
 pub mod message_ids;
 pub mod mqtt;
 pub mod mqtt_capture;
+pub mod mqtt_pieces;
 pub mod paged;
+pub mod pending_parts;
 pub mod rates;
 mod release;
 pub mod shared_archive;
+pub mod stream_backup;
 pub mod super_cluster;
 pub mod surface;
 

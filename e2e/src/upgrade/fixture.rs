@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use crate::{Capture, Cluster, Process, Setup, free_up_port, until, up_command};
 
 /// Each fixture, with the feature level of the first release that can write it.
-pub const ALL: [(&str, u64); 24] = [
+pub const ALL: [(&str, u64); 30] = [
     ("standalone", 1),
     ("clustered", 1),
     ("encrypted", 1),
@@ -33,25 +33,34 @@ pub const ALL: [(&str, u64); 24] = [
     ("imported", 4),
     ("importing", 4),
     ("replaced", 4),
+    ("backlogs", 5),
+    ("lost-object", 5),
+    ("complete-objects", 5),
+    ("pending-parts", 5),
+    ("mqtt-pieces", 5),
+    ("duplicate", 5),
 ];
 
 /// The [inventory](super::inventory) that the old release reported.
 pub const INVENTORY: &str = "inventory.json";
 /// In `killed`: how many messages of the stream `LOAD` were acknowledged.
 pub const ACKNOWLEDGED: &str = "acknowledged";
-/// In `backup`: the backup of the stream `EVENTS`.
+/// In `backup`: the backup of the stream `EVENTS`. In `backlogs`: that of its stream.
 pub const BACKUP: &str = "stream.s2";
 /// In the fixtures of `weir up`: the resources.
 pub const MANIFEST: &str = "resources.yaml";
-/// In `repository`: the backups of `weir backup`, and the file with their passphrase.
+/// In `repository` and `lost-object`: the backups of `weir backup`.
 pub const REPOSITORY: &str = "repository";
+/// In `repository`: the file with their passphrase.
 pub const PASSPHRASE: &str = "passphrase";
 /// In `repository`: the inventory at the first backup, on which the second builds.
 pub const FIRST_INVENTORY: &str = "first-inventory.json";
-/// In `archived` and `shared-archive`: the directory with the objects.
+/// In `archived`, `shared-archive` and `lost-object`: the directory with the objects.
 pub const ARCHIVE: &str = "archive";
 
 pub const IMPORT_OPTION: &str = "import: true";
+/// What a broker logs on the store in `duplicate`.
+pub const DUPLICATE_REFUSAL: &str = "are copies of each other";
 
 /// One broker, an account and its user `clerk`.
 pub const SHOP: &str = "\
@@ -74,13 +83,14 @@ spec: {accountRef: {name: shop}}
 /// The brokers of a fixture that is unpacked in `dir`.
 pub fn setups(fixture: &str, dir: &Path) -> Vec<Setup> {
     let options = match fixture {
-        "clustered" | "dead-letters" | "mqtt" | "lanes" | "epochs" | "mqtt-capture" | "rates" => {
+        "clustered" | "dead-letters" | "mqtt" | "lanes" | "epochs" | "mqtt-capture" | "rates"
+        | "backlogs" | "complete-objects" | "pending-parts" | "duplicate" => {
             return Cluster::setups(3, dir);
         }
         "super-cluster" => return super::super_cluster::setups(dir),
         "encrypted" => "key: 'the key of a test fixture'".to_owned(),
         "archived" => archive_option(dir),
-        "shared-archive" => {
+        "shared-archive" | "lost-object" => {
             let mut setups = Cluster::setups(3, dir);
             for setup in &mut setups {
                 setup.set_jetstream_options(&archive_option(dir));

@@ -7,7 +7,7 @@ use e2e::upgrade::fixture::{
     self, FIRST_INVENTORY, INVENTORY, PASSPHRASE, REPOSITORY, Up, run_weir,
 };
 use e2e::upgrade::inventory::{self, assert_streams};
-use e2e::upgrade::{api, content, files};
+use e2e::upgrade::{backlogs, content, files, lost_object, stream_backup};
 use serde_json::{Value, json};
 
 use super::{of_each_release, read_inventory};
@@ -29,20 +29,44 @@ async fn stream_backup() {
         let cluster = Cluster::start_with(fixture::setups("backup", dir.path())).await;
         let client = cluster.client().await;
         let expected = read_inventory(&dir, INVENTORY)["EVENTS"].take();
-        let request = json!({"config": expected["config"], "state": expected["state"]});
-        let restore = api(&client, "STREAM.RESTORE.EVENTS", request).await;
-        let subject = restore["deliver_subject"].as_str().unwrap();
-        for chunk in [
-            fs::read(dir.path().join(fixture::BACKUP)).unwrap(),
-            Vec::new(),
-        ] {
-            client
-                .request(subject.to_owned(), chunk.into())
-                .await
-                .unwrap();
-        }
+        let backup = fs::read(dir.path().join(fixture::BACKUP)).unwrap();
+        stream_backup::restore(&client, &expected, backup).await;
         assert_streams(&client, &as_restored(json!({"EVENTS": expected}))).await;
         content::resume_events(&client).await;
+    }
+}
+
+#[tokio::test]
+async fn stream_backup_with_a_backlog() {
+    for (_, dir) in of_each_release("backlogs") {
+        let cluster = Cluster::start(3).await;
+        let client = cluster.client().await;
+        let expected = read_inventory(&dir, INVENTORY);
+        let backup = fs::read(dir.path().join(fixture::BACKUP)).unwrap();
+        stream_backup::restore(&client, &expected[backlogs::STREAM], backup).await;
+        assert_streams(&client, &as_restored(expected)).await;
+        backlogs::resume(&client).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn incomplete_backup_restores_only_if_the_loss_is_accepted() {
+    for (_, dir) in of_each_release("lost-object") {
+        let cluster = Cluster::start(3).await;
+        let restore = format!("restore {REPOSITORY} --server {}", cluster.urls()[0]);
+        let mut refused = std::process::Command::new(e2e::weir());
+        refused.args(restore.split(' ')).current_dir(&dir);
+        let refusal = refused.output().unwrap();
+        assert!(!refusal.status.success());
+        assert!(String::from_utf8_lossy(&refusal.stderr).contains("--accept-loss"));
+
+        run_weir(e2e::weir(), dir.path(), &format!("{restore} --accept-loss")).await;
+        let client = cluster.client().await;
+        let expected = read_inventory(&dir, INVENTORY)[lost_object::STREAM].take();
+        let found = inventory::of_stream(&client, lost_object::STREAM).await;
+        assert_eq!(found["messages"], expected["messages"]);
+        lost_object::resume(&client).await;
     }
 }
 

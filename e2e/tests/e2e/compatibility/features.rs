@@ -19,6 +19,18 @@ async fn open(setups: Vec<Setup>, dir: &TempDir) -> Cluster {
     cluster
 }
 
+/// Opens a clustered fixture, and checks the replicas of the broker that it then makes the leader of every stream.
+async fn open_led_by(leader: &str, name: &str, dir: &TempDir) -> Cluster {
+    let cluster = open(fixture::setups(name, dir.path()), dir).await;
+    let client = cluster.client().await;
+    let expected = read_inventory(dir, INVENTORY);
+    for stream in expected.as_object().unwrap().keys() {
+        move_leader(&client, stream, leader).await;
+    }
+    assert_streams(&client, &expected).await;
+    cluster
+}
+
 #[tokio::test]
 async fn message_ids() {
     for (_, dir) in of_each_release("message-ids") {
@@ -153,6 +165,61 @@ async fn rates_and_leases() {
             move_leader(&client, upgrade::rates::STREAM, leader).await;
             upgrade::rates::resume(&client).await;
         }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn backlogs() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("backlogs") {
+            let cluster = open_led_by(leader, "backlogs", &dir).await;
+            upgrade::backlogs::resume(&cluster.client().await).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn lost_object() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("lost-object") {
+            let cluster = open_led_by(leader, "lost-object", &dir).await;
+            upgrade::lost_object::resume(&cluster.client().await).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn complete_objects() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("complete-objects") {
+            let cluster = open_led_by(leader, "complete-objects", &dir).await;
+            upgrade::complete_objects::resume(&cluster.client().await).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn pending_messages_in_parts() {
+    for leader in ["n0", KILLED] {
+        for (_, dir) in of_each_release("pending-parts") {
+            let cluster = open_led_by(leader, "pending-parts", &dir).await;
+            upgrade::pending_parts::resume(&cluster.client().await).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn mqtt_record_in_pieces() {
+    for (_, dir) in of_each_release("mqtt-pieces") {
+        let mut setups = fixture::setups("mqtt-pieces", dir.path());
+        let ports = upgrade::mqtt::listen(&mut setups);
+        let _cluster = open(setups, &dir).await;
+        upgrade::mqtt_pieces::resume(ports[0]).await;
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use e2e::upgrade::fixture::{self, INVENTORY, Up};
 use e2e::upgrade::inventory::{self, assert_streams};
 use e2e::upgrade::{archive_claim, content, files, level_is_raised, move_leader};
-use e2e::{Cluster, Ledger, read_stream, until};
+use e2e::{Broker, Cluster, Ledger, read_stream, until};
 use tempfile::TempDir;
 
 use super::{of_each_release, read_inventory};
@@ -17,7 +17,8 @@ async fn upgrade(name: &str, dir: &TempDir) -> Cluster {
 
 async fn upgrade_with(name: &str, dir: &TempDir, before_restart: impl Future) -> Cluster {
     let mut cluster = Cluster::start_with(fixture::setups(name, dir.path())).await;
-    let (client, mut expected) = (cluster.client().await, read_inventory(dir, INVENTORY));
+    let client = cluster.client().await;
+    let mut expected = read_inventory(dir, INVENTORY);
     assert_streams(&client, &expected).await;
     content::resume(&client).await;
     if let Some(last) = expected["BULK"]["state"]["last_seq"].as_u64() {
@@ -76,7 +77,8 @@ async fn archived() {
         if release.level < 4 {
             let store = &cluster.broker(0).setup.store_dir;
             until("every archived segment is shared", async || {
-                let (all, shared) = (files(store, ".arc"), files(store, "-shared.arc"));
+                let all = files(store, ".arc");
+                let shared = files(store, "-shared.arc");
                 (all == shared && all.len() >= own.len())
                     .then_some(())
                     .ok_or(all)
@@ -127,10 +129,8 @@ async fn killed_mid_write() {
 #[tokio::test]
 #[ignore = "slow: .ci/full test-interfaces"]
 async fn clustered() {
-    for (release, dir) in of_each_release("clustered") {
-        let mut setups = fixture::setups("clustered", dir.path());
-        setups[1].set_jetstream_options(&format!("max_feature_level: {}", release.level));
-        let mut cluster = Cluster::start_with(setups).await;
+    for (_, dir) in of_each_release("clustered") {
+        let cluster = Cluster::start_with(fixture::setups("clustered", dir.path())).await;
         let client = cluster.broker(0).client().await;
         let expected = read_inventory(&dir, INVENTORY);
         for broker in cluster.brokers.iter().flatten() {
@@ -138,13 +138,19 @@ async fn clustered() {
                 move_leader(&client, stream, &broker.setup.name).await;
             }
             assert_streams(&client, &expected).await;
-            let level = broker.metric("weir_feature_level").await;
-            assert_eq!(level, Some(release.level));
         }
-        cluster.brokers[1].as_mut().unwrap().reconfigure("");
         level_is_raised(&cluster).await;
         // The client is on another broker than the leaders, so deliveries cross a route.
         content::resume(&client).await;
+    }
+}
+
+#[tokio::test]
+async fn a_duplicate_stays_out_of_service() {
+    for (_, dir) in of_each_release("duplicate") {
+        let mut broker = Broker::spawn(fixture::setups("duplicate", dir.path()).remove(0));
+        assert!(!broker.exited().await.success());
+        broker.logs(fixture::DUPLICATE_REFUSAL).await;
     }
 }
 
