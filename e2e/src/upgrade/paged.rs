@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::content::{acknowledge, create_consumer, create_stream, holds, publish, pull};
 use super::{api, files};
+use crate::Cluster;
 
 /// Their names are so long that the catalog needs a file.
 const METERS: u64 = 300;
@@ -45,7 +46,8 @@ pub fn is_paged(dir: &Path) -> bool {
     has_tables(dir) && !files(dir, ".cat").is_empty()
 }
 
-pub async fn write(client: &Client, dir: &Path) {
+pub async fn write(cluster: &mut Cluster, dir: &Path) {
+    let client = &cluster.client().await;
     let config = json!({"name": "METERS", "subjects": ["meters.*", "filler.*"]});
     create_stream(client, config, 1).await;
     for seq in 1..=READINGS {
@@ -60,6 +62,10 @@ pub async fn write(client: &Client, dir: &Path) {
         publish(client, "filler.a", &[], "").await;
     }
     api(client, "STREAM.PURGE.METERS", json!({"filter": "filler.*"})).await;
+    // This checkpoint rewrites the filler's segment, so that the last one can delete its file.
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    let client = &cluster.client().await;
     let delete = json!({"seq": DELETED, "no_erase": true});
     api(client, "STREAM.MSG.DELETE.METERS", delete).await;
     let config = json!({"filter_subject": subject(AUDITED)});

@@ -25,8 +25,9 @@ impl Release {
         })
     }
 
-    pub fn named(name: &str) -> Option<Release> {
-        Release::all().find(|release| release.name == name)
+    /// The only one from which a rolling upgrade may start, and the only one that is still recorded.
+    pub fn last() -> Release {
+        Release::all().last().expect("a release")
     }
 
     /// The fixtures of the features that it has.

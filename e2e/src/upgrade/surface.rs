@@ -1,6 +1,5 @@
 //! The names that users' manifests, scripts and dashboards depend on, one per line.
 
-mod layout;
 mod literals;
 
 use std::collections::BTreeSet;
@@ -128,7 +127,7 @@ fn helm_values(path: &str, values: &Value, names: &mut Names) {
 pub fn metrics(source: &Path) -> Names {
     let mut names = Names::new();
     // A test of the monitor crate keeps this file equal to what brokers export.
-    let golden = layout::locate(source, "broker/services/monitor/src/metrics/golden.txt");
+    let golden = source.join("broker/services/monitor/src/metrics/golden.txt");
     for line in text(&golden).lines() {
         let words: Vec<&str> = line.split([' ', ',']).collect();
         names.insert(format!("metric {}: {}", words[0], words[1]));

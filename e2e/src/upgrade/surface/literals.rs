@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use super::layout::locate;
 use super::{Names, text};
 use crate::upgrade::files;
 
@@ -55,7 +54,7 @@ const NOT_REASONS: &str = "Always AlwaysAllow Certificate CertificateStatus Cert
 pub fn list(source: &Path) -> Names {
     let mut names = Names::new();
     let mut add = |kind: &str, paths: &[&str], pick: &dyn Fn(&str, &str) -> Option<String>| {
-        let lines = paths.iter().flat_map(|path| code(&locate(source, path)));
+        let lines = paths.iter().flat_map(|path| code(&source.join(path)));
         let mut found = Vec::new();
         for line in lines {
             let literals = line.split('"').skip(1).step_by(2);

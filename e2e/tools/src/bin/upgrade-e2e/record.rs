@@ -1,4 +1,4 @@
-//! Records a release for the `compatibility` tests: its stores and its public names.
+//! Records the last release for the `compatibility` tests: its stores and its public names.
 
 use std::fs;
 use std::path::Path;
@@ -7,13 +7,13 @@ use std::process::Command;
 use async_nats::Client;
 use e2e::upgrade::fixture::{self, PASSPHRASE, REPOSITORY, Up, run_weir};
 use e2e::upgrade::{
-    Release, api, archive_claim, bridges, content, dead_letters, epochs, files, inventory, lanes, ledger,
-    level_is_raised, message_ids, mqtt, mqtt_capture, paged, rates, shared_archive, super_cluster,
-    surface,
+    Release, api, archive_claim, bridges, content, files, inventory, ledger, stream_backup, surface,
 };
 use e2e::{Cluster, Ledger, until};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
+
+use crate::released::{stop, vary_replicas};
 
 /// Together they fill one segment file and start the next.
 const BULK_MESSAGES: usize = 11;
@@ -23,18 +23,15 @@ const PADDED_UPDATES: usize = 4;
 const PADDING_BYTES: usize = 100_000;
 const ACKS_BEFORE_KILL: u64 = 500;
 const PUBLISHES_IN_FLIGHT: u64 = 200;
-/// [`surface::list`] fails if a kind of name is missing, as some are in the sources of earlier levels.
-const SURFACE_LEVEL_MIN: u64 = 3;
 
 /// Records the named parts, which are fixtures or `surface`, or else all.
-pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, parts: &[String]) {
+pub async fn run(programs: &Path, source: &Path, out: &Path, parts: &[String]) {
+    let release = Release::last();
     fs::create_dir_all(out).expect("the directory can be made");
     let [server, weir, operator] =
         ["weir-server", "weir", "weir-operator"].map(|name| programs.join(name));
     let is_wanted = |name: &str| parts.is_empty() || parts.iter().any(|part| part == name);
-    if is_wanted("surface") && release.level < SURFACE_LEVEL_MIN {
-        println!("keeping surface.txt: this release predates the files that it is now read from");
-    } else if is_wanted("surface") {
+    if is_wanted("surface") {
         let mut names = surface::list(source, &server, &weir, &operator);
         if release.has("bridges") {
             names.extend(surface::bridge_flags(&bridges::program()));
@@ -53,11 +50,10 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
             "imported" => crate::imports::finished(&server, dir).await,
             "importing" => crate::imports::interrupted(&server, dir).await,
             "ledger" => ledger::write(&weir, dir).await,
-            "message-ids" | "dead-letters" | "mqtt" | "super-cluster" | "bridges" | "lanes"
-            | "epochs" | "mqtt-capture" | "paged" | "shared-archive" | "rates" => {
-                feature(name, &server, dir).await
-            }
-            _ => store(release, name, &server, dir).await,
+            "duplicate" => crate::duplicate::record(&server, dir).await,
+            "standalone" | "clustered" | "encrypted" | "compressed" | "archived" | "killed"
+            | "backup" => store(name, &server, dir).await,
+            _ => crate::features::record(name, &server, &weir, dir).await,
         }
         // They hold this machine's paths, and every start of `weir up` writes them again.
         for name in ["broker.conf", "broker.log", "up.log"] {
@@ -70,89 +66,31 @@ pub async fn run(release: Release, programs: &Path, source: &Path, out: &Path, p
     }
 }
 
-async fn stop(mut cluster: Cluster) {
-    for broker in cluster.brokers.drain(..).flatten() {
-        broker.stop().await;
-    }
-}
-
-/// The state of one feature.
-async fn feature(name: &str, server: &Path, dir: &Path) {
-    let mut setups = fixture::setups(name, dir);
-    let replicas = setups.len();
-    let mqtt_ports = match name {
-        "mqtt" => mqtt::listen(&mut setups),
-        "mqtt-capture" => mqtt_capture::listen(&mut setups),
-        _ => Vec::new(),
-    };
-    if name == "shared-archive" {
-        fs::create_dir(dir.join(fixture::ARCHIVE)).expect("the directory can be made");
-    }
-    let mut cluster = crate::released::start_at_once(server, setups).await;
-    level_is_raised(&cluster).await;
-    let client = cluster.broker(0).client().await;
-    match name {
-        "message-ids" => message_ids::write(&client, replicas).await,
-        "dead-letters" => dead_letters::write(&client, replicas).await,
-        "mqtt" => mqtt::write(mqtt_ports[0], &client).await,
-        "mqtt-capture" => mqtt_capture::write(mqtt_ports[0], &client, replicas).await,
-        "lanes" => lanes::write(&client, replicas).await,
-        "paged" => paged::write(&client, dir).await,
-        "shared-archive" => shared_archive::write(&cluster).await,
-        "rates" => rates::write(&client, replicas).await,
-        "epochs" => epochs::write(&client).await,
-        "super-cluster" => super_cluster::write(&client).await,
-        "bridges" => bridges::write(cluster.broker(0), dir).await,
-        _ => unreachable!("{name} is not the fixture of a feature"),
-    }
-    inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
-    if replicas > 1 {
-        vary_replicas(&mut cluster).await;
-    }
-    stop(cluster).await;
-    match name {
-        "message-ids" => assert_eq!(files(dir, ".page").len(), 2, "page files"),
-        "paged" => assert!(paged::is_paged(dir)),
-        "shared-archive" => {
-            let mut objects = files(&dir.join(fixture::ARCHIVE), "");
-            objects.retain(|it| !archive_claim::is_record(it));
-            assert_eq!(objects.len(), 2, "objects");
-            assert!(archive_claim::is_stored(dir, replicas));
-        }
-        _ => {}
-    }
-}
-
 /// The [content] in one kind of store.
-async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
+async fn store(name: &str, server: &Path, dir: &Path) {
     let mut setups = fixture::setups(name, dir);
     // The archive is enabled last: taking the inventory would fetch archived segments back.
     let archiving = (name == "archived").then(|| std::mem::take(&mut setups[0].extra));
-    let (replicas, store_dir, archive) = (
-        setups.len(),
-        setups[0].store_dir.clone(),
-        dir.join(fixture::ARCHIVE),
-    );
-    fs::create_dir(&archive).expect("the directory can be made");
-    let mut cluster = crate::released::start(release, server, setups).await;
+    let replicas = setups.len();
+    let store_dir = setups[0].store_dir.clone();
+    fs::create_dir(dir.join(fixture::ARCHIVE)).expect("the directory can be made");
+    let mut cluster = crate::released::start(server, setups).await;
     let client = cluster.client().await;
     content::write(&client, replicas).await;
     let has_checkpoints = match name {
         "killed" | "backup" => false,
         // The padding would take megabytes, because it does not compress once it is encrypted.
-        "encrypted" => release.level < 3,
+        "encrypted" => false,
         _ => true,
     };
-    if has_checkpoints && release.level >= 3 {
+    if has_checkpoints {
         lengthen_logs(&client).await;
     }
     match name {
         "standalone" => {
             fill_segment(&client, "none").await;
-            if release.level >= 3 {
-                // The payloads stay in the WAL, so the segment ends only with the WAL's.
-                fill_segment(&client, "none").await;
-            }
+            // The payloads stay in the WAL, so the segment ends only with the WAL's.
+            fill_segment(&client, "none").await;
             // Only a later checkpoint relies on the index file.
             until("the segment is indexed", async || {
                 files(&store_dir, ".idx").pop().ok_or(())
@@ -182,7 +120,10 @@ async fn store(release: Release, name: &str, server: &Path, dir: &Path) {
             full_segment_is_gone(&store_dir).await;
         }
         "killed" => kill_under_load(&mut cluster, &client, dir).await,
-        "backup" => fs::write(dir.join(fixture::BACKUP), backup(&client).await).expect("written"),
+        "backup" => {
+            let backup = stream_backup::take(&client, "EVENTS").await;
+            fs::write(dir.join(fixture::BACKUP), backup).expect("written");
+        }
         "clustered" => vary_replicas(&mut cluster).await,
         _ => {}
     }
@@ -206,7 +147,7 @@ async fn stream_names(client: &Client) -> Vec<String> {
     serde_json::from_value(response["streams"].take()).expect("names")
 }
 
-/// From level 3, a broker with many streams leaves those with short logs in the WAL when it stops.
+/// A broker with many streams leaves those with short logs in the WAL when it stops.
 async fn lengthen_logs(client: &Client) {
     for name in stream_names(client).await {
         let config =
@@ -246,14 +187,6 @@ async fn full_segment_is_gone(store_dir: &Path) {
     .await;
 }
 
-/// Leaves one broker with its streams only in its log, while the others will stop with checkpoints.
-async fn vary_replicas(cluster: &mut Cluster) {
-    cluster
-        .wait_for_safez(0, "n2", &[("current", json!(true))])
-        .await;
-    cluster.kill(2).await;
-}
-
 async fn kill_under_load(cluster: &mut Cluster, client: &Client, dir: &Path) {
     api(
         client,
@@ -280,29 +213,6 @@ async fn kill_under_load(cluster: &mut Cluster, client: &Client, dir: &Path) {
         ACKS_BEFORE_KILL.to_string(),
     )
     .expect("written");
-}
-
-async fn backup(client: &Client) -> Vec<u8> {
-    let inbox = client.new_inbox();
-    let mut chunks = client.subscribe(inbox.clone()).await.expect("subscribed");
-    api(
-        client,
-        "STREAM.SNAPSHOT.EVENTS",
-        json!({"deliver_subject": inbox}),
-    )
-    .await;
-    let mut backup = Vec::new();
-    while let Some(chunk) = chunks
-        .next()
-        .await
-        .filter(|chunk| !chunk.payload.is_empty())
-    {
-        backup.extend_from_slice(&chunk.payload);
-        if let Some(reply) = chunk.reply {
-            client.publish(reply, "".into()).await.expect("sent");
-        }
-    }
-    backup
 }
 
 async fn up(weir: &Path, source: &Path, dir: &Path) {

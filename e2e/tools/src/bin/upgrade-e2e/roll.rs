@@ -1,10 +1,11 @@
-//! A rolling upgrade of three processes under load, with a rollback from half-way.
+//! A rolling upgrade of three processes from the last release under load, and its rollback while the feature level is pinned.
 
 use std::path::Path;
 
 use e2e::upgrade::{
-    Release, api, content, dead_letters, epochs, files, fixture, inventory, lanes, level_is_raised,
-    message_ids, move_leader, mqtt, rates, shared_archive,
+    Release, api, backlogs, complete_objects, content, dead_letters, epochs, files, fixture,
+    inventory, lanes, level_is_raised, lost_object, message_ids, move_leader, mqtt, mqtt_pieces,
+    pending_parts, rates, shared_archive,
 };
 use e2e::{Broker, Cluster, read_stream, until};
 use serde_json::{Value, json};
@@ -17,6 +18,8 @@ const BROKERS: usize = 3;
 enum Version {
     Old,
     New,
+    /// The new release, with `max_feature_level` at the level of the old one.
+    Pinned,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -29,47 +32,52 @@ enum Store {
 }
 
 struct Roll<'a> {
-    release: Release,
+    /// The old release's feature level.
+    level: u64,
     released: &'a Path,
     cluster: Cluster,
+    /// The further lines of each broker's configuration, without a pin.
+    configurations: Vec<String>,
     traffic: Traffic,
     /// Streams that the old release wrote and the load does not touch.
     inventory: Value,
 }
 
-pub async fn run(release: Release, released: &Path) {
+pub async fn run(released: &Path) {
     use {Store::*, Version::*};
     // Built now rather than while a broker is down.
     e2e::weir_server();
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let mut setups = if release.has("shared-archive") {
-        std::fs::create_dir(dir.path().join(fixture::ARCHIVE)).expect("the directory can be made");
-        fixture::setups("shared-archive", dir.path())
-    } else {
-        Cluster::setups(BROKERS, dir.path())
-    };
-    let mqtt_ports = release.has("mqtt").then(|| mqtt::listen(&mut setups));
-    let cluster = crate::released::start(release, released, setups).await;
-    let client = cluster.client().await;
-    write_features(release, &cluster).await;
-    if let Some(ports) = &mqtt_ports {
-        mqtt::write(ports[0], &client).await;
-    }
-    let inventory = inventory::take(&client).await;
+    std::fs::create_dir(dir.path().join(fixture::ARCHIVE)).expect("the directory can be made");
+    let mut setups = fixture::setups("shared-archive", dir.path());
+    let mqtt_port = mqtt::listen(&mut setups)[0];
+    let configurations = setups.iter().map(|setup| setup.extra.clone()).collect();
+    let mut cluster = crate::released::start(released, setups).await;
+    write_features(&mut cluster, mqtt_port, dir.path()).await;
+    let inventory = inventory::take(&cluster.client().await).await;
     let traffic = Traffic::start(&cluster).await;
     let mut roll = Roll {
-        release,
+        level: Release::last().level,
         released,
         cluster,
+        configurations,
         traffic,
         inventory,
     };
 
     let stages = [
-        ("upgrade half-way", &[(0, New, Kept), (1, New, Kept)][..]),
+        (
+            "pinned upgrade half-way",
+            &[(0, Pinned, Kept), (1, Pinned, Kept)][..],
+        ),
         ("snapshots from new to old", &[(2, Old, Wiped)]),
-        ("rollback", &[(1, Old, Crashed), (0, Old, Kept)]),
+        ("pinned upgrade of the last broker", &[(2, Pinned, Crashed)]),
+        (
+            "rollback",
+            &[(1, Old, Crashed), (0, Old, Kept), (2, Old, Kept)],
+        ),
         ("snapshots from old to new", &[(0, New, Wiped)]),
+        // Without a pin, the last old broker holds the level.
         ("upgrade", &[(1, New, Crashed)]),
     ];
     for (stage, steps) in stages {
@@ -81,7 +89,7 @@ pub async fn run(release: Release, released: &Path) {
     }
     roll.replace(2, New, Kept).await;
     level_is_raised(&roll.cluster).await;
-    if roll.cluster.broker(0).metric("weir_feature_level").await == Some(release.level) {
+    if roll.cluster.broker(0).metric("weir_feature_level").await == Some(roll.level) {
         println!("this checkout has the release's feature level");
     } else {
         println!("the feature level is raised; the old release is refused");
@@ -89,62 +97,50 @@ pub async fn run(release: Release, released: &Path) {
     }
 
     let ledger = roll.traffic.finish().await;
-    let (client, context) = (roll.cluster.client().await, roll.cluster.jetstream().await);
+    let client = roll.cluster.client().await;
+    let context = roll.cluster.jetstream().await;
     for number in 0..BROKERS {
         move_leader(&client, STREAMS[0], &format!("n{number}")).await;
         ledger.check(&read_stream(&context, STREAMS[0]).await);
     }
-    resume_features(release, &roll.cluster).await;
-    if let Some(ports) = &mqtt_ports {
-        mqtt::resume(ports[0]).await;
-    }
+    resume_features(&roll.cluster, mqtt_port).await;
     println!("every replica has every acknowledged message exactly once");
 }
 
-async fn write_features(release: Release, cluster: &Cluster) {
+async fn write_features(cluster: &mut Cluster, mqtt_port: u16, dir: &Path) {
+    // First, while the archive is empty.
+    lost_object::lose(cluster, dir).await;
+    lost_object::give_up(cluster).await;
     let client = cluster.client().await;
     content::write(&client, BROKERS).await;
-    if release.has("dead-letters") {
-        dead_letters::write(&client, BROKERS).await;
-    }
-    if release.has("message-ids") {
-        message_ids::write(&client, BROKERS).await;
-    }
-    if release.has("lanes") {
-        lanes::write(&client, BROKERS).await;
-    }
-    if release.has("epochs") {
-        epochs::write(&client).await;
-    }
-    if release.has("rates") {
-        rates::write(&client, BROKERS).await;
-    }
-    if release.has("shared-archive") {
-        shared_archive::write(cluster).await;
-    }
+    dead_letters::write(&client, BROKERS).await;
+    message_ids::write(&client, BROKERS).await;
+    lanes::write(&client, BROKERS).await;
+    epochs::write(&client).await;
+    rates::write(&client, BROKERS).await;
+    shared_archive::write(cluster).await;
+    backlogs::write(&client, BROKERS).await;
+    complete_objects::write(&client, BROKERS).await;
+    pending_parts::write(&client, BROKERS).await;
+    mqtt::write(mqtt_port, &client).await;
+    mqtt_pieces::write(mqtt_port, &client).await;
 }
 
-async fn resume_features(release: Release, cluster: &Cluster) {
+async fn resume_features(cluster: &Cluster, mqtt_port: u16) {
     let client = cluster.client().await;
     content::resume(&client).await;
-    if release.has("dead-letters") {
-        dead_letters::resume(&client, BROKERS).await;
-    }
-    if release.has("message-ids") {
-        message_ids::resume(&client).await;
-    }
-    if release.has("lanes") {
-        lanes::resume(&client).await;
-    }
-    if release.has("epochs") {
-        epochs::resume(&client).await;
-    }
-    if release.has("rates") {
-        rates::resume(&client).await;
-    }
-    if release.has("shared-archive") {
-        shared_archive::resume(cluster).await;
-    }
+    dead_letters::resume(&client, BROKERS).await;
+    message_ids::resume(&client).await;
+    lanes::resume(&client).await;
+    epochs::resume(&client).await;
+    rates::resume(&client).await;
+    shared_archive::resume(cluster).await;
+    lost_object::resume(&client).await;
+    backlogs::resume(&client).await;
+    complete_objects::resume(&client).await;
+    pending_parts::resume(&client).await;
+    mqtt::resume(mqtt_port).await;
+    mqtt_pieces::resume(mqtt_port).await;
 }
 
 impl Roll<'_> {
@@ -159,14 +155,16 @@ impl Roll<'_> {
         self.assert_level_is_held().await;
         let setup = self.cluster.setup_mut(number);
         setup.program = (version == Version::Old).then(|| self.released.to_owned());
+        setup.extra = self.configurations[number].clone();
+        if version == Version::Pinned {
+            let pinned = format!("jetstream {{ max_feature_level: {},", self.level);
+            setup.extra = setup.extra.replace("jetstream {", &pinned);
+        }
         let store_dir = setup.store_dir.clone();
         if store == Store::Wiped {
             std::fs::remove_dir_all(&store_dir).expect("the store can be removed");
         }
         self.cluster.restart(number).await;
-        if (version, store, self.release.level) == (Version::Old, Store::Wiped, 1) {
-            self.restart_if_replaced(number).await;
-        }
         self.verify(number).await;
         if store == Store::Wiped {
             // A broker that never stopped has these files only from snapshots.
@@ -174,27 +172,6 @@ impl Roll<'_> {
             let snapshots = files(&store_dir, "/current").len();
             assert!(snapshots >= STREAMS.len(), "{snapshots} stream snapshots");
             println!("    installed the meta snapshot and {snapshots} stream snapshots");
-        }
-    }
-
-    /// The release of level 1 turns JetStream off if it reads the meta snapshot before its admission, because its name still
-    /// belongs to its former store there. The release notes say to restart it.
-    async fn restart_if_replaced(&mut self, number: usize) {
-        until("it has installed the streams' snapshots", async || {
-            let log = self.cluster.broker(number).log();
-            let count = log.matches("snapshot installed").count();
-            (count > STREAMS.len()).then_some(()).ok_or(count)
-        })
-        .await;
-        if self
-            .cluster
-            .broker(number)
-            .log()
-            .contains("another server took this one's name")
-        {
-            println!("    it turned JetStream off, and is restarted");
-            self.cluster.kill(number).await;
-            self.cluster.restart(number).await;
         }
     }
 
@@ -268,10 +245,7 @@ impl Roll<'_> {
     async fn assert_level_is_held(&self) {
         let brokers = self.cluster.brokers.iter().flatten();
         for broker in brokers.filter(|broker| broker.setup.program.is_none()) {
-            assert_eq!(
-                broker.metric("weir_feature_level").await,
-                Some(self.release.level)
-            );
+            assert_eq!(broker.metric("weir_feature_level").await, Some(self.level));
         }
     }
 
@@ -283,11 +257,7 @@ impl Roll<'_> {
         setup.program = Some(self.released.to_owned());
         let mut old = Broker::spawn(setup.clone());
         assert!(!old.exited().await.success());
-        let refusal = match self.release.level {
-            1 => "needs a newer release",
-            _ => "unsupported meta checkpoint format version",
-        };
-        old.logs(refusal).await;
+        old.logs("unsupported meta checkpoint format version").await;
 
         // With an archive, the configuration names the store directory too.
         let [used, empty] =
