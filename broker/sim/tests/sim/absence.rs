@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use consensus::NodeId;
 use engine::bus::Outgoing;
-use engine::level::Level;
 use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
 use sim::client::Client;
 use sim::cluster::Cluster;
-use sim::plan::Plan;
-use sim::scenario::{PATIENCE, ask, client, perform, play, play_plan, until_ready};
+use sim::scenario::{PATIENCE, ask, client, perform, play, until_ready};
 
 const LOOK: Duration = Duration::from_millis(500);
 const LOOKS: usize = 240;
@@ -93,48 +91,5 @@ fn replicated_streams_are_made_without_a_broker_that_joins_them_later() {
         for name in &names {
             assert!(publish(&mut client, name).await);
         }
-    });
-}
-
-fn pin_level(cluster: &Cluster, node: NodeId, level: Level) {
-    let engine = cluster.brokers[&node].engine().expect("it runs");
-    engine.env().offer.write().ceilings.max_feature_level = level;
-}
-
-/// The feature levels of the running brokers after half a simulated minute.
-async fn settled_levels(cluster: &Cluster) -> Vec<Level> {
-    tokio::time::sleep(Duration::from_secs(30)).await;
-    let engines = cluster
-        .brokers
-        .values()
-        .filter_map(|broker| broker.engine());
-    engines.map(|engine| engine.env().level.get()).collect()
-}
-
-#[test]
-fn the_feature_level_waits_for_every_member_and_never_drops() {
-    let plan = Plan {
-        is_founded: false,
-        ..Plan::new(1)
-    };
-    play_plan(&plan, async |cluster| {
-        let nodes = cluster.nodes();
-        nodes.iter().for_each(|node| cluster.start(*node));
-        pin_level(cluster, nodes[0], Level::BASE);
-        assert_eq!(settled_levels(cluster).await, [Level::BASE; 3]);
-
-        // It supported the level when it was last seen, but may come back with an older release.
-        cluster.crash(nodes[2]).await;
-        pin_level(cluster, nodes[0], Level::NEWEST);
-        assert_eq!(settled_levels(cluster).await, [Level::BASE; 2]);
-        cluster.start(nodes[2]);
-        assert_eq!(settled_levels(cluster).await, [Level::NEWEST; 3]);
-
-        for node in &nodes {
-            cluster.crash(*node).await;
-        }
-        cluster.start(nodes[0]);
-        pin_level(cluster, nodes[0], Level::BASE);
-        assert_eq!(settled_levels(cluster).await, [Level::NEWEST]);
     });
 }

@@ -19,6 +19,7 @@ mod jepsen;
 mod large;
 mod late_copies;
 mod late_ttls;
+mod levels;
 mod many_streams;
 mod mqtt;
 mod ordering;

@@ -20,9 +20,6 @@ impl Level {
     pub const FLOOR: Level = Level(5);
     /// The highest level that this build supports.
     pub const NEWEST: Level = Level(5);
-    /// A standalone server uses levels up to this one without recording them, so that it can still be downgraded after a
-    /// clean stop. Older releases safely refuse the few streams that need these levels.
-    pub const UNRECORDED_MAX: Level = Level(5);
 
     pub fn has(self, feature: Feature) -> bool {
         self >= feature.level()
@@ -166,7 +163,7 @@ impl fmt::Display for LevelRange {
     }
 }
 
-/// The level that this server may use now. Clones share it.
+/// The level that this server's store has recorded, and that it may therefore use. Clones share it.
 ///
 /// Check it when proposing or writing, never when applying: replicas learn of a raise at different times.
 #[derive(Debug, Clone, Default)]
@@ -181,10 +178,11 @@ impl ActiveLevel {
         self.get().has(feature)
     }
 
-    /// The feature levels that this server announces to its peers.
+    /// The feature levels that this server announces to its peers. It works with none below the floor, even while its
+    /// own store has yet to get there.
     pub fn range(&self) -> LevelRange {
         LevelRange {
-            min: self.get(),
+            min: self.get().max(Level::FLOOR),
             max: Level::NEWEST,
         }
     }

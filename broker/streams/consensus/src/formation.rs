@@ -117,7 +117,8 @@ pub struct Formation {
     roster: Option<Roster>,
     /// Servers that were removed lately, and when.
     removed: BTreeMap<NodeId, u64>,
-    is_join_only: bool,
+    /// What this server waits for, if it must take part in no bootstrap.
+    join_only: Option<&'static str>,
     started: bool,
     now_ms: u64,
     actions: Vec<Action>,
@@ -137,16 +138,16 @@ impl Formation {
             majority_since_ms: None,
             roster: None,
             removed: BTreeMap::new(),
-            is_join_only: false,
+            join_only: None,
             started: false,
             now_ms: 0,
             actions: Vec::new(),
         }
     }
 
-    /// Keeps this server from taking part in a bootstrap: it waits for a cluster that is being rebuilt.
-    pub fn join_only(&mut self) {
-        self.is_join_only = true;
+    /// Keeps this server from taking part in a bootstrap: its cluster exists, but cannot be joined yet. `status` says why.
+    pub fn join_only(&mut self, status: &'static str) {
+        self.join_only = Some(status);
     }
 
     /// The cluster, once there is one.
@@ -164,8 +165,8 @@ impl Formation {
                     forced recovery"
 .to_owned();
         }
-        if self.is_join_only {
-            return "waiting for the survivor to finish the forced recovery".to_owned();
+        if let Some(status) = self.join_only {
+            return status.to_owned();
         }
         if let Some(grant) = &self.identity.grant {
             return format!(

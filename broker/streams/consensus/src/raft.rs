@@ -34,6 +34,7 @@ mod suite;
 
 pub use frame::reencode_frame;
 pub(crate) use frame::{IDLE_GROUPS_MAX, IdleGroup, Request, idle_answer, read_idle_answer};
+pub use record::sealed_voters;
 pub(crate) use replica::{Replica, refuse_unknown, request_group};
 pub(crate) use resources::Resources;
 pub(crate) use to_local::convert_to_local;

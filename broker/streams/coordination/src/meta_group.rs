@@ -44,6 +44,14 @@ pub enum Change {
     Refused(Bytes),
 }
 
+/// What a checkpoint says about its cluster. The log may have later changes.
+#[derive(Debug, Clone)]
+pub struct StoredMeta {
+    pub level: Level,
+    /// Empty on a standalone server.
+    pub voters: BTreeSet<NodeId>,
+}
+
 pub struct MetaGroup {
     fs: Arc<dyn FileSystem>,
     file: PathBuf,
@@ -119,12 +127,16 @@ impl MetaGroup {
         Ok((group, receiver))
     }
 
-    /// Refuses a checkpoint in `dir` that a newer release wrote. Changes nothing.
-    pub fn check_format(fs: &dyn FileSystem, dir: &Path) -> std::io::Result<()> {
-        if let Some(checkpoint) = load(fs, &dir.join(FILE))? {
-            consensus::check_seal(&checkpoint.seal)?;
-        }
-        Ok(())
+    /// Reads the checkpoint in `dir`, if there is one, and refuses it if a newer release wrote it. Changes nothing.
+    pub fn inspect(fs: &dyn FileSystem, dir: &Path) -> std::io::Result<Option<StoredMeta>> {
+        let Some(checkpoint) = load(fs, &dir.join(FILE))? else {
+            return Ok(None);
+        };
+        consensus::check_seal(&checkpoint.seal)?;
+        Ok(Some(StoredMeta {
+            level: checkpoint.held.state.level(),
+            voters: consensus::sealed_voters(&checkpoint.seal),
+        }))
     }
 
     /// Releases below this level refuse to start on the store.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use consensus::formation::{ClusterId, Event, Identity};
 use consensus::{NodeId, Role};
-use coordination::meta_group::{Change, MetaGroup};
+use coordination::meta_group::{Change, MetaGroup, StoredMeta};
 use coordination::{Cluster, exclusion};
 pub use formation::Founding;
 pub use import::ImportReadError;
@@ -47,10 +47,11 @@ use crate::router::waiting_pulls;
 /// Directory of the meta group's checkpoint in the store.
 const META_DIR: &str = "meta";
 
-/// Refuses a store that needs a newer release. It changes nothing; call it before anything that does.
-pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<()> {
+/// Refuses a store that needs a newer release, and describes its meta checkpoint if it has one. It changes nothing; call
+/// it before anything that does.
+pub fn check_store(fs: &dyn FileSystem, store_dir: &Path) -> std::io::Result<Option<StoredMeta>> {
     clocks::check_format(fs, store_dir)?;
-    MetaGroup::check_format(fs, &store_dir.join(META_DIR))
+    MetaGroup::inspect(fs, &store_dir.join(META_DIR))
 }
 
 /// Consumed by starting the engine, so that it starts once.
@@ -109,6 +110,7 @@ impl Engine {
         standalone::convert_group(env, META_GROUP, meta.clone()).await?;
         let group = env.consensus.local(META_GROUP, meta.clone()).await?;
         meta.attach(group, &env.executions);
+        upgrade::raise_alone(env, meta).await?;
         self.run_meta(start.changes).await;
         let removal = standalone::remove_other_servers(meta.clone(), env.node());
         self.cluster.tasks.spawn(removal);
@@ -205,7 +207,26 @@ impl Engine {
         }
     }
 
-    /// Opens the assigned replicas, and starts the controllers.
+    /// Runs only the meta group, until the cluster has reached the floor and this store has recorded that.
+    pub(crate) async fn reach_floor(&self) {
+        let Cluster {
+            meta,
+            member,
+            servers,
+            ..
+        } = &*self.cluster;
+        let raise = upgrade::run(self.env.clone(), meta.clone(), servers.clone());
+        // A removed server receives the raise only after it has joined again.
+        let rejoin = exclusion::run(member.clone());
+        let reopen = ReplicaRecovery::new(&self.env, &self.cluster).run();
+        tokio::select! {
+            biased;
+            () = upgrade::floor_is_recorded(&self.env, meta) => {}
+            _ = futures::future::join3(raise, rejoin, reopen) => {}
+        }
+    }
+
+    /// Opens the assigned replicas, and starts the controllers. The store must have recorded the floor.
     pub(crate) async fn run_meta(&self, changes: mpsc::UnboundedReceiver<Change>) {
         let (cluster, api, tasks) = (&*self.cluster, &self.api, &self.cluster.tasks);
         let (quotas, changed) = (|| self.quotas.clone(), || self.streams_changed.clone());

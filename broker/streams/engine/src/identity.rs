@@ -16,15 +16,25 @@ const FORMAT: Format = Format::new("identity", 1);
 const FILE: &str = "identity";
 const BYTES_MAX: u64 = 1 << 20;
 
+/// The identity stored in `dir`, if there is one. Changes nothing.
+pub fn read_identity(fs: &dyn FileSystem, dir: &Path) -> io::Result<Option<Identity>> {
+    let file = dir.join(FILE);
+    if !fs.exists(&file)? {
+        return Ok(None);
+    }
+    let bytes = read_either_copy(fs, &file, BYTES_MAX)?;
+    FORMAT.check(json_version(&bytes))?;
+    Identity::decode(&bytes)
+        .map(Some)
+        .ok_or_else(|| lost(&file))
+}
+
 /// The identity stored in `dir`, or a fresh one with the given node id, stored before it is used.
 pub fn load_identity(fs: &dyn FileSystem, dir: &Path, node: u64) -> io::Result<Identity> {
-    let file = dir.join(FILE);
-    if fs.exists(&file)? {
-        let bytes = read_either_copy(fs, &file, BYTES_MAX)?;
-        FORMAT.check(json_version(&bytes))?;
-        let identity = Identity::decode(&bytes).ok_or_else(|| lost(&file))?;
+    if let Some(identity) = read_identity(fs, dir)? {
         // Rewrite the file, which repairs a corrupt copy and adds the second copy to a file from an older release.
         if let Err(error) = store_identity(fs, dir, &identity) {
+            let file = dir.join(FILE);
             tracing::warn!(file = %file.display(), %error, "cannot rewrite the server identity file");
         }
         return Ok(identity);

@@ -21,7 +21,7 @@ mod router;
 pub mod testing;
 
 pub use coordination::info::MetaCluster;
-pub use coordination::meta_group::MetaGroup;
+pub use coordination::meta_group::{MetaGroup, StoredMeta};
 pub use coordination::offline::OfflineReplica;
 pub use diagnostics::health::{QuorumReport, StopSafety};
 pub use engine::{
@@ -30,7 +30,7 @@ pub use engine::{
 };
 pub use federation::Membership;
 pub use health::{APPLY_LAG_MAX, ReplicaProblem};
-pub use identity::load_identity;
+pub use identity::{load_identity, read_identity};
 pub use replicas::blocking::hand_off;
 pub use replicas::encrypt::{encrypt_files, open_keys};
 pub use replicas::leader::LocalStream;

@@ -38,6 +38,11 @@ pub trait PeerCalls: Send + Sync {
         None
     }
 
+    /// Whether a connected server belongs to a cluster that is below the floor. This server cannot join that yet.
+    fn meets_older_cluster(&self) -> bool {
+        false
+    }
+
     /// The servers with a store of another cluster that are connected, or were a moment ago.
     fn foreign_stores(&self) -> Vec<ForeignStore> {
         Vec::new()

@@ -65,7 +65,10 @@ impl Formation {
         let meets_cluster = self.meets_cluster();
         let candidates = self.candidates();
         let expected = self.expected();
-        if !fresh || meets_cluster || self.is_join_only || !is_majority(candidates.len(), expected)
+        if !fresh
+            || meets_cluster
+            || self.join_only.is_some()
+            || !is_majority(candidates.len(), expected)
         {
             self.majority_since_ms = None;
             return;
@@ -196,7 +199,7 @@ impl Formation {
             && ask.founders.contains(&self.identity.node)
             && ask.founders.contains(&peer)
             && is_majority(ask.founders.len(), self.expected());
-        if !well_formed || self.is_join_only || self.identity.cluster.is_some() {
+        if !well_formed || self.join_only.is_some() || self.identity.cluster.is_some() {
             return Verdict::Deny;
         }
         let Some(held) = &self.identity.grant else {

@@ -1,24 +1,30 @@
-//! Raises the feature level once every member supports it.
+//! Raises the feature level: to the floor with a quorum, and beyond it once every member supports the next level.
 //!
 //! The meta leader asks the members each time rather than remembering their answers: one that is offline may come back
 //! with an older release. A server uses a committed level only after it is in its meta checkpoint, which keeps older
 //! releases from starting on the store.
 
+use std::fmt::Display;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::NodeId;
+use consensus::{ChangeError, NodeId, StorageError};
 use coordination::Servers;
 use coordination::meta_group::MetaGroup;
+use futures::FutureExt;
 use futures::future::join_all;
 use replicas::env::{Env, StorageEnv};
 use replicas::level::{Feature, Level};
-use replicas::meta::{MetaCommand, MetaState};
+use replicas::meta::{META_GROUP, MetaCommand, MetaState};
 use replicas::peer::rpc;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_RETRY: Duration = Duration::from_secs(5);
+/// A raise to the floor that takes longer than this is logged.
+const SLOW_RAISE: Duration = Duration::from_secs(5);
 
 /// The highest level that this server agrees to.
 pub(crate) fn accepted(env: &Env) -> Level {
@@ -38,11 +44,7 @@ pub(crate) fn log_pin(env: &Env) {
 
 /// Activates the level that the store allows.
 pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
-    let stored = meta.stored_level();
-    env.level.set(match env.is_clustered() {
-        true => stored,
-        false => stored.max(accepted(env).min(Level::UNRECORDED_MAX)),
-    });
+    env.level.set(meta.stored_level());
     if env.level.has(Feature::ProvisionalSegments) {
         env.wal.allow_provisional_segments();
     }
@@ -53,13 +55,53 @@ pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
         .coalesce_heartbeats(env.level.has(Feature::CoalescedHeartbeats));
 }
 
+/// Raises a standalone store to the highest level that this server accepts.
+pub(crate) async fn raise_alone(env: &StorageEnv, meta: &MetaGroup) -> Result<(), StorageError> {
+    let level = accepted(env);
+    if meta.stored_level() >= level {
+        return Ok(());
+    }
+    let failure = |cause: &dyn Display| StorageError::Machine {
+        group: META_GROUP,
+        reason: format!("cannot record feature level {level}, so no stream is opened: {cause}"),
+    };
+    let commit = meta.plan().commit(&MetaCommand::RaiseLevel { level });
+    if !commit.map_err(|error| failure(&error))?.applied().await {
+        return Err(failure(&"the log was not written in time"));
+    }
+    record(env, meta).await.map_err(|error| failure(&error))?;
+    activate(env, meta);
+    Ok(())
+}
+
+/// Waits until [`run`] has recorded the floor.
+pub(crate) async fn floor_is_recorded(env: &StorageEnv, meta: &MetaGroup) {
+    // A standalone store without streams forgets its level when it starts as a cluster member.
+    activate(env, meta);
+    let mut levels = env.level.changes();
+    let mut recorded = pin!(levels.wait_for(|level| *level >= Level::FLOOR).map(drop));
+    let in_time = tokio::time::timeout(SLOW_RAISE, &mut recorded).await;
+    if in_time.is_err() {
+        tracing::warn!(
+            level = %Level::FLOOR,
+            "streams stay closed until the cluster has raised its feature level; that needs a quorum, \
+             and no running server with a lower max_feature_level"
+        );
+        recorded.await;
+    }
+}
+
 /// Proposes and records higher feature levels, until this server is at the newest level that it supports.
 pub(crate) async fn run(env: Arc<StorageEnv>, meta: Arc<MetaGroup>, servers: Arc<Servers>) {
-    let (mut reported, mut roles) = (Vec::new(), meta.role_changes());
+    let mut reported = Vec::new();
+    let mut roles = meta.role_changes();
     loop {
         let committed = meta.read(MetaState::level);
-        if committed > meta.stored_level() {
-            record(&meta, committed).await;
+        if committed > meta.stored_level()
+            && let Err(error) = record(&env, &meta).await
+        {
+            tracing::warn!(level = %committed, %error, "cannot record the new feature level; will retry");
+            tokio::time::sleep(CHECKPOINT_RETRY).await;
         }
         activate(&env, &meta);
         let current = env.level.get().max(committed);
@@ -77,7 +119,7 @@ pub(crate) async fn run(env: Arc<StorageEnv>, meta: Arc<MetaGroup>, servers: Arc
             }
             reported = blockers;
         }
-        // Wake up on these events too, so that a new cluster raises its level before its first requests.
+        // Wake up on these events too, because a new cluster serves only after its first raise.
         tokio::select! {
             biased;
             () = meta.level_raised.notified() => {}
@@ -108,26 +150,27 @@ async fn try_raise(env: &Env, meta: &MetaGroup, servers: &Servers, current: Leve
     servers.names(blockers.map(|(node, _)| node))
 }
 
-async fn record(meta: &MetaGroup, level: Level) {
-    let Some(group) = meta.group() else {
-        return;
-    };
-    match group.checkpoint().await {
-        Ok(()) => tracing::info!(%level, "feature level raised"),
-        Err(error) => {
-            tracing::warn!(%level, %error, "cannot record the new feature level; will retry");
-            tokio::time::sleep(CHECKPOINT_RETRY).await;
-        }
+/// Writes the committed level to the meta checkpoint.
+async fn record(env: &StorageEnv, meta: &MetaGroup) -> Result<(), ChangeError> {
+    let group = meta.group().ok_or(ChangeError::Closed)?;
+    let mut written = group.checkpoint().await;
+    // On a full volume, no stream can be deleted before this has succeeded.
+    if meta.lacks_space.swap(false, Ordering::Relaxed) && env.release_log_spare().await {
+        written = group.checkpoint().await;
     }
+    written?;
+    tracing::info!(level = %meta.stored_level(), "feature level raised");
+    Ok(())
 }
 
-/// The feature level that a server accepts; the base level if it reports none.
+/// The feature level that a server accepts. A silent one counts as accepting the floor and no more, so that a lost
+/// server does not keep the streams closed.
 async fn ask(env: &Env, node: NodeId) -> Level {
     if node == env.node() {
         return accepted(env);
     }
     let answer = rpc::call(&*env.peers, node, &rpc::AcceptedLevel {}, RPC_TIMEOUT);
-    answer.await.unwrap_or(Level::BASE)
+    answer.await.unwrap_or(Level::FLOOR)
 }
 
 /// The highest level that all members accept, if that is a raise.

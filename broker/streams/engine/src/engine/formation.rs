@@ -27,6 +27,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_ACTIONS: usize = 1024;
 /// The maximum number of queued events. Further ones are dropped, and resent later.
 const MAX_WAITING: usize = 1024;
+const AWAITS_UPGRADE: &str = "waiting for the cluster to reach the lowest feature level of this release; \
+    upgrade its servers, and raise any max_feature_level";
 
 /// The bootstrap settings, and the queue of the task that uses them.
 pub struct Founding {
@@ -72,7 +74,7 @@ pub(super) async fn run(
     engine.cluster.servers.set_start(started, settings.expected);
     let mut formation = Formation::new(settings, identity);
     if founding.is_join_only {
-        formation.join_only();
+        formation.join_only("waiting for the survivor to finish the forced recovery");
     }
     let mut driver = Driver {
         formation,
@@ -217,12 +219,16 @@ impl Driver {
             ReplicaRecovery::new(&engine.env, &engine.cluster)
                 .open_meta(start)
                 .await;
+            engine.reach_floor().await;
             engine.run_meta(changes).await;
         });
     }
 
     fn tick(&mut self) {
         if self.formation.membership().is_none() {
+            if self.engine.env().peers.meets_older_cluster() {
+                self.formation.join_only(AWAITS_UPGRADE);
+            }
             self.handle(Event::Expected(self.engine.env().peers.expected_servers()));
         } else {
             self.forget_disconnected();

@@ -11,7 +11,8 @@ use consensus::formation::{ClusterId, Identity, Membership};
 use consensus::{Machine, OpenError};
 use coordination::meta_group::MetaGroup;
 use replicas::env::StorageEnv;
-use replicas::meta::{Assignment, META_GROUP, Streams};
+use replicas::level::Level;
+use replicas::meta::{Assignment, META_GROUP, MetaCommand, Streams};
 use replicas::peer::Lineage;
 use replicas::replica::Replica;
 
@@ -52,6 +53,11 @@ pub(crate) async fn finish(
     tracing::warn!("forced recovery: rebuilding the cluster from this server's store");
     if !env.consensus.is_local(META_GROUP) {
         env.consensus.leave_others(META_GROUP, meta.clone()).await?;
+    }
+    // Detaching a stream writes today's formats. The survivor is the whole quorum now.
+    if meta.stored_level() < Level::FLOOR {
+        let level = Level::FLOOR;
+        meta.rewrite(|meta| drop(meta.apply(MetaCommand::RaiseLevel { level })))?;
     }
     let streams: Vec<Assignment> = meta.read(|meta| meta.streams().iter().cloned().collect());
     let mut kept = BTreeMap::new();
