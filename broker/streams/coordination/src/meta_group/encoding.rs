@@ -1,4 +1,5 @@
-//! Checkpoints and snapshots of the meta group as JSON. Their version is the cluster's feature level.
+//! Checkpoints and snapshots of the meta group as JSON. Their version is the cluster's feature level, and at least the
+//! floor.
 //!
 //! The level 1 release checks no version and ignores unknown fields, so later versions have a shape that it cannot parse.
 
@@ -22,7 +23,7 @@ pub(super) struct Held {
 }
 
 /// The content of a checkpoint. This is also its version 1 format.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct Checkpoint {
     pub seal: Vec<u8>,
     pub held: Held,
@@ -42,25 +43,17 @@ struct Versioned<'a> {
 }
 
 pub(super) fn encode_checkpoint(seal: &[u8], held: &Held) -> serde_json::Result<Vec<u8>> {
-    match held.state.level() {
-        Level::BASE => serde_json::to_vec(&Checkpoint {
-            seal: seal.to_vec(),
-            held: held.clone(),
-        }),
-        version => serde_json::to_vec(&Versioned {
-            version,
-            notice: format!("this store is at feature level {version} and needs a newer release"),
-            consensus_seal: seal.to_vec(),
-            held: Cow::Borrowed(held),
-        }),
-    }
+    let version = held.state.level().max(Level::FLOOR);
+    serde_json::to_vec(&Versioned {
+        version,
+        notice: format!("this store is at feature level {version} and needs a newer release"),
+        consensus_seal: seal.to_vec(),
+        held: Cow::Borrowed(held),
+    })
 }
 
 pub(super) fn encode_snapshot(held: &Held) -> serde_json::Result<Vec<u8>> {
-    match held.state.level() {
-        Level::BASE => serde_json::to_vec(held),
-        _ => encode_checkpoint(&[], held),
-    }
+    encode_checkpoint(&[], held)
 }
 
 pub(super) fn decode_checkpoint(bytes: &[u8]) -> io::Result<Checkpoint> {
@@ -102,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_1_reader_parses_level_1_and_nothing_later() {
+    fn no_release_below_the_floor_reads_what_is_written() {
         for level in [Level::BASE, Level::NEWEST] {
             let mut held = Held::default();
             held.state.apply(MetaCommand::RaiseLevel { level });
@@ -115,7 +108,8 @@ mod tests {
                 serde_json::from_slice::<Checkpoint>(&checkpoint).is_ok(),
                 serde_json::from_slice::<Held>(&snapshot).is_ok(),
             ];
-            assert_eq!(parsed, [level == Level::BASE; 2]);
+            assert_eq!(parsed, [false; 2]);
+            assert!(json_version(&checkpoint) >= Level::FLOOR.0);
         }
     }
 
