@@ -11,7 +11,7 @@
 use engine::StopSafety;
 use serde::Deserialize;
 
-use crate::Sources;
+use crate::{Sources, Unready};
 
 /// Which server is asked about.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -27,9 +27,10 @@ pub async fn safez(sources: &Sources, options: &SafezOptions) -> Option<StopSafe
     let named = Some(options.server.as_str()).filter(|name| !name.is_empty());
     match sources.engine() {
         Some(engine) => engine.stop_safety(named).await,
-        // Without JetStream there is nothing that could rely on it.
-        None => named
-            .is_none_or(|name| name == own)
-            .then(|| StopSafety::unconstrained(own.clone())),
+        // Without JetStream nothing can rely on it. If JetStream should be on, though, its replicas are falling behind.
+        None => named.is_none_or(|name| name == own).then(|| StopSafety {
+            current: !matches!(sources.check(), Err(Unready::JetStream(_))),
+            ..StopSafety::unconstrained(own.clone())
+        }),
     }
 }
