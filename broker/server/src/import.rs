@@ -252,13 +252,7 @@ impl Import {
 
         let nodes = Vec::from_iter(surveys.iter().map(|it| it.node));
         let is_known = |node| engine.meta().read(|meta| meta.servers().contains_key(node));
-        // A new cluster starts at a level at which a restore drops the positions of sources.
-        let has_level = || {
-            surveys
-                .iter()
-                .any(|it| it.level <= engine.env().level.get())
-        };
-        while engine.env().is_clustered() && !(nodes.iter().all(is_known) && has_level()) {
+        while engine.env().is_clustered() && !nodes.iter().all(is_known) {
             members.wait_for("all servers to become members").await;
             members.others().await?;
         }

@@ -15,7 +15,7 @@ use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOption
 use engine::level::{ActiveLevel, Level};
 use engine::peer::Lineage;
 use engine::random::Random;
-use engine::{Engine, Founding};
+use engine::{Engine, Founding, StoredMeta};
 use parking_lot::RwLock;
 use peers::Peers;
 use settings::Options;
@@ -30,6 +30,7 @@ use crate::archive;
 use crate::bus::HubBus;
 use crate::fencing::Superseded;
 use crate::links::{Links, PeerServices, RpcClient};
+use crate::old_store::OldStore;
 use crate::sizing::Sizing;
 use crate::{memory, routes, system_account};
 
@@ -57,6 +58,13 @@ pub struct JetStream {
     is_join_only: bool,
 }
 
+/// The outcome of a start.
+pub enum Started {
+    Running(JetStream),
+    /// Nothing runs, and nothing was written.
+    Waiting(OldStore),
+}
+
 impl JetStream {
     /// Starts JetStream from its store. In a cluster it becomes ready later, once the cluster is formed.
     ///
@@ -68,7 +76,7 @@ impl JetStream {
         store_dir: PathBuf,
         is_importing: bool,
         superseded: &Superseded,
-    ) -> anyhow::Result<Self> {
+    ) -> anyhow::Result<Started> {
         let cluster = match (&options.cluster.port, &options.server_name) {
             (None, _) => None,
             (Some(_), Some(name)) => Some(name.clone()),
@@ -77,7 +85,21 @@ impl JetStream {
         let step = |identity: &Identity| {
             Step::of(options, superseded, identity.node, &Lineage::of(identity))
         };
-        let (mut fs, mut identity) = open_store(options, &store_dir)?;
+        let (mut fs, meta) = inspect_store(options, &store_dir)?;
+        // A forced recovery has no quorum to wait for, and an unfinished import can be repeated.
+        let is_ordinary = |identity: &Identity| {
+            cluster.is_some()
+                && step(identity) == Step::None
+                && !identity.is_recovering
+                && !is_importing
+        };
+        if let Some(identity) = engine::read_identity(&*fs, &store_dir)?.filter(is_ordinary)
+            && let Some(store) = OldStore::of(&identity, meta)
+            && !store.may_open(&hub.routes.peers())
+        {
+            return Ok(Started::Waiting(store));
+        }
+        let mut identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
         if step(&identity) == Step::Fence {
             // The lock keeps a store in place that another process uses.
             let log_dir = store_dir.join(LOG_DIR);
@@ -86,7 +108,8 @@ impl JetStream {
                 .and_then(|()| DiskFs.lock(&log_dir.join(wal::LOCK_NAME)));
             let _lock = lock.context("cannot lock the fenced store")?;
             recovery::set_aside(&store_dir, &identity)?;
-            (fs, identity) = open_store(options, &store_dir)?;
+            (fs, _) = inspect_store(options, &store_dir)?;
+            identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
         }
         let step = step(&identity);
         if step == Step::Refuse {
@@ -178,7 +201,7 @@ impl JetStream {
             jetstream.shutdown().await;
             return Err(error.into());
         }
-        Ok(jetstream)
+        Ok(Started::Running(jetstream))
     }
 
     /// Whether a forced recovery or a duplicate store requires JetStream to restart on this server.
@@ -201,18 +224,18 @@ impl JetStream {
     }
 }
 
-fn open_store(
+/// Refuses a store that this release must not open. Returns its file system, and what its meta checkpoint says.
+fn inspect_store(
     options: &Options,
     store_dir: &Path,
-) -> anyhow::Result<(Arc<dyn FileSystem>, Identity)> {
+) -> anyhow::Result<(Arc<dyn FileSystem>, Option<StoredMeta>)> {
     DiskFs
         .create_dir_all(store_dir)
         .with_context(|| format!("could not create storage directory {}", store_dir.display()))?;
     incomplete::refuse(&DiskFs, store_dir)?;
     let fs = disk(&options.jetstream, store_dir)?;
-    engine::check_store(&*fs, store_dir)?;
-    let identity = engine::load_identity(&*fs, store_dir, rand::random())?;
-    Ok((fs, identity))
+    let meta = engine::check_store(&*fs, store_dir)?;
+    Ok((fs, meta))
 }
 
 /// Also finishes a recovery that a crash interrupted, whatever the configuration says now.

@@ -31,6 +31,7 @@ mod logging;
 mod memory;
 mod monitoring;
 mod mqtt;
+mod old_store;
 mod operators;
 mod reload;
 mod resident;

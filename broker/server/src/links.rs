@@ -24,8 +24,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use crate::bootstrap;
 use crate::fencing::{Fenced, Superseded};
+use crate::{bootstrap, old_store};
 
 /// Connection attempts to the address of a disconnected server, to detect that its process has exited.
 const EXIT_PROBES: usize = 5;
@@ -68,7 +68,7 @@ struct PeerEntry {
     server_name: String,
     address: String,
     levels: LevelRange,
-    lineage: Option<Lineage>,
+    lineage: Lineage,
     store: StoreState,
     /// Whether it takes this process for a duplicate.
     refuses_us: bool,
@@ -78,7 +78,7 @@ impl PeerEntry {
     /// `None` until its store belongs to a cluster.
     fn store(&self) -> Option<ForeignStore> {
         Some(ForeignStore {
-            cluster: self.lineage.as_ref()?.cluster?,
+            cluster: self.lineage.cluster?,
             server: self.server_name.clone(),
             state: self.store,
         })
@@ -161,12 +161,10 @@ impl Links {
     }
 
     fn hello(&self) -> Value {
-        let (node, levels) = (self.local_node, self.level.range());
-        let lineage = Some(self.lineage.read().clone());
         Hello {
-            node,
-            levels,
-            lineage,
+            node: self.local_node,
+            levels: self.level.range(),
+            lineage: self.lineage.read().clone(),
             store: *self.store.borrow(),
             duplicates: self.refused.borrow().clone(),
         }
@@ -178,21 +176,15 @@ impl Links {
             return Vec::new();
         };
         let table = self.table.read();
-        let is_foreign = |entry: &&PeerEntry| {
-            let lineage = entry.lineage.as_ref();
-            lineage.is_some_and(|lineage| lineage.cluster != Some(own))
-        };
+        let is_foreign = |entry: &&PeerEntry| entry.lineage.cluster != Some(own);
         let connected = table.connected.values().filter(is_foreign);
         let stores = connected.filter_map(PeerEntry::store);
         stores.chain(table.departed.foreign_to(own)).collect()
     }
 
-    /// Whether a peer is on the same side of every forced recovery. A peer of the first release announces no lineage.
-    fn shares_lineage(&self, node: NodeId, peer: Option<&Lineage>) -> bool {
+    /// Whether a peer is on the same side of every forced recovery.
+    fn shares_lineage(&self, node: NodeId, theirs: &Lineage) -> bool {
         let ours = self.lineage.read();
-        let Some(theirs) = peer else {
-            return ours.fenced.is_empty() && self.fenced.is_empty();
-        };
         let verdict = match theirs.fences(&ours) {
             true => ours.cluster.map(Fenced::Cluster),
             false => theirs
@@ -215,7 +207,7 @@ impl Links {
 
     /// Whether a peer may take part; logs the refusal if not.
     fn check(&self, peer: NodeId, entry: &PeerEntry) -> bool {
-        let is_shared = self.shares_lineage(peer, entry.lineage.as_ref());
+        let is_shared = self.shares_lineage(peer, &entry.lineage);
         if !is_shared {
             tracing::warn!(
                 %peer,
@@ -229,14 +221,17 @@ impl Links {
     /// Whether a peer shares a feature level with this server; logs the refusal if not.
     fn check_levels(&self, peer: NodeId, entry: &PeerEntry) -> bool {
         let ours = self.level.range();
-        let is_compatible = ours.overlaps(entry.levels);
+        // In a cluster below the floor, an empty server would be given replicas that it cannot open.
+        let is_joining = self.lineage.read().cluster.is_none() && entry.lineage.cluster.is_some();
+        let is_too_early = is_joining && entry.levels.min < Level::FLOOR;
+        let is_compatible = ours.overlaps(entry.levels) && !is_too_early;
         if !is_compatible {
             tracing::error!(
                 %peer,
                 address = entry.address,
                 peer_levels = %entry.levels,
                 own_levels = %ours,
-                "JetStream peer refused: no common feature level; upgrade the older server"
+                "JetStream peer refused: no common feature level; upgrade the older server, and raise any max_feature_level"
             );
         }
         is_compatible
@@ -244,11 +239,21 @@ impl Links {
 
     /// Announces each new feature level, lineage and store state, and drops the peers that do not fit them.
     async fn announce(self, engine: Engine, peers: Peers) {
-        let (mut levels, mut lineages) = (self.level.changes(), engine.lineage());
-        let (mut stores, mut duplicates) = (self.store.subscribe(), self.refused.subscribe());
+        let mut levels = self.level.changes();
+        let mut lineages = engine.lineage();
+        let mut stores = self.store.subscribe();
+        let mut duplicates = self.refused.subscribe();
         loop {
-            *self.lineage.write() = lineages.borrow_and_update().clone();
+            let lineage = lineages.borrow_and_update().clone();
+            let is_member = lineage.cluster.is_some();
+            let former = std::mem::replace(&mut *self.lineage.write(), lineage);
             self.hub.routes.set_info_extra(self.hello());
+            if is_member && former.cluster.is_none() {
+                // A member also works with the peers that an empty server refuses.
+                self.hub
+                    .routes
+                    .replay(|event| self.on_route_event(event, &engine, &peers));
+            }
             let mut refused = Vec::new();
             self.table.write().connected.retain(|node, entry| {
                 let is_compatible = self.check(*node, entry);
@@ -319,7 +324,7 @@ impl Links {
             Some(hello) if event.up => {
                 let node = hello.node;
                 if node == self.local_node {
-                    if self.shares_lineage(node, hello.lineage.as_ref()) {
+                    if self.shares_lineage(node, &hello.lineage) {
                         tracing::error!(
                             server = event.server_name,
                             "another server runs with a copy of the same store"
@@ -524,11 +529,16 @@ impl PeerCalls for RpcClient {
 
     fn cluster_of(&self, node: NodeId) -> Option<ClusterId> {
         let table = self.links.table.read();
-        table.connected.get(&node)?.lineage.as_ref()?.cluster
+        table.connected.get(&node)?.lineage.cluster
     }
 
     fn expected_servers(&self) -> Option<usize> {
         bootstrap::expected_servers(&self.links.hub)
+    }
+
+    fn meets_older_cluster(&self) -> bool {
+        let peers = self.links.hub.routes.peers();
+        peers.iter().any(old_store::is_announced_by)
     }
 
     fn foreign_stores(&self) -> Vec<ForeignStore> {
@@ -542,7 +552,7 @@ struct RpcService(Engine, Links);
 impl Service for RpcService {
     fn admits(&self, peer: &Hello) -> bool {
         self.0.env().level.range().overlaps(peer.levels)
-            && self.1.shares_lineage(peer.node, peer.lineage.as_ref())
+            && self.1.shares_lineage(peer.node, &peer.lineage)
     }
 
     fn handle(&self, from: NodeId, mut request: Bytes) -> Reply {
@@ -581,7 +591,7 @@ mod tests {
             server_id: server_id.to_owned(),
             address: address.to_owned(),
             levels: LevelRange::default(),
-            lineage: None,
+            lineage: Lineage::default(),
             server_name: String::new(),
             store: StoreState::default(),
             refuses_us: false,

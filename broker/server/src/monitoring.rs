@@ -65,6 +65,9 @@ pub fn sources(
     };
     let (state, jetstream) = (hub.clone(), jetstream.clone());
     let healthy = move || match state.shared.phase() {
+        Phase::Running if let Some(reason) = jetstream.awaited_upgrade() => {
+            Err(Unready::JetStream(reason))
+        }
         Phase::Running if jetstream.has_failed() => {
             Err(Unready::JetStream(ApiError::NOT_ENABLED.to_string()))
         }

@@ -179,6 +179,7 @@ impl Reloader {
             true => self.read_credentials(&configured)?,
             false => with_source(|source| Options::from_flags_and_file(&self.flags, source))?,
         };
+        crate::old_store::refuse_pin(&new)?;
         let plan = configured.reload_into(&new)?;
         let before = self.bound.apply(configured.clone());
         let mut after = self.bound.apply(new.clone());
@@ -214,8 +215,9 @@ impl Reloader {
         Ok(())
     }
 
-    /// Restarts JetStream if a peer has reported that a forced recovery replaced this server's cluster.
-    pub fn apply_recovery(&self) {
+    /// Restarts JetStream if peers call for it: a forced recovery has replaced this server's cluster, or the quorum that
+    /// its store waited for has been upgraded.
+    pub fn restart_jetstream(&self) {
         let mut configured = self.configured.lock();
         let mut options = self.bound.apply(configured.clone());
         let completed = operators::read(&configured)
@@ -236,7 +238,7 @@ impl Reloader {
     }
 
     /// Turns JetStream on or off as `options` say, and writes the resulting state back to them. Returns whether it was
-    /// restarted for a forced recovery.
+    /// restarted.
     fn switch_jetstream(&self, options: &mut Options) -> bool {
         let jetstream = &self.parts.jetstream;
         if !options.jetstream.enabled {

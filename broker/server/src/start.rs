@@ -23,7 +23,7 @@ use crate::signals::{Action, Signals};
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
-    NATS_VERSION, accounts, auth_rules, client_port, descriptors, leafnodes, monitoring,
+    NATS_VERSION, accounts, auth_rules, client_port, descriptors, leafnodes, monitoring, old_store,
     system_account, warnings,
 };
 
@@ -174,7 +174,7 @@ pub(crate) fn refuse_unsupported(options: &Options) -> anyhow::Result<()> {
     if let Some(reason) = unserved::find(options) {
         bail!(reason);
     }
-    Ok(())
+    old_store::refuse_pin(options)
 }
 
 /// Fails if the configured system account does not exist: no system request could reach the server.
@@ -251,7 +251,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
     services
 }
 
-/// Acts on signals and on fencing reports until the server must stop.
+/// Acts on signals and on what peers announce until the server must stop.
 async fn handle_signals(
     signals: &mut Signals,
     system: &OnceLock<SystemServices>,
@@ -271,8 +271,11 @@ async fn handle_signals(
             () = parts.trust.revoked.notified() => Action::Stop,
             () = &mut lame_duck, if is_lame_duck => Action::Quit,
             Ok(()) = superseded.changed() => {
-                let reloader = reloader.clone();
-                tokio::task::spawn_blocking(move || reloader.apply_recovery()).await.ok();
+                restart_jetstream(reloader).await;
+                continue;
+            }
+            () = parts.jetstream.quorum_is_upgraded() => {
+                restart_jetstream(reloader).await;
                 continue;
             }
         };
@@ -301,6 +304,12 @@ async fn handle_signals(
             Action::LameDuck => is_lame_duck = true,
         }
     }
+}
+
+async fn restart_jetstream(reloader: &Arc<Reloader>) {
+    let reloader = reloader.clone();
+    let restart = tokio::task::spawn_blocking(move || reloader.restart_jetstream());
+    restart.await.ok();
 }
 
 /// Runs lame duck mode to completion.

@@ -10,10 +10,11 @@ use engine::{Running, ShutdownGuard};
 use settings::Options;
 use settings::options::Cipher;
 use sockets::{Hub, JetStreamInfo};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use crate::fencing::Superseded;
-use crate::jetstream::{DefaultStore, JetStream, federate};
+use crate::jetstream::{DefaultStore, JetStream, Started, federate};
+use crate::old_store::OldStore;
 use crate::store_location::StoreLocation;
 use crate::{accounts, bootstrap};
 
@@ -30,6 +31,8 @@ pub struct Switch {
     /// What an import of nats-server's store is doing, until it is done.
     import_status: parking_lot::Mutex<Option<String>>,
     superseded: Superseded,
+    /// The store that keeps it off until a quorum has been upgraded.
+    waiting: watch::Sender<Option<OldStore>>,
     /// Locked while it is being turned on or off.
     state: Mutex<State>,
 }
@@ -71,6 +74,7 @@ impl Switch {
             has_failed: AtomicBool::new(false),
             import_status: Default::default(),
             superseded: Superseded::default(),
+            waiting: watch::Sender::default(),
             state: Mutex::default(),
         }
     }
@@ -94,6 +98,28 @@ impl Switch {
         self.has_failed.load(Ordering::Relaxed)
     }
 
+    /// Explains what JetStream waits for, if its store is from an older release.
+    pub fn awaited_upgrade(&self) -> Option<String> {
+        let waiting = self.waiting.borrow();
+        Some(waiting.as_ref()?.explain(&self.hub.routes.peers()))
+    }
+
+    /// Returns when a store that has been waiting may be opened. Turn JetStream on then.
+    pub async fn quorum_is_upgraded(&self) {
+        let mut changes = self.waiting.subscribe();
+        loop {
+            let waiting = changes.borrow_and_update().clone();
+            let upgraded = async {
+                waiting?.wait(&self.hub).await;
+                Some(())
+            };
+            tokio::select! {
+                Some(()) = upgraded => return,
+                _ = changes.changed() => {}
+            }
+        }
+    }
+
     /// Starts JetStream from its store, and enables the configured accounts. Does nothing if it is on.
     ///
     /// # Errors
@@ -104,14 +130,17 @@ impl Switch {
             return Ok(());
         }
         self.has_failed.store(true, Ordering::Relaxed);
-        bootstrap::declare_without_jetstream(&self.hub, false);
+        // A waiting store's announcement stays until the hello replaces it, because its peers count on it.
+        if self.waiting.send_replace(None).is_none() {
+            bootstrap::declare_without_jetstream(&self.hub, false);
+        }
         if !state.shutdown_guard.are_gone() {
             bail!("store files are still in use from before JetStream was disabled");
         }
         tracing::info!("Starting JetStream");
         let is_importing = self.import_status().is_some();
         let store_dir = state.store_dir(options, is_importing)?;
-        let jetstream = JetStream::start(
+        let started = JetStream::start(
             options,
             &self.hub,
             store_dir,
@@ -119,6 +148,14 @@ impl Switch {
             &self.superseded,
         )
         .await?;
+        let jetstream = match started {
+            Started::Running(jetstream) => jetstream,
+            Started::Waiting(store) => {
+                store.announce(&self.hub);
+                self.waiting.send_replace(Some(store));
+                return Ok(());
+            }
+        };
         log_settings(options, &jetstream);
         accounts::admit(options, &jetstream.engine);
         federate(options, &jetstream.engine);
@@ -136,11 +173,12 @@ impl Switch {
         &self.superseded
     }
 
-    /// Whether a forced recovery needs JetStream to be turned off and on.
+    /// Whether JetStream must be turned off and on: for a forced recovery, or because its store has been waiting.
     pub async fn needs_restart(&self, options: &Options) -> bool {
         let state = self.state.lock().await;
         let jetstream = state.jetstream.as_ref();
-        jetstream.is_some_and(|jetstream| jetstream.needs_restart(options, &self.superseded))
+        self.waiting.borrow().is_some()
+            || jetstream.is_some_and(|jetstream| jetstream.needs_restart(options, &self.superseded))
     }
 
     /// Announces the domain of a server without JetStream: it decides which API requests cross its leafnode links.
@@ -157,6 +195,7 @@ impl Switch {
     /// Turns JetStream off because the configuration has none, so that a cluster bootstraps without this server.
     pub async fn disable(&self) {
         self.turn_off().await;
+        self.waiting.send_replace(None);
         bootstrap::declare_without_jetstream(&self.hub, true);
     }
 

@@ -323,6 +323,12 @@ impl Routes {
         id
     }
 
+    /// Calls `watcher` for every route that is up. No change is reported meanwhile, so it sees nothing outdated.
+    pub fn replay(&self, watcher: impl Fn(&RouteEvent)) {
+        let _guard = self.notifying.lock();
+        self.peers().iter().for_each(watcher);
+    }
+
     /// Once this returns the watcher is not called any more. Not to be called by a watcher.
     pub fn unwatch(&self, id: WatchId) {
         let _guard = self.notifying.lock();

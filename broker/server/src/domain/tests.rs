@@ -38,9 +38,10 @@ async fn all_of_jetstream_is_reached_through_its_domain() {
     let hub = Hub::new(sockets::Options::default(), Arc::new(AllowAll));
     accounts::create(&options, &hub).unwrap();
     let store_dir = options.jetstream.data_dir(&std::env::temp_dir());
-    let jetstream = JetStream::start(&options, &hub, store_dir, false, &Default::default())
-        .await
-        .unwrap();
+    let started = JetStream::start(&options, &hub, store_dir, false, &Default::default()).await;
+    let Ok(crate::jetstream::Started::Running(jetstream)) = started else {
+        panic!("JetStream does not start");
+    };
     accounts::grant_jetstream(&options, &jetstream.engine);
     let mut client = connect(&hub).await;
 

@@ -8,7 +8,6 @@ use anyhow::{bail, ensure};
 use consensus::NodeId;
 use engine::Engine;
 use engine::env::StorageEnv;
-use engine::level::Level;
 use jetstream::ApiError;
 use nats_store::{Inventory, Note, Plan};
 use resolver::Resolver;
@@ -29,8 +28,6 @@ pub(super) struct Survey {
     pub(super) node: NodeId,
     pub(super) store_id: u32,
     pub(super) is_dry_run: bool,
-    /// The highest feature level that the server accepts.
-    pub(super) level: Level,
     skipped: Vec<String>,
     /// The free space of the volume beyond its reserve, and what an interrupted import has written there.
     disk_bytes: u64,
@@ -62,7 +59,6 @@ impl Survey {
             node: env.node(),
             store_id,
             is_dry_run: options.import_dry_run,
-            level: env.offer().ceilings.max_feature_level.min(Level::NEWEST),
             skipped: options.import_skip.clone(),
             disk_bytes: free
                 .saturating_add(size_of_tree(dir))

@@ -278,7 +278,7 @@ mod tests {
                 min: level,
                 max: level,
             },
-            lineage: None,
+            lineage: Default::default(),
             store: Default::default(),
             duplicates: Default::default(),
         }

@@ -2,9 +2,7 @@
 //!
 //! Each test changes one file of a fixture into what a later release might write, with valid checksums.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -13,25 +11,13 @@ use e2e::{Broker, Cluster, until};
 use serde_json::{Value, json};
 use storage::fs::{DiskFs, read_either_copy, write_file_twice};
 
+use super::checksums;
+
 const NEWER_JSON: &[u8] = br#"{"version":9,"layout":"unknown"}"#;
-/// Covers what fixtures have in their files, but not all the zeros of a log segment.
-const COMPARED_BYTES_MAX: u64 = 10 << 20;
 
 /// The tests know the offsets in the files of the oldest release.
 fn unpack(fixture: &str) -> tempfile::TempDir {
     super::unpack(Release::all().next().unwrap(), fixture)
-}
-
-fn checksums(dir: &Path) -> BTreeMap<PathBuf, (u64, u32)> {
-    let checksum = |path: PathBuf| {
-        let (file, mut content) = (fs::File::open(&path).unwrap(), Vec::new());
-        let length = file.metadata().unwrap().len();
-        file.take(COMPARED_BYTES_MAX)
-            .read_to_end(&mut content)
-            .unwrap();
-        (path, (length, crc32fast::hash(&content)))
-    };
-    files(dir, "").into_iter().map(checksum).collect()
 }
 
 /// Edits a file, doubled or not, whose content ends with its checksum.

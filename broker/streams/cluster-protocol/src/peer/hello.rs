@@ -8,14 +8,14 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::foreign::StoreState;
-use crate::level::LevelRange;
+use crate::level::{Level, LevelRange};
 
 /// The node id as 16 hex digits, because not every JSON reader keeps 64-bit numbers.
 const NODE_KEY: &str = "weir_node";
 /// The key of the supported feature levels. It is omitted at level 1.
 const LEVELS_KEY: &str = "weir_levels";
 
-/// The key of the store's lineage. The first release omits it.
+/// The key of the store's lineage.
 const LINEAGE_KEY: &str = "weir_lineage";
 /// The key of the fenced stores. It is omitted if there are none.
 const FENCED_STORES_KEY: &str = "weir_fenced_stores";
@@ -29,7 +29,7 @@ const DUPLICATES_KEY: &str = "weir_duplicates";
 pub struct Hello {
     pub node: NodeId,
     pub levels: LevelRange,
-    pub lineage: Option<Lineage>,
+    pub lineage: Lineage,
     pub store: StoreState,
     /// The server ids of processes that are refused, because another running process has their node id.
     pub duplicates: BTreeSet<String>,
@@ -86,9 +86,7 @@ impl Lineage {
 impl Hello {
     pub fn encode(&self) -> Value {
         let mut hello = json!({ NODE_KEY: self.node.to_string(), LEVELS_KEY: self.levels });
-        if let Some(lineage) = &self.lineage {
-            lineage.encode(&mut hello);
-        }
+        self.lineage.encode(&mut hello);
         if self.store.is_empty {
             hello[EMPTY_KEY] = true.into();
         }
@@ -101,6 +99,11 @@ impl Hello {
         hello
     }
 
+    /// Whether the server belongs to a cluster that it has not seen reach the floor.
+    pub fn is_below_floor(&self) -> bool {
+        self.lineage.cluster.is_some() && self.levels.min < Level::FLOOR
+    }
+
     /// `None` for a server without JetStream, and for a malformed hello.
     pub fn decode(hello: &Value) -> Option<Hello> {
         let node = u64::from_str_radix(hello.get(NODE_KEY)?.as_str()?, 16).ok()?;
@@ -108,7 +111,7 @@ impl Hello {
         Some(Hello {
             node: NodeId(node),
             levels: levels.transpose().ok()?.unwrap_or_default(),
-            lineage: Lineage::decode(hello),
+            lineage: Lineage::decode(hello).unwrap_or_default(),
             store: StoreState {
                 is_empty: hello[EMPTY_KEY] == true,
                 is_recovered: hello[RECOVERED_KEY] == true,
@@ -121,7 +124,6 @@ impl Hello {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::level::Level;
 
     fn range(min: u32, max: u32) -> LevelRange {
         LevelRange {
@@ -152,7 +154,7 @@ mod tests {
         let lineage = |ids: &[&str]| {
             let hello = Hello::decode(&json!({"weir_node": "1", "weir_lineage": ids})).unwrap();
             assert_eq!(Hello::decode(&hello.encode()).as_ref(), Some(&hello));
-            hello.lineage.unwrap()
+            hello.lineage
         };
         let (old, new) = (lineage(&["a"]), lineage(&["b", "a"]));
         assert!(new.fences(&old) && !old.fences(&new));
