@@ -25,6 +25,8 @@ pub mod stream_backup;
 pub mod super_cluster;
 pub mod surface;
 
+use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use async_nats::Client;
@@ -32,6 +34,9 @@ use serde_json::{Value, json};
 
 use crate::{Cluster, until};
 pub use release::Release;
+
+/// Covers what fixtures have in their files, but not all the zeros of a log segment.
+const COMPARED_BYTES_MAX: u64 = 10 << 20;
 
 /// Calls the JetStream API once; an error response is an `Err`.
 pub async fn try_api(client: &Client, call: &str, body: &Value) -> Result<Value, String> {
@@ -86,6 +91,20 @@ pub async fn level_is_raised(cluster: &Cluster) {
         })
         .await;
     }
+}
+
+/// The length and checksum of each file below `dir`.
+pub fn checksums(dir: &Path) -> BTreeMap<PathBuf, (u64, u32)> {
+    let checksum = |path: PathBuf| {
+        let file = std::fs::File::open(&path).expect("the file can be read");
+        let mut content = Vec::new();
+        let length = file.metadata().expect("the file can be read").len();
+        file.take(COMPARED_BYTES_MAX)
+            .read_to_end(&mut content)
+            .expect("the file can be read");
+        (path, (length, crc32fast::hash(&content)))
+    };
+    files(dir, "").into_iter().map(checksum).collect()
 }
 
 /// The files below `dir` whose paths end with `suffix`, sorted.

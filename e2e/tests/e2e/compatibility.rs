@@ -7,8 +7,7 @@ mod imports;
 mod newer_formats;
 mod stores;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use e2e::upgrade::{Release, archive_claim, bridges, surface};
@@ -16,8 +15,6 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 const BRIDGE_FLAG: &str = "command weir-bridge";
-/// Covers what fixtures have in their files, but not all the zeros of a log segment.
-const COMPARED_BYTES_MAX: u64 = 10 << 20;
 
 /// A file that `e2e/compatibility/upgrade/record` made of a release.
 fn recorded(release: Release, file: &str) -> PathBuf {
@@ -41,22 +38,6 @@ fn of_each_release(fixture: &str) -> impl Iterator<Item = (Release, TempDir)> {
     assert!(Release::all().any(|release| release.has(fixture)));
     let releases = Release::all().filter(|release| release.has(fixture));
     releases.map(|release| (release, unpack(release, fixture)))
-}
-
-fn checksums(dir: &Path) -> BTreeMap<PathBuf, (u64, u32)> {
-    let checksum = |path: PathBuf| {
-        let file = std::fs::File::open(&path).unwrap();
-        let mut content = Vec::new();
-        let length = file.metadata().unwrap().len();
-        file.take(COMPARED_BYTES_MAX)
-            .read_to_end(&mut content)
-            .unwrap();
-        (path, (length, crc32fast::hash(&content)))
-    };
-    e2e::upgrade::files(dir, "")
-        .into_iter()
-        .map(checksum)
-        .collect()
 }
 
 fn read_inventory(dir: &TempDir, file: &str) -> Value {

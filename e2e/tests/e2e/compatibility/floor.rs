@@ -2,12 +2,12 @@
 
 use e2e::upgrade::fixture::{self, INVENTORY};
 use e2e::upgrade::inventory::assert_streams;
-use e2e::upgrade::{Release, content, level_is_raised, move_leader};
+use e2e::upgrade::{Release, checksums, content, level_is_raised, move_leader};
 use e2e::{Broker, Cluster, Setup, until};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{checksums, of_each_release, read_inventory, unpack};
+use super::{of_each_release, read_inventory, unpack};
 
 const FLOOR: u64 = 5;
 const WAITS: &str = "JetStream is off and its store is untouched";

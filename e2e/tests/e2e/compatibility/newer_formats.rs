@@ -6,12 +6,10 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use e2e::upgrade::{Release, content, files, fixture};
+use e2e::upgrade::{Release, checksums, content, files, fixture};
 use e2e::{Broker, Cluster, until};
 use serde_json::{Value, json};
 use storage::fs::{DiskFs, read_either_copy, write_file_twice};
-
-use super::checksums;
 
 const NEWER_JSON: &[u8] = br#"{"version":9,"layout":"unknown"}"#;
 

@@ -7,6 +7,7 @@ mod record;
 mod regions;
 mod released;
 mod roll;
+mod skip;
 mod stored;
 mod traffic;
 
@@ -14,7 +15,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 const USAGE: &str =
-    "usage: upgrade-e2e roll PROGRAMS | upgrade-e2e record PROGRAMS SOURCE OUT [PART...]";
+    "usage: upgrade-e2e roll|skip PROGRAMS | upgrade-e2e record PROGRAMS SOURCE OUT [PART...]";
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -24,6 +25,9 @@ async fn main() -> ExitCode {
             let server = Path::new(programs).join("weir-server");
             roll::run(&server).await;
             regions::run(&server).await;
+        }
+        [command, programs] if command == "skip" => {
+            skip::run(&Path::new(programs).join("weir-server")).await
         }
         [command, programs, source, out, parts @ ..] if command == "record" => {
             record::run(programs.as_ref(), source.as_ref(), out.as_ref(), parts).await
