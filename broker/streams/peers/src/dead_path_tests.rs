@@ -29,7 +29,6 @@ const LANES: [Option<Lane>; 4] = [
 
 #[derive(Clone, Copy, Default)]
 struct Setup {
-    is_acceptor_legacy: bool,
     /// Towards the acceptor; 0 is unlimited.
     bytes_per_second: usize,
     /// Time the acceptor takes to handle a request.
@@ -74,10 +73,7 @@ impl Dialer for Network {
         let rate = self.setup.bytes_per_second;
         tokio::spawn(forward(entry.0, exit.1, is_dead[0].clone(), rate));
         tokio::spawn(forward(exit.0, entry.1, is_dead[1].clone(), 0));
-        let acceptor = match self.setup.is_acceptor_legacy {
-            true => tokio::spawn(serve_legacy(far)),
-            false => tokio::spawn(serve_new(far, self.setup.disk)),
-        };
+        let acceptor = tokio::spawn(serve_disk(far, self.setup.disk));
         self.paths.lock().push(Path { is_dead, acceptor });
         Box::pin(async { Ok(Box::new(near) as Box<dyn PeerStream>) })
     }
@@ -102,22 +98,9 @@ async fn forward(
     std::future::pending().await
 }
 
-async fn serve_new(stream: DuplexStream, disk: Duration) {
+async fn serve_disk(stream: DuplexStream, disk: Duration) {
     let service = Arc::new(Disk(disk));
     serve(hello(Level::NEWEST), Box::new(stream), service, RTT).await;
-}
-
-/// Responds to each request and sends nothing else, as releases before 0.2 do.
-async fn serve_legacy(mut stream: DuplexStream) {
-    let mut input = BytesMut::new();
-    while let Ok(1..) = stream.read_buf(&mut input).await {
-        while let Some((kind, id, _)) = frame::split(&mut input).unwrap() {
-            assert_eq!(kind, Kind::Request);
-            let mut response = BytesMut::new();
-            frame::put_head(&mut response, Kind::Answer, id, &[], 0);
-            stream.write_all(&response).await.unwrap();
-        }
-    }
 }
 
 fn connect(setup: Setup) -> (Peers, Arc<Network>) {
@@ -140,17 +123,13 @@ fn call(peers: &Peers, lane: Option<Lane>, bytes: usize) -> Response {
 #[tokio::test(start_paused = true)]
 async fn both_ends_of_every_connection_detect_a_dead_path_idle_or_busy() {
     let directions: [&[usize]; 3] = [&[0, 1], &[0], &[1]];
-    let flags = [(false, false), (false, true), (true, false), (true, true)];
     for lane in LANES {
-        for (dead, (is_busy, is_acceptor_legacy)) in directions
+        for (dead, is_busy) in directions
             .iter()
-            .flat_map(|dead| flags.map(|it| (dead, it)))
+            .flat_map(|dead| [(dead, false), (dead, true)])
         {
-            let case = format!("{lane:?} {dead:?} busy={is_busy} legacy={is_acceptor_legacy}");
-            let (peers, network) = connect(Setup {
-                is_acceptor_legacy,
-                ..Setup::default()
-            });
+            let case = format!("{lane:?} {dead:?} busy={is_busy}");
+            let (peers, network) = connect(Setup::default());
             call(&peers, lane, 1).await.expect(&case);
             let path = network.paths.lock().remove(0);
             for direction in *dead {
@@ -162,7 +141,7 @@ async fn both_ends_of_every_connection_detect_a_dead_path_idle_or_busy() {
                 let failed = timeout(Duration::ZERO, stuck).await.expect(&case);
                 assert!(matches!(failed, Err(TransportError::Lost { .. })), "{case}");
             }
-            assert!(is_acceptor_legacy || path.acceptor.is_finished(), "{case}");
+            assert!(path.acceptor.is_finished(), "{case}");
             call(&peers, lane, 1).await.expect(&case);
             peers.forget_all();
         }
@@ -171,9 +150,8 @@ async fn both_ends_of_every_connection_detect_a_dead_path_idle_or_busy() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_and_idle_connections_stay_open() {
-    let narrow = |bytes_per_second, is_acceptor_legacy| Setup {
-        bytes_per_second,
-        is_acceptor_legacy,
+    let narrow = Setup {
+        bytes_per_second: 10_000,
         ..Setup::default()
     };
     let slow_disk = Setup {
@@ -181,8 +159,7 @@ async fn slow_and_idle_connections_stay_open() {
         ..Setup::default()
     };
     for (setup, requests, bytes) in [
-        (narrow(10_000, false), 2, MIB),
-        (narrow(150_000, true), 2, 4 * MIB),
+        (narrow, 2, MIB),
         // Exceeds the concurrency limit, so the acceptor stops reading.
         (slow_disk, 5000, 1),
     ] {
@@ -197,18 +174,14 @@ async fn slow_and_idle_connections_stay_open() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_connection_from_an_older_release_is_kept_open_and_in_use() {
+async fn an_acceptor_sends_the_keepalive_that_the_last_release_expects() {
     let (mut dialer, far) = tokio::io::duplex(MIB);
-    let acceptor = tokio::spawn(serve_new(far, Duration::ZERO));
-    for _ in 0..100 {
-        let mut input = BytesMut::new();
-        let read = timeout(DETECTION, dialer.read_buf(&mut input)).await;
-        read.expect("a keepalive").unwrap();
-        // An older release ignores an unsolicited response, and closes on other frames.
-        let (kind, id, _) = frame::split(&mut input).unwrap().unwrap();
-        assert_eq!((kind, id), (Kind::Answer, 0));
-    }
-    assert!(!acceptor.is_finished());
+    tokio::spawn(serve_disk(far, Duration::ZERO));
+    let mut input = BytesMut::new();
+    let read = timeout(DETECTION, dialer.read_buf(&mut input)).await;
+    read.expect("a keepalive").unwrap();
+    let (kind, id, body) = frame::split(&mut input).unwrap().unwrap();
+    assert_eq!((kind, id, &body[..]), (Kind::Answer, 0, &[1][..]));
 }
 
 #[tokio::test(start_paused = true)]

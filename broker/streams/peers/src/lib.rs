@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_protocol::level::Feature;
 use cluster_protocol::peer::frame::Kind;
 use cluster_protocol::peer::{Hello, UnsupportedRpc};
 use consensus::{BoxFuture, Lane, NodeId, Transport, TransportError};
@@ -224,7 +223,6 @@ pub async fn serve(
     service: Arc<dyn Service>,
     max_rtt: Duration,
 ) {
-    let supports_error_frames = from.levels.max.has(Feature::ErrorFrames);
     let handle = |request| {
         let response = service
             .admits(&from)
@@ -232,8 +230,7 @@ pub async fn serve(
         Some(async move {
             match response.await {
                 Ok(response) => (Kind::Answer, response),
-                Err(error) if supports_error_frames => (Kind::Error, error.to_string().into()),
-                Err(_) => (Kind::Answer, Bytes::new()),
+                Err(error) => (Kind::Error, error.to_string().into()),
             }
         })
     };
@@ -412,12 +409,6 @@ mod tests {
         };
         assert!(reason.contains("teleport"), "{reason}");
         known.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_level_1_peer_gets_no_error_frame() {
-        let peers = Peers::new(Arc::new(EchoDialer(Level::BASE)), usize::MAX, RTT);
-        assert_eq!(call(&peers, 2, UNKNOWN_RPC).await.unwrap(), "");
     }
 
     #[tokio::test]

@@ -22,7 +22,7 @@ use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinSet;
 
 use super::Channel;
-use super::keepalive::{self, Activity, IdleTimer, Side};
+use super::keepalive::{self, IdleTimer, Side};
 
 /// Bytes reserved for one read, and the minimum spare capacity to read into.
 const READ_BYTES: usize = 64 * 1024;
@@ -53,12 +53,10 @@ pub(super) struct Link {
     has_received: AtomicBool,
     /// Reading is paused at the concurrency limit, so silence does not indicate a dead path.
     is_throttled: AtomicBool,
-    peer_sends_keepalives: AtomicBool,
 }
 
 /// A request that awaits its response.
 struct PendingRequest {
-    bytes: usize,
     /// Counted down at each keepalive.
     time_left: Duration,
     response: oneshot::Sender<Result<Bytes, RequestError>>,
@@ -153,7 +151,6 @@ impl Link {
     ) -> impl Future<Output = Result<Bytes, RequestError>> {
         let (sender, response) = oneshot::channel();
         let pending = PendingRequest {
-            bytes: body.len(),
             time_left: timeout,
             response: sender,
         };
@@ -294,12 +291,12 @@ impl Link {
         frames: impl Future<Output = io::Result<()>>,
     ) -> Result<(), CloseReason> {
         let dead = async {
-            let mut timer = IdleTimer::new(side, self.timeout);
+            let mut timer = IdleTimer::new(self.timeout);
             loop {
                 self.send_keepalive(side);
                 tokio::time::sleep(keepalive::INTERVAL).await;
                 self.expire_requests();
-                if let Some(idle) = timer.check(self.take_activity(), || self.largest_request()) {
+                if let Some(idle) = timer.check(self.take_activity()) {
                     return CloseReason::IdleTimeout(idle);
                 }
             }
@@ -326,18 +323,9 @@ impl Link {
         self.push(KEEPALIVE_FLOW, frame).ok();
     }
 
-    fn take_activity(&self) -> Activity {
-        Activity {
-            is_alive: self.has_received.swap(false, Ordering::Relaxed)
-                || self.is_throttled.load(Ordering::Relaxed),
-            peer_sends_keepalives: self.peer_sends_keepalives.load(Ordering::Relaxed),
-        }
-    }
-
-    fn largest_request(&self) -> usize {
-        let pending = self.pending.lock();
-        let sizes = pending.values().map(|pending| pending.bytes);
-        sizes.max().unwrap_or(0)
+    fn take_activity(&self) -> bool {
+        self.has_received.swap(false, Ordering::Relaxed)
+            || self.is_throttled.load(Ordering::Relaxed)
     }
 
     async fn write_frames<W: AsyncWrite + Unpin>(self: Arc<Self>, mut writer: W) -> io::Result<()> {
@@ -379,9 +367,6 @@ impl Link {
             while let Some((kind, id, body)) = frame::split(input)? {
                 if id != keepalive::FRAME_ID {
                     return Ok(Some((kind, id, body)));
-                }
-                if kind == Kind::Request || body == keepalive::ACCEPTOR_BODY {
-                    self.peer_sends_keepalives.store(true, Ordering::Relaxed);
                 }
             }
             if input.capacity() - input.len() < READ_SPARE_BYTES_MIN {
