@@ -76,11 +76,6 @@ impl Site {
         }
     }
 
-    /// A broker that cannot receive a replacement beside a live stream, like nats-server.
-    async fn without_staging() -> Site {
-        Site::start().await.restarted("max_feature_level: 3").await
-    }
-
     async fn restarted(mut self, jetstream_options: &str) -> Site {
         let mut setup = self.broker.stop().await;
         setup.set_jetstream_options(jetstream_options);

@@ -316,7 +316,7 @@ async fn a_missing_unwilling_or_full_target_loses_nothing() {
 #[tokio::test]
 #[ignore = "slow: .ci/full test-slow"]
 async fn bad_settings_and_changes_that_would_lose_dead_letters_are_refused() {
-    let (rig, mut broker, _dir) = standalone().await;
+    let (rig, _broker, _dir) = standalone().await;
     rig.origin(json!({"retention": "interest", "metadata": {ORIGINS_KEY: "DEAD"}}))
         .await;
     let create = "CONSUMER.CREATE.JOBS.c";
@@ -357,14 +357,6 @@ async fn bad_settings_and_changes_that_would_lose_dead_letters_are_refused() {
     );
     rig.holds("JOBS", 1).await;
     rig.ok("CONSUMER.DELETE.JOBS.c", json!({})).await;
-
-    broker.setup.set_jetstream_options("max_feature_level: 1");
-    let broker = Broker::start(broker.stop().await).await;
-    let refusal = Rig::of(&broker)
-        .await
-        .refusal(create, consumer(json!({})))
-        .await;
-    assert!(refusal.contains("feature level 2"), "{refusal}");
 }
 
 #[tokio::test]

@@ -477,7 +477,6 @@ async fn restore_old_backup(client: &async_nats::Client, version: &str, name: &s
     }
 }
 
-/// It needs feature level 2, and a new cluster starts at level 1.
 #[tokio::test]
 async fn a_new_cluster_restores_an_old_backup_as_its_first_request() {
     let dir = tempfile::tempdir().unwrap();

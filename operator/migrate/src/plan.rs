@@ -529,7 +529,7 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
     for consumer in consumers.filter(|consumer| consumer.wants_scheduling()) {
         let name = &consumer.name;
         notes.push(format!(
-            "consumer {name} asks for per-key order, fairness or priorities: the target must be Weir at feature level 3"
+            "consumer {name} asks for per-key order, fairness or priorities: the target must be Weir"
         ));
         if *method == Method::Live && consumer.is_scheduled() {
             notes.push(format!(

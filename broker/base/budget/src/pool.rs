@@ -61,9 +61,7 @@ pub enum Purpose {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pressure {
-    /// Release 0.3.0 also reports two stages before exhaustion.
     #[default]
-    #[serde(alias = "tight", alias = "short")]
     None,
     /// New subjects, message ids and streams are refused.
     Exhausted,

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use consensus::NodeId;
 use engine::bus::Outgoing;
-use engine::level::Level;
 use messages::Place;
 use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
@@ -56,22 +55,13 @@ async fn request(cluster: &Cluster, subject: &str, body: Value) {
 }
 
 /// Plays a scenario with a stream whose finished segments are archived.
-fn play(plan: Plan, level: Level, replicas: u64, scenario: impl AsyncFnOnce(&mut Cluster)) {
+fn play(plan: Plan, replicas: u64, scenario: impl AsyncFnOnce(&mut Cluster)) {
     play_plan(&plan, async |cluster| {
-        cluster
-            .brokers
-            .values_mut()
-            .for_each(|it| it.max_feature_level = level);
         cluster.heal().await;
         until_ready(cluster).await;
         request(cluster, "STREAM.CREATE.S", config(replicas, "2s")).await;
         publish(cluster, 1..=MESSAGES).await;
-        let place = if level < Level(4) {
-            Place::OwnObject
-        } else {
-            Place::SharedObjects
-        };
-        until_all_in(cluster, place, replicas).await;
+        until_all_in(cluster, Place::SharedObjects, replicas).await;
         scenario(cluster).await;
     });
 }
@@ -185,7 +175,6 @@ fn three_replicas_upload_one_copy_and_a_rebuilt_one_downloads_none() {
                 is_encrypted,
                 ..plan()
             },
-            Level::NEWEST,
             3,
             async |cluster| {
                 let (archive, objects) = (cluster.world.archive.clone(), until_tidy(cluster).await);
@@ -212,7 +201,7 @@ fn three_replicas_upload_one_copy_and_a_rebuilt_one_downloads_none() {
 
 #[test]
 fn scaling_up_and_down_leaves_the_objects_alone() {
-    play(plan(), Level::NEWEST, 1, async |cluster| {
+    play(plan(), 1, async |cluster| {
         let objects = until_tidy(cluster).await;
         for replicas in [3, 1] {
             request(cluster, "STREAM.UPDATE.S", config(replicas, "2s")).await;
@@ -230,7 +219,7 @@ fn scaling_up_and_down_leaves_the_objects_alone() {
 
 #[test]
 fn a_replica_that_was_away_gets_what_it_missed_as_references() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let away = follower(cluster);
         cluster.crash(away).await;
         publish(cluster, MESSAGES + 1..=2 * MESSAGES).await;
@@ -246,7 +235,7 @@ fn a_replica_that_was_away_gets_what_it_missed_as_references() {
 
 #[test]
 fn an_erased_message_leaves_the_archive_once_no_replica_needs_its_object() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let (objects, away) = (until_tidy(cluster).await, follower(cluster));
         cluster.crash(away).await;
         request(cluster, "STREAM.MSG.DELETE.S", json!({"seq": 5})).await;
@@ -264,7 +253,7 @@ fn an_erased_message_leaves_the_archive_once_no_replica_needs_its_object() {
 
 #[test]
 fn purged_objects_are_deleted() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let objects = until_tidy(cluster).await;
         request(cluster, "STREAM.PURGE.S", json!({"seq": 200})).await;
         until("some are gone", || {
@@ -278,7 +267,7 @@ fn purged_objects_are_deleted() {
 
 #[test]
 fn a_stream_leaves_the_archive_and_returns() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         request(cluster, "STREAM.UPDATE.S", config(3, "never")).await;
         until("the archive is empty", || {
             cluster.world.archive.objects().is_empty().then_some(())
@@ -296,38 +285,12 @@ fn a_stream_leaves_the_archive_and_returns() {
 }
 
 #[test]
-fn the_copies_of_level_3_become_one_and_that_of_a_removed_broker_goes() {
-    for is_encrypted in [false, true] {
-        play(
-            Plan {
-                is_encrypted,
-                ..plan()
-            },
-            Level(3),
-            3,
-            async |cluster| {
-                let copies = cluster.world.archive.objects().len();
-                replace_follower(cluster).await;
-                until_all_in(cluster, Place::OwnObject, 3).await;
-                for engine in cluster.engines_at(0) {
-                    engine.env().offer.write().ceilings.max_feature_level = Level::NEWEST;
-                }
-                until_all_in(cluster, Place::SharedObjects, 3).await;
-                assert_eq!(3 * until_tidy(cluster).await, copies);
-                assert_readable(cluster, 1..=MESSAGES).await;
-            },
-        );
-    }
-}
-
-#[test]
 fn brokers_with_an_archive_each_keep_a_copy_each() {
     play(
         Plan {
             has_archive_each: true,
             ..plan()
         },
-        Level::NEWEST,
         3,
         async |cluster| {
             let new = cluster.replace_store(follower(cluster)).await;
@@ -382,7 +345,7 @@ fn a_standalone_server_brings_its_objects_into_a_cluster() {
 
 #[test]
 fn a_rescued_server_copies_the_objects_and_leaves_those_of_its_former_cluster() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         until_tidy(cluster).await;
         let (archive, nodes) = (cluster.world.archive.clone(), cluster.nodes());
         let former = archive.objects();
@@ -422,7 +385,7 @@ fn a_rescued_server_copies_the_objects_and_leaves_those_of_its_former_cluster() 
 #[test]
 #[ignore = "slow: .ci/full test-sim"]
 fn an_interrupted_upload_is_kept_until_one_of_its_messages_is_erased() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let (objects, archive) = (until_tidy(cluster).await, cluster.world.archive.clone());
         publish(cluster, MESSAGES + 1..=MESSAGES + 40).await;
         while archive.objects().len() == objects {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use consensus::NodeId;
 use engine::bus::Outgoing;
 use engine::clock::Clock;
-use engine::level::Level;
 use jetstream::StreamMachine;
 use jetstream::timestamp::Timestamp;
 use serde_json::{Value, json};
@@ -37,8 +36,6 @@ struct Site<'a> {
     client: Client,
     nodes: &'static [NodeId],
     correct: SimClock,
-    /// The highest feature level of a standalone broker.
-    level: Level,
 }
 
 /// A message and when it was published.
@@ -50,15 +47,6 @@ struct Sent {
 
 /// Plays a scenario whose brokers start with their clocks at `offset_ns`.
 fn play(brokers: usize, offset_ns: i64, scenario: impl AsyncFnOnce(&mut Site<'_>)) {
-    play_at(Level::NEWEST, brokers, offset_ns, scenario);
-}
-
-fn play_at(
-    level: Level,
-    brokers: usize,
-    offset_ns: i64,
-    scenario: impl AsyncFnOnce(&mut Site<'_>),
-) {
     let plan = Plan {
         is_founded: brokers > 1,
         ..Plan::new(1)
@@ -69,7 +57,6 @@ fn play_at(
             cluster,
             nodes: &NODES[..brokers],
             correct: SimClock::new(0),
-            level,
         };
         site.set_clocks(offset_ns);
         site.start().await;
@@ -99,7 +86,6 @@ impl Site<'_> {
             return sleep(SETTLE).await;
         };
         let broker = self.cluster.broker(*node).expect("it exists");
-        broker.max_feature_level = self.level;
         broker.start_alone().await.expect("it starts");
         sleep(Duration::from_millis(500)).await;
     }
@@ -505,17 +491,10 @@ fn ordinary_downtime_of_a_cluster_counts_toward_the_age() {
     });
 }
 
-/// At level 2 the stream is what a released version would have written.
 #[test]
 fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
-    play_at(Level(2), 1, YEAR, async |site| {
+    play(1, YEAR, async |site| {
         let old = site.publish().await;
-        site.restart_at(0).await;
-        sleep(seconds(5)).await;
-        assert!(site.is_doubted(site.leader()));
-        assert!(!site.read(|machine| machine.timeline().is_set()));
-
-        site.level = Level::NEWEST;
         site.restart_at(0).await;
         let since = Timestamp(site.correct.wall_ns()).to_string();
         site.publish_on_time().await;
@@ -533,8 +512,8 @@ fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
         site.expect_expiry(brief, seconds(5), Duration::ZERO).await;
         site.expect_firing("later", due, Duration::ZERO).await;
         let new = site.publish().await;
-        // The run at level 2 proposed no command, so the stream has no record of its duration.
-        site.expect_expiry(old, MAX_AGE, seconds(7)).await;
+        // The stream has no record of the time around the restart.
+        site.expect_expiry(old, MAX_AGE, seconds(2)).await;
         site.expect_expiry(new, MAX_AGE, Duration::ZERO).await;
         assert!(!site.is_doubted(site.leader()));
     });
@@ -560,18 +539,5 @@ fn a_pause_ends_by_the_clock() {
             consumer.state.delivered().stream_seq == 1
         };
         site.expect(due, Duration::ZERO, has_delivered).await;
-    });
-}
-
-#[test]
-fn below_level_3_a_step_forward_waits_until_it_ages_no_message() {
-    play_at(Level(2), 1, -14 * HOUR, async |site| {
-        site.set_clocks(0);
-        sleep(seconds(590)).await;
-        let sent = site.publish().await;
-        site.expect_expiry(sent, MAX_AGE, Duration::ZERO).await;
-        sleep(seconds(1)).await;
-        site.publish_on_time().await;
-        assert!(!site.read(|machine| machine.timeline().is_set()));
     });
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use consensus::{NodeId, Timing};
 use engine::bus::Outgoing;
-use engine::level::Level;
 use serde_json::{Value, json};
 use sim::client::Client;
 use sim::cluster::Cluster;
@@ -81,27 +80,20 @@ async fn put(client: &mut Client, broker: NodeId, value: &str) {
 }
 
 #[test]
-fn a_follower_answers_from_its_own_store_from_level_3() {
-    for level in [Level(2), Level(3)] {
-        play_plan(&Plan::new(1), async |cluster| {
-            for node in cluster.nodes() {
-                cluster.broker(node).expect("it exists").max_feature_level = level;
-                cluster.start(node);
-            }
-            until_ready(cluster).await;
-            let (mut client, value) = (client(cluster, "one"), "x".repeat(VALUE_BYTES));
-            let (_, follower) = prepare(cluster, &mut client, json!({}), &value).await;
-            let before = cluster.world.network.sent_bytes();
-            assert!(
-                get(&mut client, follower, 10)
-                    .await
-                    .iter()
-                    .all(|it| *it == value)
-            );
-            let values_sent = (cluster.world.network.sent_bytes() - before) / VALUE_BYTES as u64;
-            assert_eq!(values_sent, if level == Level(3) { 0 } else { 10 });
-        });
-    }
+fn a_follower_answers_from_its_own_store() {
+    play(async |cluster| {
+        let (mut client, value) = (client(cluster, "one"), "x".repeat(VALUE_BYTES));
+        let (_, follower) = prepare(cluster, &mut client, json!({}), &value).await;
+        let before = cluster.world.network.sent_bytes();
+        assert!(
+            get(&mut client, follower, 10)
+                .await
+                .iter()
+                .all(|it| *it == value)
+        );
+        let values_sent = (cluster.world.network.sent_bytes() - before) / VALUE_BYTES as u64;
+        assert_eq!(values_sent, 0);
+    });
 }
 
 #[test]

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use consensus::NodeId;
 use engine::Replica;
 use engine::bus::Outgoing;
-use engine::level::Level;
 use jetstream::consumer::ack::AckSubject;
 use serde_json::{Value, json};
 use sim::backup::Backup;
@@ -477,36 +476,6 @@ fn a_blocked_key_waits_for_its_release() {
         worker.ack(&[2]).await;
         worker.expect_complete(3).await;
         assert_eq!(worker.stored().await, 1, "the skipped message stays");
-    });
-}
-
-#[test]
-fn ordering_is_refused_until_the_feature_level_allows_it() {
-    play_plan(&Plan::new(1), async |cluster| {
-        for broker in cluster.brokers.values_mut() {
-            broker.max_feature_level = Level(2);
-        }
-        cluster.heal().await;
-        until_ready(cluster).await;
-        let mut client = client(cluster, "admin");
-        perform(&mut client, "STREAM.CREATE.S", &stream_config("limits")).await;
-        until_serving(cluster, STREAM).await;
-        let (create, request) = (consumer_call("CREATE"), consumer_request(json!({})));
-        let error = ask(&mut client, &create, &request).await["error"].take();
-        let description = error["description"].as_str().unwrap_or_default();
-        assert!(
-            error["err_code"] == 10051 && description.contains("requires feature level 3"),
-            "{error}"
-        );
-        let info = ask(&mut client, &consumer_call("INFO"), &json!({})).await;
-        assert_eq!(info["error"]["code"], 404, "{info}");
-
-        for engine in cluster.engines_at(0) {
-            engine.env().offer.write().ceilings.max_feature_level = Level(3);
-        }
-        until_ready(cluster).await;
-        let info = perform(&mut client, &create, &request).await;
-        assert_eq!(info["scheduling"]["order_by"], "3");
     });
 }
 

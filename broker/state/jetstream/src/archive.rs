@@ -50,7 +50,7 @@ pub struct Object {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key(pub Bytes);
 
-/// A change of an [`ObjectTable`]. Needs feature level 4.
+/// A change of an [`ObjectTable`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     /// The table version that the change applies to. At any other version the change is refused.
@@ -74,7 +74,7 @@ pub enum Step {
     Retire(Vec<u64>),
     /// Forgets the objects that were retired up to this version, which no replica needs any more.
     Forget { version: u64 },
-    /// Removes these messages from the stream, because their object is lost. Needs feature level 5.
+    /// Removes these messages from the stream, because their object is lost.
     Abandon(RangeInclusive<u64>),
 }
 

@@ -64,7 +64,7 @@ pub struct Command {
 pub enum Action {
     /// Messages to store in order. Each is validated separately.
     PublishBatch(Vec<Publish>),
-    /// Like `PublishBatch`, but an [incomplete object](crate::stream::objects) replaces no other. Needs feature level 5.
+    /// Like `PublishBatch`, but an [incomplete object](crate::stream::objects) replaces no other.
     ObjectBatch(Vec<Publish>),
     /// Messages to store in order, some of which belong to fast batches. Each is validated separately.
     FastBatch {
@@ -81,11 +81,11 @@ pub enum Action {
     },
     /// Messages that the leader read from the stream's mirror or from one of its sources.
     Copy(Copied),
-    /// Add ids of stored messages to the duplicate window. Needs feature level 2.
+    /// Add ids of stored messages to the duplicate window.
     RememberIds(Vec<MessageId>),
-    /// Set when stored messages expire: at most [`MAX_BATCH_IDS`] sequences, each with a stream time. Needs feature level 3.
+    /// Set when stored messages expire: at most [`MAX_BATCH_IDS`] sequences, each with a stream time.
     SetTtls(Vec<(u64, i64)>),
-    /// Store dead letters of another stream's consumer. Needs feature level 2.
+    /// Store dead letters of another stream's consumer.
     StoreDeadLetters(DeadLetterBatch),
     /// Remove one message.
     DeleteMsg { seq: u64, no_erase: bool },
@@ -93,7 +93,7 @@ pub enum Action {
     Purge(Purge),
     /// Replace the stream's configuration; it was validated by the proposer.
     UpdateConfig(Box<StreamConfig>),
-    /// Record the version of the stream's assignment that is now in effect. Needs feature level 3.
+    /// Record the version of the stream's assignment that is now in effect.
     SetAssignmentVersion(u64),
     /// Add a consumer; its configuration was validated and completed by the proposer.
     CreateConsumer {
@@ -111,13 +111,13 @@ pub enum Action {
     Restore(Restore),
     /// Deliveries and acknowledgements, one entry per consumer that progressed.
     ConsumerProgress(Vec<ConsumerProgress>),
-    /// Change which objects hold the archived messages. Needs feature level 4.
+    /// Change which objects hold the archived messages.
     Archive(archive::Change),
     /// Only advances stream time, so that messages expire on an idle stream.
     Tick,
-    /// The next sequences belong to the [epoch](crate::lineage) with this ID. Needs feature level 3.
+    /// The next sequences belong to the [epoch](crate::lineage) with this ID.
     BeginEpoch(u64),
-    /// The leader's clock has stepped. Needs feature level 3.
+    /// The leader's clock has stepped.
     SetClock {
         /// Wall-clock time minus stream time.
         offset_ns: i64,
@@ -156,12 +156,12 @@ pub struct Copied {
     /// The range ends with this sequence of the origin.
     pub up_to: u64,
     pub messages: Vec<CopiedMessage>,
-    /// A mirror adds the ids of these messages to its duplicate window. Needs feature level 2.
+    /// A mirror adds the ids of these messages to its duplicate window.
     pub remembers_ids: bool,
     /// The origin removed these sequences before they were copied, so `messages` is empty. A gap with an empty range
-    /// marks the start of gap detection. Needs feature level 3.
+    /// marks the start of gap detection.
     pub is_gap: bool,
-    /// Information about the origin. It is set only if the range is empty. Needs feature level 3.
+    /// Information about the origin. It is set only if the range is empty.
     pub note: Option<OriginNote>,
 }
 
@@ -234,13 +234,13 @@ pub enum Restore {
     },
     /// Messages in the order of their sequences.
     Messages(Vec<CopiedMessage>),
-    /// Removes restored messages that a later part of the backup lists as deleted. Needs feature level 2.
+    /// Removes restored messages that a later part of the backup lists as deleted.
     Remove(Vec<std::ops::RangeInclusive<u64>>),
     /// Aborts the restore. Afterwards the stream can only be deleted.
     Abandon,
     /// Completes the restore. `last_seq` may be higher than the sequence of the last message.
     End { last_seq: u64 },
-    /// Sets how far the stream has copied one of its sources. This and all later variants need at least feature level 2.
+    /// Sets how far the stream has copied one of its sources.
     Position {
         source: String,
         seq: u64,
@@ -250,12 +250,11 @@ pub enum Restore {
     Freeze,
     /// Ends a freeze, because the move was cancelled.
     Thaw,
-    /// Adds lanes to a consumer that an earlier part restored. Needs feature level 3.
+    /// Adds lanes to a consumer that an earlier part restored.
     Lanes(ConsumerProgress),
-    /// Sets the next firing times of schedules. Earlier parts have restored the schedules' messages. Needs feature
-    /// level 4.
+    /// Sets the next firing times of schedules. Earlier parts have restored the schedules' messages.
     Schedules(Vec<DueSchedule>),
-    /// Adds pending messages, by stream sequence, to a consumer that an earlier part restored. Needs feature level 5.
+    /// Adds pending messages, by stream sequence, to a consumer that an earlier part restored.
     Pending {
         consumer: String,
         messages: BTreeMap<u64, Pending>,
@@ -268,14 +267,12 @@ impl Restore {
         matches!(self, Restore::Consumer { state, .. } if state.memory_bytes() > PART_MEMORY_BYTES)
     }
 
-    /// Moves a consumer's lanes into the returned parts, which must follow it. With `splits_pending`, which needs feature
-    /// level 5, its excess pending messages go there too.
-    pub fn split_off_state(&mut self, splits_pending: bool) -> Vec<Restore> {
+    /// Moves a consumer's lanes and its excess pending messages into the returned parts, which must follow it.
+    pub fn split_off_state(&mut self) -> Vec<Restore> {
         let Restore::Consumer { name, state, .. } = self else {
             return Vec::new();
         };
-        let pending = splits_pending.then(|| state.split_off_pending(PENDING_PER_PART));
-        let pending = pending.into_iter().flatten();
+        let pending = state.split_off_pending(PENDING_PER_PART).into_iter();
         let mut parts = Vec::from_iter(pending.map(|messages| Restore::Pending {
             consumer: name.clone(),
             messages,

@@ -228,13 +228,6 @@ impl Copier {
         self
     }
 
-    /// Enables lineage tracking once the log can store lineages. An existing consumer is requested again.
-    pub fn enable_lineage(&mut self, now_ns: i64) {
-        if self.history.enable_lineage() && !matches!(self.phase, Phase::Waiting { .. }) {
-            self.retry(now_ns);
-        }
-    }
-
     /// The position that the log has recorded, translated into the origin's current history.
     pub fn logged_position(&mut self, machine: &StreamMachine) -> Position {
         let mut position = machine.position(&self.key);

@@ -141,12 +141,6 @@ impl Wal {
         })
     }
 
-    /// Lets appends be acknowledged while their segment is provisional, so that a segment roll does not delay them.
-    /// After a crash, a release without provisional segments would lose those appends.
-    pub fn allow_provisional_segments(&self) {
-        self.core.shared.lock().allows_provisional = true;
-    }
-
     /// The log of one group; a new and empty one if nothing was stored under this number.
     pub fn log(&self, group: GroupId) -> Log {
         Log {

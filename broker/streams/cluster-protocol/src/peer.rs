@@ -8,9 +8,7 @@ mod replies;
 pub mod rpc;
 
 pub use calls::PeerCalls;
-pub use forwarded::{
-    BatchId, Forwarded, ForwardedRequest, PullReport, Reader, RequestKey, WaitingPulls,
-};
+pub use forwarded::{BatchId, Forwarded, ForwardedRequest, PullReport, RequestKey, WaitingPulls};
 pub use hello::{Hello, Lineage};
 pub use replies::{
     AccountReport, DeadLetterReceipt, Exclusion, GroupReports, ImportPage, ImportTopic, LogEnd,

@@ -162,20 +162,6 @@ impl Consensus {
         })
     }
 
-    /// Sets whether idle groups coalesce their heartbeats, which every other server must support. Off by default.
-    pub fn coalesce_heartbeats(&self, is_on: bool) {
-        self.shared
-            .coalesces_heartbeats
-            .store(is_on, Ordering::Relaxed);
-    }
-
-    /// Lets leaders that use no lease waive it, so that their successors need not wait for it to expire. Every other
-    /// server must support this. It cannot be turned off again.
-    pub fn allow_waiving_leases(&self) {
-        let may_waive = &self.shared.resources.may_waive_leases;
-        may_waive.store(true, Ordering::SeqCst);
-    }
-
     /// Sets whether a server may receive leadership transfers. One that is down or has announced its shutdown should
     /// not. Servers are reachable by default.
     pub fn set_reachable(&self, node: NodeId, is_reachable: bool) {

@@ -1,7 +1,6 @@
 //! The one timer of a server's Raft groups, which also coalesces the heartbeats of idle ones.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -40,10 +39,9 @@ pub(crate) async fn run(shared: Weak<Shared>, heartbeat: Duration) {
 }
 
 fn beat(shared: &Shared, replicas: Vec<Arc<Replica>>) {
-    let may_coalesce = shared.coalesces_heartbeats.load(Ordering::Relaxed);
     let mut batches = BTreeMap::<NodeId, Vec<_>>::new();
     for replica in replicas {
-        if let Ok(Some((idle, followers))) = replica.stop().contain(|| replica.beat(may_coalesce)) {
+        if let Ok(Some((idle, followers))) = replica.stop().contain(|| replica.beat()) {
             for follower in followers {
                 batches
                     .entry(follower)

@@ -20,7 +20,7 @@ pub enum DiskFault {
     Full,
     /// Writes, or many reads, return errors.
     Failing,
-    /// It works, but far more slowly than most others. Only from feature level 5.
+    /// It works, but far more slowly than most others.
     Slow,
 }
 

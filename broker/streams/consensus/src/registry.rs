@@ -1,7 +1,6 @@
 //! The groups that are open on a server, or being opened.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Once};
 
 use parking_lot::RwLock;
@@ -16,7 +15,6 @@ pub(crate) struct Shared {
     pub(crate) options: Options,
     groups: RwLock<BTreeMap<GroupId, Slot>>,
     pub(crate) resources: Resources,
-    pub(crate) coalesces_heartbeats: AtomicBool,
     /// Started with the first replicated group.
     pub(crate) pacer: Once,
 }
@@ -55,7 +53,6 @@ impl Shared {
             resources: Resources::new(&options.limits),
             options,
             groups: RwLock::default(),
-            coalesces_heartbeats: AtomicBool::new(false),
             pacer: Once::new(),
         }
     }

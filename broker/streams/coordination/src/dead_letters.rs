@@ -5,25 +5,12 @@ use std::collections::BTreeSet;
 use consensus::NodeId;
 use jetstream::consumer::DeadLetterInfo;
 use jetstream::dead_letter::{ANY_STREAM, ORIGINS_KEY};
-use replicas::env::Env;
-use replicas::level::Feature;
 use replicas::meta::{MetaState, StreamKey};
 
 use super::meta_group::MetaGroup;
 
-pub const LEVEL_TOO_LOW: &str =
-    "dead letters need feature level 2; finish the upgrade of all brokers";
-
 /// The servers that hold the stream `target`, or why it gets no dead letters from `origin`.
-pub fn route(
-    env: &Env,
-    meta: &MetaGroup,
-    origin: &StreamKey,
-    target: &str,
-) -> Result<Vec<NodeId>, String> {
-    if !env.level.has(Feature::DeadLetters) {
-        return Err(LEVEL_TOO_LOW.to_owned());
-    }
+pub fn route(meta: &MetaGroup, origin: &StreamKey, target: &str) -> Result<Vec<NodeId>, String> {
     let (account, origin) = origin;
     meta.read(|meta| {
             let stream = meta.stream(account, target);
@@ -40,8 +27,8 @@ pub fn route(
 }
 
 /// Adds the error that copying the next dead letter would hit, so that the info shows it in advance.
-pub fn check_route(env: &Env, meta: &MetaGroup, origin: &StreamKey, info: &mut DeadLetterInfo) {
-    if let Err(error) = route(env, meta, origin, &info.stream) {
+pub fn check_route(meta: &MetaGroup, origin: &StreamKey, info: &mut DeadLetterInfo) {
+    if let Err(error) = route(meta, origin, &info.stream) {
         info.error = Some(error);
     }
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use consensus::NodeId;
 use consensus::formation::Event;
 use futures::future::join_all;
-use replicas::level::Feature;
 use replicas::peer::{Exclusion, rpc};
 use tokio::time::{Instant, sleep};
 
@@ -45,7 +44,7 @@ pub async fn run(member: Arc<LocalMember>) {
 pub async fn check(member: &LocalMember) {
     let env = &member.servers.env;
     let has_joined = member.servers.meta.is_listed(env.node());
-    if !env.level.has(Feature::RecordedRemovals) || !(has_joined || member.exclusion().is_some()) {
+    if !has_joined && member.exclusion().is_none() {
         return;
     }
     let Some(id) = member.lineage.borrow().cluster else {

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{ChangeError, Group, NodeId, ProposeError};
-use replicas::level::Feature;
 use replicas::meta::MetaCommand;
 use tokio::time::Instant;
 
@@ -117,9 +116,8 @@ impl MembershipChanges {
         // Add the server as a learner, so that it finds the leader and reports its facts. Its record in the meta state
         // then shows which store it replaces, if any.
         group.add_learner(node).await?;
-        // Wait for the record before making the server a voter, except at level 1. A level 1 server turns JetStream off
-        // if it sees another voter with its name, so the old voter must be replaced at once.
-        if !meta.is_listed(node) && self.servers.env.level.has(Feature::RecordedJoins) {
+        // Wait for the record before making the server a voter.
+        if !meta.is_listed(node) {
             return Ok(());
         }
         let namesakes: Vec<NodeId> = meta.read(|meta| {
@@ -147,9 +145,8 @@ impl MembershipChanges {
         self.resume().await
     }
 
-    /// Removes a server at an administrator's request. From feature level 3, the request is recorded, and a running
-    /// server's replicas may still be moving when this returns. Below level 3, the request must be repeated until the
-    /// removal is complete.
+    /// Removes a server at an administrator's request. The request is recorded, and a running server's replicas may
+    /// still be moving when this returns.
     ///
     /// A request for a server that is offline does not wait for its replicas.
     pub async fn remove(&self, node: NodeId) -> Result<(), ChangeError> {
@@ -157,11 +154,6 @@ impl MembershipChanges {
         let _turn = turn.map_err(|_| ChangeError::InProgress)?;
         let group = self.meta.group().ok_or(ChangeError::Closed)?;
         group.check_voters(&voters_without(&group, node))?;
-        let is_recorded = self.servers.env.level.has(Feature::RecordedRemovals);
-        let set_retiring = async |retiring| match is_recorded {
-            true => self.set_retiring(node, retiring).await,
-            false => Ok(()),
-        };
         let is_online = self.servers.is_online(node);
         let was_evacuating = self.meta.read(|meta| meta.is_evacuating(node));
         if is_online {
@@ -171,23 +163,21 @@ impl MembershipChanges {
             );
         }
         self.set_evacuating(node, is_online).await?;
-        set_retiring(true).await?;
+        self.set_retiring(node, true).await?;
         let deadline = Instant::now() + DRAIN_WAIT;
         loop {
             match self.continue_removal(node, None).await {
                 Ok(Removal::Draining) if Instant::now() < deadline => {
                     tokio::time::sleep(DRAIN_POLL).await;
                 }
-                Ok(Removal::Draining) if !is_recorded => return Err(ChangeError::InProgress),
                 Ok(_) => return Ok(()),
                 Err(error @ ChangeError::Away(_)) => {
-                    set_retiring(false).await?;
+                    self.set_retiring(node, false).await?;
                     self.set_evacuating(node, was_evacuating).await?;
                     return Err(error);
                 }
                 // The request is recorded, so it may still take effect.
-                Err(_) if is_recorded => return Err(ChangeError::NotLeader { leader: None }),
-                Err(error) => return Err(error),
+                Err(_) => return Err(ChangeError::NotLeader { leader: None }),
             }
         }
     }

@@ -29,7 +29,6 @@ use coordination::{Cluster, Servers};
 use parking_lot::Mutex;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
-use replicas::level::{Feature, Level};
 use replicas::meta::allowance::{self, TierUsage};
 use replicas::meta::directory::{Directory, DirectoryChange, EntryState};
 use replicas::meta::{Assignment, MetaCommand, MetaState};
@@ -136,11 +135,6 @@ impl Federation {
         name.unwrap_or_else(|| self.servers.standalone_name())
     }
 
-    /// The feature level of this cluster. The others may be at another.
-    pub fn level(&self) -> Level {
-        self.env.level.get()
-    }
-
     pub(crate) fn votes(&self) -> bool {
         self.membership().is_none_or(|membership| membership.votes)
     }
@@ -161,10 +155,6 @@ impl Federation {
             peer.usage = usage;
         }
         true
-    }
-
-    pub(crate) fn has_met_any(&self) -> bool {
-        !self.peers.lock().is_empty()
     }
 
     pub fn is_reachable(&self, cluster: &str) -> bool {
@@ -309,15 +299,6 @@ impl Federation {
             && self.members().len() >= MEMBERS_MAX
         {
             return false;
-        }
-        if !env.level.has(Feature::SuperClusters) {
-            return false;
-        }
-        // A standalone server may not have recorded its level. Record it now, because an older release must no longer
-        // open this store.
-        if !meta.read(MetaState::level).has(Feature::SuperClusters) {
-            let level = Feature::SuperClusters.level();
-            meta.propose(&MetaCommand::RaiseLevel { level }).ok();
         }
         let token = env.random.draw();
         let command = MetaCommand::ChangeDirectory { token, change };

@@ -8,7 +8,6 @@ use coordination::placement::{Reason, Refusal};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jetstream::{ApiError, StreamConfig};
-use replicas::level::Feature;
 
 use super::Federation;
 use crate::wire::Probe;
@@ -34,7 +33,6 @@ pub async fn choose(
     let has_tags = !required_tags(config).is_empty();
     if refusal.0.contains(&Reason::Offline)
         || !has_tags && (is_standalone || assignment::expects_servers(&federation.servers))
-        || !federation.env.level.allows(Feature::RemotePlacement).await
     {
         return Ok(None);
     }

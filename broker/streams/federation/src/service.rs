@@ -8,7 +8,6 @@ use bytes::Bytes;
 use coordination::placement::Refusal;
 use coordination::{assignment, read_index};
 use replicas::bus::{Handler, Incoming, Outgoing, SubscriptionId};
-use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
@@ -123,16 +122,9 @@ pub async fn run(federation: Arc<Federation>, host: Arc<dyn Host>) {
 impl Service {
     fn tick(&mut self) {
         self.follow_name();
-        if !self.federation.meta.is_leader() {
-            return;
-        }
-        if self.federation.env.level.has(Feature::SuperClusters) {
+        if self.federation.meta.is_leader() {
             self.send_heartbeat();
             self.log_reachability();
-        } else if self.federation.has_met_any() {
-            self.warn_once(
-                "JetStream joins the super-cluster once this cluster is at feature level 2".into(),
-            );
         }
     }
 
@@ -250,11 +242,7 @@ async fn respond(
     host: &dyn Host,
     Envelope { from, votes, call }: Envelope,
 ) -> Option<Bytes> {
-    if !federation.env.level.has(Feature::SuperClusters)
-        || read_index::confirm(&federation.meta).await.is_none()
-    {
-        return None;
-    }
+    read_index::confirm(&federation.meta).await?;
     Some(match &call {
         Call::Sync(call) => call.reply(Difference {
             votes: federation.votes(),

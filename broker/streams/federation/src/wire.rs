@@ -111,7 +111,7 @@ pub struct Conclude {
     pub failure: Option<String>,
 }
 
-/// Asks whether the callee could hold a stream. Sent from feature level 3; an older release does not answer.
+/// Asks whether the callee could hold a stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Probe {
     pub account: String,

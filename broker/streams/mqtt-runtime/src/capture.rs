@@ -18,7 +18,6 @@ use mqtt::capture::{Stream, Unavailable, Verdict, Write};
 use parking_lot::Mutex;
 use replicas::env::Env;
 use replicas::holders;
-use replicas::level::Feature;
 use replicas::peer::rpc::StoreCaptured;
 use replicas::tasks::Tasks;
 use tokio::sync::{OnceCell, mpsc};
@@ -64,11 +63,6 @@ impl Capture {
             while self.env.is_clustered() && !read_index::catch_up(&self.servers).await {
                 sleep(RETRY).await;
             }
-            if !self.env.level.allows(Feature::MqttTickets).await {
-                tracing::warn!(
-                    "MQTT wait_for_streams has no effect until feature level 3 is reached"
-                );
-            }
         };
         self.caught_up.get_or_init(catch_up).await;
     }
@@ -79,8 +73,7 @@ impl Capture {
         if !self.caught_up.initialized() {
             return Err(Unavailable);
         }
-        let subject = std::str::from_utf8(subject).ok();
-        let Some(subject) = subject.filter(|_| self.env.level.has(Feature::MqttTickets)) else {
+        let Ok(subject) = std::str::from_utf8(subject) else {
             return Ok(None);
         };
         Ok(self.meta.read(|meta| {

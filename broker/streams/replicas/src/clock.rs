@@ -120,7 +120,6 @@ struct State {
     /// The clocks of peers minus the monotonic clock, ascending.
     peers_ns: Vec<i64>,
     is_outvoted: bool,
-    streams_off: usize,
 }
 
 /// Whether `wall_ns` is a plausible start time for a broker that last ran at `recorded_ns`.
@@ -341,15 +340,10 @@ impl SteadyClock {
         (state.stepped_ns, state.probation) = (0, None);
     }
 
-    /// Records how many streams led by this server have timestamps that differ from the wall time.
-    pub fn set_streams_off(&self, count: usize) {
-        self.state.lock().streams_off = count;
-    }
-
-    /// Whether a step is on probation, peers outvote the clock, or a stream does not follow it.
+    /// Whether a step is on probation, or peers outvote the clock.
     pub fn is_doubted(&self) -> bool {
         let now = self.read();
-        now.doubt_ns > 0 || now.is_outvoted || self.state.lock().streams_off > 0
+        now.doubt_ns > 0 || now.is_outvoted
     }
 
     /// This broker's own clock, for its peers; `None` if it is likely to be wrong.

@@ -4,6 +4,7 @@ use e2e::{Broker, until};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::races::replace_without_staging;
 use super::{Site, assert_says, signal};
 
 impl Site {
@@ -327,10 +328,10 @@ async fn a_stream_whose_replacement_is_refused_stays() {
 #[tokio::test]
 #[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_survives_a_restore_that_fails_after_it_has_begun() {
-    for (is_empty, level, outcome) in [
-        (false, 4, "the live stream is unchanged"),
-        (false, 3, "was put back"),
-        (true, 4, "was put back"),
+    for (is_empty, can_stage, outcome) in [
+        (false, true, "the live stream is unchanged"),
+        (false, false, "was put back"),
+        (true, true, "was put back"),
     ] {
         let site = Site::start().await;
         site.stream(json!({})).await;
@@ -344,12 +345,14 @@ async fn a_stream_survives_a_restore_that_fails_after_it_has_begun() {
         site.stream(json!({"description": "live"})).await;
         site.publish((1..=3).filter(|_| !is_empty)).await;
         // The server applies this limit when the consumer arrives.
-        let options = format!("max_feature_level: {level}, limits {{ max_ack_pending: 2000 }}");
-        let site = site.restarted(&options).await;
+        let site = site.restarted("limits { max_ack_pending: 2000 }").await;
         let contents = site.contents().await;
 
-        let error = site.restore("--replace").await.unwrap_err();
-        assert_says(&error, outcome);
+        let restored = match can_stage {
+            true => site.restore("--replace").await,
+            false => replace_without_staging(&site).await,
+        };
+        assert_says(&restored.unwrap_err(), outcome);
         assert_eq!(site.contents().await, contents);
         let config = site.call("STREAM.INFO.S", Value::Null).await["config"].take();
         assert_eq!(config["description"], "live");

@@ -15,6 +15,8 @@ const PREFIX: &str = "$JS.relay.API.";
 struct Relay {
     client: Client,
     requests: Subscriber,
+    /// Whether the API can receive a replacement beside a live stream, which nats-server cannot.
+    can_stage: bool,
 }
 
 impl Relay {
@@ -22,7 +24,18 @@ impl Relay {
         let client = site.client.clone();
         let requests = client.subscribe(format!("{PREFIX}>")).await.unwrap();
         site.call("INFO", Value::Null).await;
-        Relay { client, requests }
+        Relay {
+            client,
+            requests,
+            can_stage: true,
+        }
+    }
+
+    async fn without_staging(site: &Site) -> Relay {
+        Relay {
+            can_stage: false,
+            ..Relay::start(site).await
+        }
     }
 
     /// Forwards requests up to a call that begins so, and returns that.
@@ -43,7 +56,12 @@ impl Relay {
         self.hold("STREAM.RESTORE.S").await
     }
 
-    async fn forward(&self, request: Message) {
+    async fn forward(&self, mut request: Message) {
+        if !self.can_stage && request.subject.contains(".STREAM.RESTORE.") {
+            let mut body: Value = serde_json::from_slice(&request.payload).unwrap();
+            body.as_object_mut().unwrap().remove("weir_replace");
+            request.payload = body.to_string().into();
+        }
         let subject = request.subject.replace(PREFIX, "$JS.API.");
         let reply = request.reply.unwrap();
         let sent = self
@@ -151,6 +169,16 @@ async fn a_work_queue_and_its_mirror_are_restored_as_of_one_moment() {
     assert!(mirror["mirror"]["gap"].is_null(), "{mirror}");
 }
 
+/// Runs `weir restore --replace` against an API that cannot receive a replacement beside a live stream.
+pub(super) async fn replace_without_staging(site: &Site) -> Result<String, String> {
+    let mut relay = Relay::without_staging(site).await;
+    let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
+    tokio::select! {
+        said = output_of(restore) => said,
+        never = relay.forward_all() => never,
+    }
+}
+
 /// Sends the signal to a restore that has deleted `S`, and whose replacement the server awaits. Returns the former contents,
 /// and the output.
 async fn interrupt_restore(site: &Site, with: Signal) -> (Value, String) {
@@ -163,7 +191,7 @@ async fn interrupt_restore(site: &Site, with: Signal) -> (Value, String) {
     site.consume(&[true, false]).await;
     let contents = site.contents().await;
 
-    let mut relay = Relay::start(site).await;
+    let mut relay = Relay::without_staging(site).await;
     let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
     let request = relay.hold_after_deletion().await;
     let body = serde_json::from_slice(&request.payload).unwrap();
@@ -179,7 +207,7 @@ async fn interrupt_restore(site: &Site, with: Signal) -> (Value, String) {
 #[ignore = "slow: .ci/full test-slow"]
 async fn a_restore_puts_the_stream_back_on_a_signal() {
     let cases = [Signal::INT, Signal::TERM].map(async |signal| {
-        let site = Site::without_staging().await;
+        let site = Site::start().await;
         let (contents, said) = interrupt_restore(&site, signal).await;
         assert_says(&said, "the former stream was put back");
         assert_eq!(site.contents().await, contents);
@@ -194,12 +222,12 @@ async fn a_restore_puts_the_stream_back_on_a_signal() {
 #[tokio::test]
 #[ignore = "slow: .ci/full test-slow"]
 async fn a_stream_is_put_back_over_the_part_that_was_restored() {
-    let site = Site::without_staging().await;
+    let site = Site::start().await;
     site.stream(json!({})).await;
     site.publish(1..=5).await;
     site.back_up("").await;
     let contents = site.contents().await;
-    let mut relay = Relay::start(&site).await;
+    let mut relay = Relay::without_staging(&site).await;
     let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
     relay.hold_after_deletion().await;
     // What nats-server keeps of an unfinished restore.
@@ -215,11 +243,11 @@ async fn a_stream_is_put_back_over_the_part_that_was_restored() {
 #[tokio::test]
 #[ignore = "slow: .ci/full test-slow"]
 async fn a_killed_restore_and_the_next_one_name_the_safety_backup() {
-    let site = Site::without_staging().await;
+    let site = Site::start().await;
     let (contents, said) = interrupt_restore(&site, Signal::KILL).await;
     let (_, rest) = said.split_once("restoring backup ").unwrap();
     let (safety, _) = rest.split_once(' ').unwrap();
-    let said = site.restore("--replace").await.unwrap();
+    let said = replace_without_staging(&site).await.unwrap();
     assert_says(&said, &format!("safety backup {safety} has"));
     assert_says(&said, "default/S (8 messages)");
     let undo = format!("--replace --backup {safety}");

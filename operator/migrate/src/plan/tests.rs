@@ -254,7 +254,7 @@ fn a_scheduled_consumer_moves_by_backup_unless_it_may_repeat_messages() {
         .scheduling = Some(Default::default());
     let mut choices = Choices::default();
     assert_eq!(methods(&survey, &choices), "S:Backup");
-    assert!(notes(&survey, choices.clone()).ends_with("Weir at feature level 3"));
+    assert!(notes(&survey, choices.clone()).ends_with("the target must be Weir"));
     choices.rewrite_consumers = true;
     assert_eq!(methods(&survey, &choices), "S:Live");
     assert!(notes(&survey, choices).contains("restarts at its ack floor"));

@@ -289,7 +289,7 @@ definitions! {
     CONSUMER_LANES: GAUGE "weir_consumer_lanes" ["account", "stream", "consumer"]
         "Keys, or tenants and priority classes, whose waiting messages the consumer tracks.";
     CONSUMER_HELD_BACK: GAUGE "weir_consumer_held_back" ["account", "stream", "consumer"]
-        "1 while the memory budget, a limit or the feature level holds delivery back. Consumer info has the cause.";
+        "1 while the memory budget or a limit holds delivery back. Consumer info has the cause.";
     CONSUMER_THROTTLED: COUNTER "weir_consumer_throttled_seconds_total" ["account", "stream", "consumer"]
         "Time in which a delivery rate of the consumer or of a tenant held messages back, under this leader.";
     CONSUMER_THROTTLED_TENANTS: GAUGE "weir_consumer_throttled_tenants" ["account", "stream", "consumer"]
@@ -299,7 +299,7 @@ definitions! {
 
     // Clocks.
     CLOCK_DOUBTED: GAUGE "weir_clock_doubted" []
-        "1 while a forward step of the clock is on probation, the other servers outvote the clock, or a stream's timestamps do not follow it.";
+        "1 while a forward step of the clock is on probation, or the other servers outvote the clock.";
 
     // Upgrades.
     FEATURE_LEVEL: GAUGE "weir_feature_level" []

@@ -22,7 +22,7 @@ const FAULTS: [Fault; 7] = [
 
 /// Creates, changes and deletes streams while one kind of operation fails.
 fn survives(operation: Operation) {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let (archive, mut last) = (cluster.world.archive.clone(), MESSAGES);
         let failures = |cluster: &Cluster| -> u64 {
             let archives = cluster.engines_at(0).flat_map(|it| &it.env().archive);
@@ -88,12 +88,8 @@ fn losses(cluster: &Cluster) -> Vec<(u64, std::ops::RangeInclusive<u64>, String)
 #[test]
 #[ignore = "slow: .ci/full test-sim"]
 fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
-    for (level, is_corrupt) in [
-        (Level::NEWEST, false),
-        (Level::NEWEST, true),
-        (Level(4), false),
-    ] {
-        play(plan(), level, 3, async |cluster| {
+    for (is_corrupt, is_given_up) in [(false, true), (true, true), (false, false)] {
+        play(plan(), 3, async |cluster| {
             let mut sealed = config(3, "2s");
             sealed["sealed"] = true.into();
             request(cluster, "STREAM.UPDATE.S", sealed).await;
@@ -125,18 +121,10 @@ fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
             .await;
             assert_eq!(objects, 1);
 
-            let is_allowed = level >= Level(5);
-            approve(
-                cluster,
-                if is_allowed {
-                    "archive-loss-00000000"
-                } else {
-                    &approval
-                },
-            );
+            approve(cluster, "archive-loss-00000000");
             sleep(Duration::from_secs(5)).await;
             assert_eq!(losses(cluster).len(), 3);
-            match is_allowed {
+            match is_given_up {
                 true => approve(cluster, &approval),
                 false => drop(archive.edit(|all| all.insert(name, content))),
             }
@@ -144,7 +132,7 @@ fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
                 losses(cluster).is_empty().then_some(())
             })
             .await;
-            let left = (1..=MESSAGES).filter(|seq| !(is_allowed && seqs.contains(seq)));
+            let left = (1..=MESSAGES).filter(|seq| !(is_given_up && seqs.contains(seq)));
             assert_readable(cluster, left).await;
         });
     }
@@ -152,7 +140,7 @@ fn a_lost_object_is_reported_until_it_is_back_or_given_up() {
 
 #[test]
 fn an_approved_loss_waits_for_an_offline_replica() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let away = follower(cluster);
         cluster.crash(away).await;
         let archive = cluster.world.archive.clone();
@@ -198,7 +186,7 @@ fn no_fault_of_the_archive_stops_a_stream_that_gets_delete_markers() {
         (Some(Fault::Hang), "2s"),
         (None, "2s"),
     ] {
-        play(plan(), Level::NEWEST, 3, async |cluster| {
+        play(plan(), 3, async |cluster| {
             let archive = cluster.world.archive.clone();
             archive.set_fault(fault.map(|it| (Operation::Get, it)));
             if fault.is_none() {
@@ -234,7 +222,7 @@ fn no_fault_of_the_archive_stops_a_stream_that_gets_delete_markers() {
 
 #[test]
 fn only_a_stream_with_archived_messages_needs_all_replicas_to_leave_the_archive() {
-    play(plan(), Level::NEWEST, 3, async |cluster| {
+    play(plan(), 3, async |cluster| {
         let mut other = json!({"name": "T", "num_replicas": 3});
         request(cluster, "STREAM.CREATE.T", other.clone()).await;
         cluster.crash(follower(cluster)).await;
@@ -249,34 +237,32 @@ fn only_a_stream_with_archived_messages_needs_all_replicas_to_leave_the_archive(
 
 #[test]
 fn only_an_erasure_of_its_messages_shortens_the_grace_period_of_an_object() {
-    for level in [Level::NEWEST, Level(3)] {
-        play(plan(), level, 1, async |cluster| {
-            let archive = cluster.world.archive.clone();
-            let (mut stray, content) = archive.objects().pop_first().expect("there are some");
-            // Another upload of the same messages differs only in its tag.
-            let digit = if stray.pop() == Some('0') { '1' } else { '0' };
-            stray.push(digit);
-            archive.edit(|all| all.insert(stray.clone(), content));
-            cluster.power_failure().await;
-            cluster.heal().await;
-            until_serving(cluster, "S").await;
-            until_owner(cluster).await;
-            for (call, body, is_kept) in [
-                ("STREAM.MSG.DELETE.S", json!({"seq": 200}), true),
-                (
-                    "STREAM.MSG.DELETE.S",
-                    json!({"seq": 4, "no_erase": true}),
-                    true,
-                ),
-                ("STREAM.PURGE.S", json!({"seq": 3}), true),
-                ("STREAM.MSG.DELETE.S", json!({"seq": 5}), false),
-            ] {
-                request(cluster, call, body.clone()).await;
-                sleep(Duration::from_secs(5)).await;
-                assert_eq!(archive.objects().contains_key(&stray), is_kept, "{body}");
-            }
-        });
-    }
+    play(plan(), 1, async |cluster| {
+        let archive = cluster.world.archive.clone();
+        let (mut stray, content) = archive.objects().pop_first().expect("there are some");
+        // Another upload of the same messages differs only in its tag.
+        let digit = if stray.pop() == Some('0') { '1' } else { '0' };
+        stray.push(digit);
+        archive.edit(|all| all.insert(stray.clone(), content));
+        cluster.power_failure().await;
+        cluster.heal().await;
+        until_serving(cluster, "S").await;
+        until_owner(cluster).await;
+        for (call, body, is_kept) in [
+            ("STREAM.MSG.DELETE.S", json!({"seq": 200}), true),
+            (
+                "STREAM.MSG.DELETE.S",
+                json!({"seq": 4, "no_erase": true}),
+                true,
+            ),
+            ("STREAM.PURGE.S", json!({"seq": 3}), true),
+            ("STREAM.MSG.DELETE.S", json!({"seq": 5}), false),
+        ] {
+            request(cluster, call, body.clone()).await;
+            sleep(Duration::from_secs(5)).await;
+            assert_eq!(archive.objects().contains_key(&stray), is_kept, "{body}");
+        }
+    });
 }
 
 #[test]
@@ -302,6 +288,43 @@ fn a_full_volume_is_emptied_although_few_manifests_fit() {
             });
         }
     }
+}
+
+#[test]
+fn the_own_objects_of_a_full_volume_are_shared_once_there_is_space() {
+    with_full_volumes(3, 1, 0, async |cluster| {
+        exhaust_during_outage(cluster, 1, Fault::Refused(5)).await;
+        cluster.world.archive.set_fault(None);
+        let locals = Vec::from_iter(
+            cluster
+                .engines_at(0)
+                .filter_map(|it| it.replica(ACCOUNT, "S0")),
+        );
+        let count_in = |place| {
+            let has_segment = |machine: &jetstream::StreamMachine| {
+                machine.store().next_segment(0..=u64::MAX, place).is_some()
+            };
+            locals
+                .iter()
+                .filter(|it| it.replica.read(has_segment))
+                .count()
+        };
+        until("a replica has an own object", || {
+            (count_in(Place::OwnObject) > 0).then_some(())
+        })
+        .await;
+
+        limit_volumes(cluster, 10 * VOLUME_BYTES);
+        until("no replica is full", || {
+            locals.iter().all(|it| !it.replica.is_full()).then_some(())
+        })
+        .await;
+        request(cluster, "STREAM.UPDATE.S0", named_config("S0", 3, "2s")).await;
+        until("all objects are shared", || {
+            (count_in(Place::OwnObject) == 0 && count_in(Place::SharedObjects) == 3).then_some(())
+        })
+        .await;
+    });
 }
 
 #[test]

@@ -60,7 +60,6 @@ async fn resume(cluster: &mut Cluster) {
 #[derive(Debug, Clone, Copy)]
 struct Shape {
     brokers: u64,
-    level: Level,
 }
 
 impl Shape {
@@ -74,12 +73,7 @@ impl Shape {
     }
 
     async fn until_archived(self, cluster: &Cluster) {
-        let place = if self.level < Level(4) {
-            Place::OwnObject
-        } else {
-            Place::SharedObjects
-        };
-        until_all_in(cluster, place, self.brokers).await;
+        until_all_in(cluster, Place::SharedObjects, self.brokers).await;
     }
 
     /// Brokers with snapshots of the volumes, in a network of their own. They are not started.
@@ -89,27 +83,18 @@ impl Shape {
             let source = &original.brokers[node];
             broker.restore(source.snapshot());
             (broker.archive, broker.clock) = (source.archive.connect(), source.clock.clone());
-            (broker.namespace, broker.max_feature_level) = (namespace, self.level);
+            broker.namespace = namespace;
         }
         copy
     }
 }
 
-/// Plays a scenario standalone and clustered, at the newest feature level and at pinned ones.
+/// Plays a scenario standalone and clustered.
 fn in_every_shape(scenario: impl AsyncFn(&mut Cluster, Shape)) {
-    for (brokers, level) in [
-        (3, Level::NEWEST),
-        (1, Level::NEWEST),
-        (3, Level(3)),
-        (1, Level(4)),
-    ] {
-        let shape = Shape { brokers, level };
+    for brokers in [3, 1] {
+        let shape = Shape { brokers };
         println!("{shape:?}");
         play_plan(&shape.plan(1), async |cluster| {
-            cluster
-                .brokers
-                .values_mut()
-                .for_each(|it| it.max_feature_level = level);
             start(cluster).await;
             request(cluster, "STREAM.CREATE.S", config(brokers, "2s")).await;
             publish(cluster, 1..=100).await;
@@ -322,10 +307,6 @@ fn an_emptied_archive_is_used_again_after_one_approval() {
 #[test]
 fn an_outdated_copy_does_not_claim_the_archive_of_an_older_release() {
     in_every_shape(async |original, shape| {
-        // Own objects have no versions to compare.
-        if shape.level < Level(4) {
-            return;
-        }
         let mut copy = shape.copy(original, "production");
         publish(original, 101..=160).await;
         shape.until_archived(original).await;
@@ -348,7 +329,6 @@ fn crashes_and_single_replaced_or_rolled_back_volumes_need_no_approval() {
                 is_encrypted: seed == 2,
                 ..plan()
             },
-            Level::NEWEST,
             3,
             async |cluster| {
                 let (mut dice, mut last) = (Dice::new(seed), MESSAGES);

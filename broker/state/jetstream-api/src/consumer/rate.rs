@@ -23,8 +23,6 @@ const UNITS: [(&str, i64); 4] = [
     ("ms", 1_000_000),
 ];
 
-pub const LEVEL_TOO_LOW: &str = "a delivery rate requires feature level 4; upgrade all servers first, and raise any max_feature_level";
-
 /// A sustained rate of `count` deliveries in a period. After a pause, `burst` messages may be sent at once, so one
 /// period can hold the count plus the burst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,10 +8,6 @@ use std::borrow::Cow;
 
 use subject::pattern::tokens;
 
-pub use parse::LEVEL_TOO_LOW;
-
-pub const BACKLOGS_LEVEL_TOO_LOW: &str = "a consumer with a large backlog of ordered keys requires feature level 5; upgrade all servers first, and raise any max_feature_level";
-
 /// How a consumer chooses its next message, if not in stream order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scheduling {

@@ -160,16 +160,6 @@ impl Action {
         read_action(self.kind(), &mut input).is_ok() && input.remaining() == 0
     }
 
-    /// The consumer configuration in this action, if any. Some of its settings need a feature level.
-    pub fn consumer_config(&self) -> Option<&crate::consumer::ConsumerConfig> {
-        match self {
-            Action::CreateConsumer { config, .. }
-            | Action::UpdateConsumer { config, .. }
-            | Action::Restore(Restore::Consumer { config, .. }) => Some(config),
-            _ => None,
-        }
-    }
-
     fn kind(&self) -> u8 {
         match self {
             Action::PublishBatch(_) => PUBLISH_BATCH,

@@ -111,8 +111,6 @@ pub struct Delivery {
     lane_memory: LaneMemory,
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
-    has_level_4: bool,
-    allows_backlogs: bool,
     mode: Mode,
     pace: Pace,
     /// `None` unless the consumer has a delivery rate.
@@ -156,8 +154,6 @@ impl Delivery {
             lane_memory: LaneMemory::UNLIMITED,
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
-            has_level_4: false,
-            allows_backlogs: false,
             mode,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             throttle: None,
@@ -213,24 +209,6 @@ impl Delivery {
         if let Some(lanes) = self.scheduler.lanes_mut() {
             lanes.barrier_committed(number);
         }
-    }
-
-    /// Whether the consumer has scheduling settings and sends nothing until [`Delivery::allow_scheduling`] is called.
-    pub fn awaits_feature_level(&self) -> bool {
-        self.scheduler.is_suspended()
-    }
-
-    /// Enables scheduling. Call it once the feature level allows lanes.
-    pub fn allow_scheduling(&mut self, now_ns: i64, source: &dyn MessageSource) {
-        if self.awaits_feature_level() {
-            let (scheduler, mut cx) = self.scheduling(source);
-            scheduler.activate(&mut cx, now_ns);
-        }
-    }
-
-    /// Sets whether the feature level allows backlogs. Until it does, every waiting key needs a lane.
-    pub fn allow_backlogs(&mut self, is_allowed: bool) {
-        self.allows_backlogs = is_allowed;
     }
 
     /// An estimate of the memory that grows with the undelivered and unacknowledged messages.
@@ -441,16 +419,6 @@ impl Delivery {
         if let Mode::Pull(pulls) = &mut self.mode {
             pulls.end(end, out);
         }
-    }
-
-    /// The reply subjects of the waiting pull requests, each with its expiry time in nanoseconds since 1970, if it has
-    /// one.
-    pub fn waiting(&self) -> impl Iterator<Item = (&Bytes, Option<i64>)> {
-        let pulls = match &self.mode {
-            Mode::Pull(pulls) => Some(pulls),
-            Mode::Push(_) => None,
-        };
-        pulls.into_iter().flat_map(Pulls::replies)
     }
 
     /// The fields of `CONSUMER.INFO` that do not come from the replicated state.
@@ -670,9 +638,7 @@ impl Delivery {
         if let Some(lanes) = self.scheduler.lanes_mut() {
             lanes.observe(&fact, &self.state);
         }
-        if self.has_level_4 || !matches!(fact, Fact::Leased { .. }) {
-            self.progress.push(fact);
-        }
+        self.progress.push(fact);
     }
 }
 

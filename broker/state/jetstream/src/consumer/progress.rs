@@ -101,13 +101,13 @@ pub enum Fact {
     Undelivered { stream_seq: u64 },
     /// A pending message reached `max_deliver`, and is no longer pending.
     Exhausted { stream_seq: u64 },
-    /// A pending message becomes a [`DeadLetter`](super::DeadLetter). Needs feature level 2.
+    /// A pending message becomes a [`DeadLetter`](super::DeadLetter).
     Died {
         stream_seq: u64,
         number: u64,
         termination: Option<Arc<str>>,
     },
-    /// The dead-letter stream has stored the message, which counts as its ack. Needs feature level 2.
+    /// The dead-letter stream has stored the message, which counts as its ack.
     DeadLetterStored { stream_seq: u64 },
     /// There is nothing for this consumer up to `stream_seq`.
     Skipped { stream_seq: u64 },
@@ -115,10 +115,9 @@ pub enum Fact {
     Purged { first_seq: u64 },
     /// The consumer starts again after `stream_seq`, as if it had just been created.
     Reset { stream_seq: u64 },
-    /// After a reset: up to `stream_seq`, only the newest message of each subject is delivered. Needs feature level 3.
+    /// After a reset: up to `stream_seq`, only the newest message of each subject is delivered.
     LastPerSubject { stream_seq: u64 },
-    /// The cursor passed this message, which is now the head of a new lane. This and all later variants need at least
-    /// feature level 3.
+    /// The cursor passed this message, which is now the head of a new lane.
     Deferred { stream_seq: u64, lane: LaneKey },
     /// The head of a lane was delivered. `next_seq` is the new head; without one the lane closes.
     HeadDelivered {
@@ -136,12 +135,12 @@ pub enum Fact {
     Held { stream_seq: u64, hold: Option<Hold> },
     /// Once this is applied, the leader knows that the facts before it are committed.
     Barrier { number: u64 },
-    /// Begins, extends or ends the lease of a message's key. Needs feature level 4.
+    /// Begins, extends or ends the lease of a message's key.
     Leased {
         stream_seq: u64,
         lease: Option<Lease>,
     },
-    /// Begins, moves or ends the [backlog](super::state::Backlogs) of a tenant and class. Needs feature level 5.
+    /// Begins, moves or ends the [backlog](super::state::Backlogs) of a tenant and class.
     Backlog {
         group: LaneKey,
         position: Option<u64>,

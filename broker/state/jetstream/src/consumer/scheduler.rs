@@ -39,8 +39,6 @@ pub(super) struct Context<'a> {
     pub source: &'a dyn MessageSource,
     pub budget: &'a mut Budget,
     pub memory: LaneMemory,
-    /// The feature level allows backlogs in the log.
-    pub allows_backlogs: bool,
     /// Why the search for the next message was interrupted, which ends the turn.
     pub search_error: Option<messages::Error>,
 }
@@ -123,8 +121,6 @@ pub(super) enum Wait {
 
 enum Policy {
     StreamOrder,
-    /// The consumer has scheduling settings, but the feature level does not allow lanes in the log yet. Nothing is sent.
-    Suspended,
     Lanes(Box<LaneScheduler>),
 }
 
@@ -153,20 +149,7 @@ impl Scheduler {
                 self.policy = Policy::StreamOrder;
             }
             Some(settings) if self.lanes().is_some_and(|it| it.is_for(&settings, cx)) => {}
-            // Lanes in the state prove that feature level 3 is active. Without them, wait for `activate`.
-            Some(_) if cx.state.lanes().is_none() => self.policy = Policy::Suspended,
             Some(settings) => self.start_lanes(settings, cx, now_ns),
-        }
-    }
-
-    pub(super) fn is_suspended(&self) -> bool {
-        matches!(self.policy, Policy::Suspended)
-    }
-
-    /// Starts lane scheduling for a consumer that was suspended.
-    pub(super) fn activate(&mut self, cx: &mut Context<'_>, now_ns: i64) {
-        if let Some(settings) = cx.config.scheduling() {
-            self.start_lanes(settings, cx, now_ns);
         }
     }
 
@@ -274,7 +257,6 @@ impl Scheduler {
                 None if !admission.takes_new => Err(Wait::Acks),
                 None => self.cursor.peek(cx).map(Pick::Next),
             },
-            Policy::Suspended => Err(Wait::Input),
             Policy::Lanes(lanes) => lanes.pick(admission, &mut self.cursor, cx),
         }
     }

@@ -145,10 +145,7 @@ impl Copier {
         headers: &[u8],
         payload: &[u8],
     ) -> Result<(), ApiError> {
-        let lineage = self
-            .history
-            .claim()
-            .and_then(|_| Lineage::from_headers(headers));
+        let lineage = Lineage::from_headers(headers);
         if let Some(lineage) = &lineage {
             let continuation = self.history.follow_lineage(&self.setup.source, lineage);
             let continuation = continuation.map_err(|divergence| self.failure(divergence))?;

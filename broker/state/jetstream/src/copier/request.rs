@@ -83,7 +83,7 @@ pub(super) struct Agreement {
 pub(super) struct Terms<'a> {
     pub position: &'a Position,
     /// The copied sequence and lineage that the origin must share. See `OriginHistory::claim`.
-    pub claim: Option<(u64, Option<&'a Lineage>)>,
+    pub claim: (u64, Option<&'a Lineage>),
     /// If set, the consumer starts at this time instead of after `position`.
     pub start_ns: Option<i64>,
     /// False if the position may come from a backup, where it is only that of the last remaining message. A higher
@@ -165,14 +165,13 @@ pub(super) fn request(setup: &Setup, terms: &Terms<'_>, token: &str) -> Send {
             config: consumer(setup, terms, &name),
         }),
     };
+    let (claimed_seq, lineage) = terms.claim;
     let mut headers = Builder::new()
         .add("Nats-Required-Api-Level", SOURCING_LEVEL.to_string())
-        .add(IDENTITY, &position.identity);
-    if let Some((seq, lineage)) = terms.claim {
-        headers = headers.add_number(POSITION_HEADER, seq);
-        if let Some(lineage) = lineage {
-            headers = headers.add(LINEAGE_HEADER, lineage.to_string());
-        }
+        .add(IDENTITY, &position.identity)
+        .add_number(POSITION_HEADER, claimed_seq);
+    if let Some(lineage) = lineage {
+        headers = headers.add(LINEAGE_HEADER, lineage.to_string());
     }
     let headers = match (terms.is_legacy, setup.is_external()) {
         (true, _) => Vec::new(),

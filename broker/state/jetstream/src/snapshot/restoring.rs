@@ -160,7 +160,7 @@ impl Restoring {
     }
 
     /// The next firing times of the `@every` schedules among `messages`. Each fires at its first regular time after the
-    /// backup was taken, instead of restarting its interval. Needs feature level 4.
+    /// backup was taken, instead of restarting its interval.
     pub fn schedules(&self, messages: &[CopiedMessage], now_ns: i64) -> Option<Restore> {
         let after_ns = self
             .taken_ns
@@ -189,7 +189,7 @@ impl Restoring {
     }
 
     /// The commands that restore the lineages of the stream and its origins, and start the epoch `epoch_id` for later
-    /// messages. Needs feature level 3, because at lower levels a position advances without its lineage.
+    /// messages.
     pub fn lineage(&self, epoch_id: u64) -> Vec<Restore> {
         let Some(held) = &self.held else {
             return Vec::new();

@@ -118,7 +118,7 @@ impl ConsumerSet {
         self.config_bytes
     }
 
-    /// Whether a consumer has backlogs, which need feature level 5.
+    /// Whether a consumer has backlogs.
     pub fn has_backlogs(&self) -> bool {
         self.iter().any(|(_, one)| one.state.backlogs().is_some())
     }

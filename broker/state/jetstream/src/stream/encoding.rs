@@ -20,23 +20,21 @@ use crate::timeline::Timeline;
 
 /// First byte of an encoded state.
 const VERSION: u8 = 6;
-/// The version that stores message IDs in separate pages. For checkpoints only; needs feature level 2.
+/// The version that stores message IDs in separate pages. For checkpoints only.
 const VERSION_PAGED: u8 = 7;
-/// The variants of `VERSION` and `VERSION_PAGED` for a state in which a consumer has dead letters. They need feature
-/// level 2.
+/// The variants of `VERSION` and `VERSION_PAGED` for a state in which a consumer has dead letters.
 const VERSION_DEAD_LETTERS: u8 = 8;
 const VERSION_DEAD_LETTERS_PAGED: u8 = 9;
 /// In this version, a second byte marks whether the state is paged, and tagged fields follow at the end. It is used
-/// only if a tagged field is set or a consumer has lanes. Both need feature level 3.
+/// only if a tagged field is set or a consumer has lanes.
 const VERSION_TAGGED: u8 = 10;
-/// The version for a state in which a consumer has leases, which need feature level 4. The separate version makes older
+/// The version for a state in which a consumer has leases. The separate version makes older
 /// releases report the state as newer, not as corrupt.
 const VERSION_LEASES: u8 = 11;
-/// The version for a state in which a consumer has backlogs, which need feature level 5.
+/// The version for a state in which a consumer has backlogs.
 const VERSION_BACKLOGS: u8 = 12;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
-/// Needs feature level 4.
 const TAG_ARCHIVE: u8 = 3;
 /// The first version, which had no source positions.
 const VERSION_WITHOUT_SOURCES: u8 = 1;

@@ -150,14 +150,6 @@ impl StreamMachine {
         }
     }
 
-    /// The stream time at which the next message expires.
-    pub fn next_removal_ns(&self) -> Option<i64> {
-        self.next_ttl_ns()
-            .into_iter()
-            .chain(self.next_aged_ns())
-            .min()
-    }
-
     fn next_ttl_ns(&self) -> Option<i64> {
         self.ttls.by_deadline.first().map(|(deadline, _)| *deadline)
     }

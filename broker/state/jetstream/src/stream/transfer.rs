@@ -49,8 +49,7 @@ impl StreamMachine {
         Ok(copies.collect())
     }
 
-    /// The actions that set the firing times of the moved stream's schedules. Apply them after its messages. Needs
-    /// feature level 4.
+    /// The actions that set the firing times of the moved stream's schedules. Apply them after its messages.
     pub fn schedule_actions(&self) -> Vec<Action> {
         let schedules = Vec::from_iter(self.schedules.iter());
         let parts = schedules
@@ -60,8 +59,8 @@ impl StreamMachine {
     }
 
     /// The actions that complete a copy once it has all messages. Any prefix of them may be applied more than
-    /// once. `splits_pending` needs feature level 5.
-    pub fn closing_actions(&self, splits_pending: bool) -> Vec<Action> {
+    /// once.
+    pub fn closing_actions(&self) -> Vec<Action> {
         let state = self.store.state();
         let before_first = (state.first_seq > 1).then(|| 1..=state.first_seq - 1);
         let gaps = self.store.deleted();
@@ -74,7 +73,7 @@ impl StreamMachine {
                 config: Box::new(one.config.clone()),
                 state: one.state.shifted(self.timeline.offset_ns()),
             };
-            let rest = consumer.split_off_state(splits_pending);
+            let rest = consumer.split_off_state();
             std::iter::once(consumer).chain(rest)
         });
         let positions = self.copied.iter().map(|(source, at)| Restore::Position {

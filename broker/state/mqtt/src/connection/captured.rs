@@ -84,7 +84,8 @@ impl Machine {
     ) -> Wait {
         let ticket = match outcome {
             Outcome::Ticket { ticket, .. } => Some(ticket),
-            // A store below feature level 3, in another cluster. A duplicate is better than a loss.
+            // The store has issued no ticket; it may be that of an outdated cluster. The publish will be acknowledged, so
+            // it must be written. A duplicate is better than a loss.
             Outcome::Done | Outcome::NoSubscribers | Outcome::Duplicate => None,
             Outcome::Committed | Outcome::NotFound | Outcome::QuotaExceeded | Outcome::Detached => {
                 return Wait::Nothing;

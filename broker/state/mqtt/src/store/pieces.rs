@@ -1,7 +1,7 @@
 //! Splits a record that is too large for one message of the journal, and joins it again.
 //!
 //! A record cannot be divided between its changes: it must apply atomically, and one change can hold a whole session.
-//! A piece is its format, its offset in the record, the record's length, and its bytes. It needs feature level 5.
+//! A piece is its format, its offset in the record, the record's length, and its bytes.
 
 use std::borrow::Cow;
 

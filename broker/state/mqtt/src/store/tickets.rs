@@ -13,16 +13,9 @@ use crate::session::{Message, Outcome, QoS};
 const MAX_TICKETS: usize = 2 * MAX_UNANSWERED;
 
 impl Store {
-    /// Only if every replica can read them from the journal.
-    pub fn allow_tickets(&mut self, is_allowed: bool) {
-        self.may_issue_tickets = is_allowed;
-    }
-
     #[inline]
     pub(super) fn needs_ticket(&self, message: &Message<&[u8]>) -> bool {
-        message.qos == QoS::ExactlyOnce
-            && (self.may_issue_tickets || self.state.has_tickets)
-            && wire::headers::get(message.headers, CAPTURED).is_some()
+        message.qos == QoS::ExactlyOnce && wire::headers::get(message.headers, CAPTURED).is_some()
     }
 
     /// `ticket` is issued if the publish has none yet.

@@ -198,7 +198,6 @@ fn assemble(
         room: writer.active.room(),
         spare: Spare::Missing,
         provisional: 0,
-        allows_provisional: false,
         full: false,
         free_bytes: store.free_bytes(),
         closed: false,

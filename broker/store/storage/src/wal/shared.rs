@@ -64,8 +64,6 @@ pub(super) struct Shared {
     pub spare: Spare,
     /// How many of the last segments are provisional.
     pub provisional: usize,
-    /// See [`Wal::allow_provisional_segments`](super::Wal::allow_provisional_segments).
-    pub allows_provisional: bool,
     /// Whether the disk has no space for a spare of the usual size.
     pub full: bool,
     /// Free space of the volume when a segment was last begun or the log was last reviewed.

@@ -87,25 +87,21 @@ impl Core {
         synced.map_err(self.store.io("sync", segment.number))
     }
 
-    /// Syncs and confirms the provisional segments. This takes the time of one fsync if their provisional names
-    /// suffice, and otherwise of two. The previous segment is marked as continued only once the new name is durable.
+    /// Syncs and confirms the provisional segments. This takes the time of one fsync, because their provisional names
+    /// suffice. The previous segment is marked as continued only once the new name is durable.
     fn finish_rolls(
         &self,
         previous: &[Active],
         active: &Active,
         may_spawn: bool,
     ) -> Result<(), Error> {
-        let allows_provisional = self.shared.lock().allows_provisional;
         let unsynced = previous.iter().filter(|segment| !segment.is_synced());
         let mut targets: Vec<_> = unsynced.map(Target::Segment).collect();
-        targets.extend(allows_provisional.then_some(Target::Directory));
+        targets.push(Target::Directory);
         targets.push(Target::Segment(active));
         self.sync_together(&targets, may_spawn)?;
         for segment in previous {
             self.store.confirm(segment.number + 1)?;
-            if !allows_provisional {
-                self.store.sync_dir()?;
-            }
             self.write_ending(segment, Ending::Continued)?;
         }
         Ok(())

@@ -61,9 +61,9 @@ impl Shared {
 
     /// Requests a new spare after the last one was taken and renamed, unless the syncs must catch up first.
     pub(super) fn request_next_spare(&mut self) {
-        let limit = match self.allows_provisional && !self.is_tight() {
-            true => PROVISIONAL_MAX,
-            false => 1,
+        let limit = match self.is_tight() {
+            true => 1,
+            false => PROVISIONAL_MAX,
         };
         if matches!(self.spare, Spare::Taken) && self.provisional < limit {
             self.spare = Spare::Missing;

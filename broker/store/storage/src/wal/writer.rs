@@ -143,10 +143,8 @@ impl Core {
 
     fn write_batch(&self, writer: &mut Writer, batch: Batch) -> Result<(), Error> {
         let (Batch { bytes, since }, records) = (batch, &mut writer.records);
-        let is_roll = writer.active.head == FIRST_RECORD && !writer.previous.is_empty();
-        let needs_sync = self.options.sync == SyncPolicy::Always
-            || is_roll && !self.shared.lock().allows_provisional
-            || records.iter().any(Pending::forces_sync);
+        let needs_sync =
+            self.options.sync == SyncPolicy::Always || records.iter().any(Pending::forces_sync);
         let callbacks = records.iter_mut().filter_map(|record| record.done.take());
         let earlier = writer.callbacks.len();
         writer.callbacks.extend(callbacks);

@@ -52,7 +52,7 @@ pub enum MetaCommand {
         name: String,
         reply: Option<ReplyTo>,
     },
-    /// Removes a stream, and gives its name to the staged stream of this group. Needs feature level 4.
+    /// Removes a stream, and gives its name to the staged stream of this group.
     ReplaceStream {
         account: String,
         name: String,
@@ -71,12 +71,12 @@ pub enum MetaCommand {
         node: NodeId,
         evacuating: bool,
     },
-    /// Begins or cancels a server's removal, which [`MetaCommand::RemoveServer`] ends. Needs feature level 3.
+    /// Begins or cancels a server's removal, which [`MetaCommand::RemoveServer`] ends.
     SetRetiring {
         node: NodeId,
         retiring: bool,
     },
-    /// Declares these stores permanently lost, so that they can never rejoin. Needs feature level 2.
+    /// Declares these stores permanently lost, so that they can never rejoin.
     FenceStores {
         nodes: BTreeSet<NodeId>,
     },
@@ -84,12 +84,10 @@ pub enum MetaCommand {
     RaiseLevel {
         level: Level,
     },
-    /// Needs feature level 2.
     ChangeDirectory {
         token: u64,
         change: DirectoryChange,
     },
-    /// Needs feature level 2.
     SetOwnership {
         account: String,
         name: String,

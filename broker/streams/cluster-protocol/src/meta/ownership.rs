@@ -18,7 +18,7 @@ pub enum Ownership {
         reason: String,
     },
     /// The stream is being restored beside the live stream of its name, and serves nothing until it [takes that
-    /// stream's place](super::MetaCommand::ReplaceStream). Needs feature level 4.
+    /// stream's place](super::MetaCommand::ReplaceStream).
     Staged {
         /// The group of the live stream.
         replaces: u64,

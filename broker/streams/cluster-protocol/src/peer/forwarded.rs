@@ -47,25 +47,21 @@ pub struct WaitingPulls {
     /// The stream's group.
     pub group: u64,
     pub consumer: String,
-    /// The waiting pulls below feature level 3. Empty from that level on.
-    pub readers: Vec<Reader>,
-    /// The full report, which is sent only from feature level 3 on.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub report: Option<PullReport>,
+    /// Always empty. Release 0.4.0 refuses a report without this field.
+    #[serde(skip_deserializing)]
+    pub readers: [(); 0],
+    pub report: PullReport,
 }
 
 impl WaitingPulls {
     pub fn is_empty(&self) -> bool {
-        let is_empty = |it: &PullReport| it.pulls.is_empty() && it.rates.is_none();
-        self.readers.is_empty() && self.report.as_ref().is_none_or(is_empty)
+        self.report.pulls.is_empty() && self.report.rates.is_none()
     }
 
     /// The number of pull requests and tenants.
     pub fn entry_count(&self) -> usize {
-        let entries = |it: &PullReport| {
-            it.pulls.pull_count() + it.rates.as_ref().map_or(0, RateSnapshot::tenant_count)
-        };
-        self.readers.len() + self.report.as_ref().map_or(0, entries)
+        let rates = self.report.rates.as_ref();
+        self.report.pulls.pull_count() + rates.map_or(0, RateSnapshot::tenant_count)
     }
 }
 
@@ -77,17 +73,9 @@ pub struct PullReport {
     /// The leader has suspended its deliveries for a transfer. The reports of this version replace all earlier ones.
     pub is_final: bool,
     pub pulls: PullSnapshot,
-    /// In a final report: the buckets of the consumer's delivery rates. Releases before 0.4.0 ignore them.
+    /// In a final report: the buckets of the consumer's delivery rates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rates: Option<RateSnapshot>,
-}
-
-/// A pull request that waits.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Reader {
-    pub reply: String,
-    /// Nanoseconds since 1970.
-    pub expires_ns: Option<i64>,
 }
 
 fn is_zero(hops: &u8) -> bool {

@@ -11,8 +11,7 @@ const FRAME_BYTES_MAX: usize = 80 * 1024 * 1024;
 pub enum Kind {
     Request = 0,
     Answer = 1,
-    /// An error in place of a response, with the reason as text in its body. Level 1 peers close the connection when
-    /// they get one.
+    /// An error in place of a response, with the reason as text in its body.
     Error = 2,
 }
 

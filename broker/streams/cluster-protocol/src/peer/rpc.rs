@@ -22,7 +22,7 @@ use super::{
     RequestKey, Space, WaitingPulls,
 };
 use crate::archive_record::{History, PeerClaim};
-use crate::level::{Feature, Level};
+use crate::level::Level;
 use crate::meta::ServerFacts;
 use crate::meta::allowance::TierUsage;
 
@@ -43,8 +43,8 @@ impl UnsupportedRpc {
 /// A request to another server of the cluster.
 pub trait Rpc {
     type Reply: Serialize + DeserializeOwned + Send + 'static;
-    /// The newest level of the first release that handles it. [`call`] sends it to no older release.
-    const SINCE: Level;
+    /// The level that introduced it. [`call`] sends it to no release that lacks this level.
+    const SINCE: Level = Level::FLOOR;
 
     fn encode(&self) -> Bytes;
 
@@ -71,11 +71,12 @@ fn json(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).unwrap_or_default().into()
 }
 
-/// Declares each request's type, its [`Rpc`] implementation and its variant of [`Request`].
+/// Declares each request's type, its [`Rpc`] implementation and its variant of [`Request`]. A request that was
+/// added above the floor has `since` and its level after its name.
 macro_rules! rpcs {
     ($(
         $(#[$doc:meta])*
-        $wire:literal since $level:literal: $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? } -> $reply:ty;
+        $wire:literal $(since $level:literal)?: $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)? } -> $reply:ty;
     )*) => {
         $(
             $(#[$doc])*
@@ -85,7 +86,7 @@ macro_rules! rpcs {
 
             impl Rpc for $name {
                 type Reply = $reply;
-                const SINCE: Level = Level($level);
+                $(const SINCE: Level = Level($level);)?
 
                 fn encode(&self) -> Bytes {
                     json(self)
@@ -128,128 +129,124 @@ pub struct Capacity {
 
 rpcs! {
     /// Delivers a message of the bootstrap and join protocol.
-    "formation" since 1: Formation { message: Vec<u8> } -> ();
+    "formation": Formation { message: Vec<u8> } -> ();
     /// Reports a server's name, tags and capacity to the meta leader.
-    "facts" since 1: ReportFacts { node: NodeId, facts: ServerFacts } -> ();
+    "facts": ReportFacts { node: NodeId, facts: ServerFacts } -> ();
     /// Announces that the caller is shutting down, so that no leadership is transferred to it.
-    "leaving" since 1: Leaving {} -> ();
+    "leaving": Leaving {} -> ();
     /// Whether the callee has lost its connection to `node`.
-    "misses" since 1: IsUnreachable { node: NodeId } -> bool;
+    "misses": IsUnreachable { node: NodeId } -> bool;
     /// The highest feature level that the callee accepts.
-    "level" since 2: AcceptedLevel {} -> Level;
+    "level": AcceptedLevel {} -> Level;
     /// The callee's own clock in Unix nanoseconds, unless that is likely to be wrong.
-    "time" since 1: Time {} -> Option<i64>;
+    "time": Time {} -> Option<i64>;
     /// The time that the callee trusts, which excludes clock steps on probation.
-    "trusted_time" since 3: TrustedTime {} -> i64;
+    "trusted_time": TrustedTime {} -> i64;
     /// The meta group's read index; `None` unless the callee is its leader.
-    "meta_index" since 1: MetaReadIndex {} -> Option<u64>;
+    "meta_index": MetaReadIndex {} -> Option<u64>;
     /// Whether the caller, which has this name, is no longer a member of its cluster.
-    "excluded" since 3: IsExcluded { cluster: ClusterId, name: String } -> Option<Exclusion>;
+    "excluded": IsExcluded { cluster: ClusterId, name: String } -> Option<Exclusion>;
     /// The state of the groups that `node` belongs to, for the safe-to-stop check.
-    "reliance" since 1: ReportGroups { node: NodeId } -> GroupReports;
+    "reliance": ReportGroups { node: NodeId } -> GroupReports;
     /// A part of what the callee has published about its import of nats-server's store; `None` if it has no import.
-    "import" since 4: ReadImport { topic: ImportTopic, offset: usize } -> Option<ImportPage>;
+    "import": ReadImport { topic: ImportTopic, offset: usize } -> Option<ImportPage>;
 
     /// The infos of the account's streams that the callee leads; all of them if `names` is empty.
-    "stream_infos" since 1: StreamInfos { account: String, names: Vec<String> } -> Vec<Value>;
+    "stream_infos": StreamInfos { account: String, names: Vec<String> } -> Vec<Value>;
     /// The account's usage in the streams that the callee leads.
-    "usage" since 1: AccountUsage { account: String } -> AccountReport;
+    "usage": AccountUsage { account: String } -> AccountReport;
     /// Reports every account's usage in the streams that the caller leads.
-    "all_usage" since 1: ReportUsage {
+    "all_usage": ReportUsage {
         #[serde(deserialize_with = "usage_by_account")]
         accounts: BTreeMap<String, TierUsage>,
     } -> ();
     /// Reports the accounts whose usage has changed; an empty usage removes one. `serial` counts these reports since
     /// the last [`ReportUsage`]. False if the callee has missed one.
-    "usage_changes" since 3: ReportUsageChanges {
+    "usage_changes": ReportUsageChanges {
         serial: u64,
         #[serde(deserialize_with = "usage_by_account")]
         accounts: BTreeMap<String, TierUsage>,
     } -> bool;
     /// Reports the accounts that are short of memory on the caller, in place of its last such report.
-    "pressure" since 4: ReportPressure { accounts: PressureReport } -> ();
+    "pressure": ReportPressure { accounts: PressureReport } -> ();
     /// Reports the fault of the caller's disk. It is repeated while it lasts.
-    "disk" since 4: ReportDisk { fault: Option<DiskFault> } -> ();
+    "disk": ReportDisk { fault: Option<DiskFault> } -> ();
     /// The recent peak delay of the callee's disk, if that is known.
-    "disk_delay" since 5: DiskDelay {} -> Option<Duration>;
+    "disk_delay": DiskDelay {} -> Option<Duration>;
     /// The callee's free space, and the size of its replicas of these groups.
-    "space" since 3: ReportSpace { groups: Vec<u64> } -> Space;
+    "space": ReportSpace { groups: Vec<u64> } -> Space;
     /// Tells a stream's leader that the caller needs the space of its finished segments.
-    "shortage" since 5: ReportShortage { group: u64 } -> ();
+    "shortage": ReportShortage { group: u64 } -> ();
     /// The callee's space for all of a stream's messages.
-    "capacity" since 5: StreamCapacity { group: u64 } -> Capacity;
+    "capacity": StreamCapacity { group: u64 } -> Capacity;
     /// Brings the callee's archived segments back. True once it has them all on its disk.
-    "recall" since 5: RecallSegments { group: u64 } -> bool;
+    "recall": RecallSegments { group: u64 } -> bool;
     /// Checks a stream's existing consumers against new limits.
-    "consumer_limits" since 1: CheckConsumerLimits {
+    "consumer_limits": CheckConsumerLimits {
         account: String,
         stream: String,
         limits: config::ConsumerLimits,
     } -> Option<ApiError>;
     /// Whether a stream's restore is incomplete; `None` if the callee has no replica.
-    "awaits_backup" since 1: AwaitsBackup { group: u64 } -> Option<bool>;
+    "awaits_backup": AwaitsBackup { group: u64 } -> Option<bool>;
     /// Tells the meta leader that a stream's Raft members are the assigned ones.
-    "moved" since 1: ReportMoved {
+    "moved": ReportMoved {
         account: String,
         name: String,
         group: u64,
         replicas: Vec<NodeId>,
-        /// The assignment's version. Absent below feature level 3.
-        #[serde(default)]
+        /// The assignment's version.
         version: u64,
     } -> ();
     /// Tells the meta leader that a stream's restore was aborted.
-    "restore_failed" since 1: ReportRestoreFailed { account: String, name: String, group: u64 } -> ();
+    "restore_failed": ReportRestoreFailed { account: String, name: String, group: u64 } -> ();
 
     /// Forwards publishes that a former leader could not propose. True if the callee leads and takes them.
-    "publish" since 1: ForwardPublishes {
+    "publish": ForwardPublishes {
         group: u64,
         #[serde(default)]
         batch: Option<BatchId>,
         messages: Vec<Forwarded>,
     } -> bool;
-    /// Forwards pulls that arrived during an election, and from feature level 3 also acks.
-    /// True if the callee leads and takes them.
-    "pulls" since 1: ForwardPulls { group: u64, requests: Vec<Forwarded> } -> bool;
+    /// Forwards pulls and acks that arrived during an election. True if the callee leads and takes them.
+    "pulls": ForwardPulls { group: u64, requests: Vec<Forwarded> } -> bool;
     /// The log index that a linearizable read of a stream must see; `None` unless the callee is its leader.
-    "read_index" since 3: StreamReadIndex { group: u64 } -> Option<u64>;
+    "read_index": StreamReadIndex { group: u64 } -> Option<u64>;
     /// Forwards an API request that reached a former leader. True if the callee takes it.
-    "request" since 1: ForwardRequest { request: ForwardedRequest } -> bool;
+    "request": ForwardRequest { request: ForwardedRequest } -> bool;
     /// Whether the callee, a former leader, has executed this API request.
-    "executed" since 2: WasExecuted { request: ForwardedRequest } -> bool;
+    "executed": WasExecuted { request: ForwardedRequest } -> bool;
     /// Reports the pull requests that wait at the consumers which the caller leads.
-    "readers" since 1: ReportPulls { told: Vec<WaitingPulls> } -> ();
+    "readers": ReportPulls { told: Vec<WaitingPulls> } -> ();
     /// Reports that the caller has stepped down and has ended the stream's waiting pulls itself.
-    "readers_dismissed" since 1: PullsDismissed { group: u64 } -> ();
+    "readers_dismissed": PullsDismissed { group: u64 } -> ();
     /// Describes the callee's client that sent an API request; null if it has none.
-    "asker" since 1: DescribeRequester {
+    "asker": DescribeRequester {
         reply: String,
-        /// Level 1 callers omit this, and get a null reply.
-        #[serde(default)]
         request: RequestKey,
     } -> Value;
     /// Whether the callee's subscribers of a subject have too much unread data.
-    "congested" since 2: IsCongested { account: String, subject: String } -> bool;
+    "congested": IsCongested { account: String, subject: String } -> bool;
     /// Whether the account's leafnode remote with `jetstream_cluster_migrate` is down on the callee.
-    "uplink_down" since 2: IsUplinkDown { account: String } -> bool;
+    "uplink_down": IsUplinkDown { account: String } -> bool;
 
     /// Asks a group's leader to remove the caller's corrupt replica, so that it can rejoin.
-    "release" since 1: ReleaseReplica { group: u64 } -> Option<Release>;
+    "release": ReleaseReplica { group: u64 } -> Option<Release>;
     /// A stored message, to repair a corrupt copy.
-    "message" since 1: FetchMessage { group: u64, seq: u64 } -> Option<MessageCopy>;
+    "message": FetchMessage { group: u64, seq: u64 } -> Option<MessageCopy>;
     /// Whether the callee's replica is open and certain that it lacks a message.
-    "lacks_message" since 5: LacksMessage { group: u64, seq: u64 } -> bool;
+    "lacks_message": LacksMessage { group: u64, seq: u64 } -> bool;
     /// The log index that a follower must apply before it acts on the stream's archive; `None` unless the callee is its
     /// leader.
-    "archive_index" since 4: ArchiveReadIndex { group: u64 } -> Option<u64>;
+    "archive_index": ArchiveReadIndex { group: u64 } -> Option<u64>;
     /// The version of the stream's object table up to which the callee needs no retired object.
-    "archive_settled" since 4: ArchiveSettled { group: u64 } -> Option<u64>;
+    "archive_settled": ArchiveSettled { group: u64 } -> Option<u64>;
     /// Exchanges the renewals of the archive's ownership record. `None` if the callee has no archive.
-    "archive_claim" since 5: ArchiveClaim { history: History } -> Option<PeerClaim>;
+    "archive_claim": ArchiveClaim { history: History } -> Option<PeerClaim>;
     /// Where the logs of these groups end on the callee. Empty until the callee refuses the stores in `fenced`.
-    "log_ends" since 2: LogEnds { groups: Vec<u64>, fenced: BTreeSet<NodeId> } -> Vec<(u64, LogEnd)>;
+    "log_ends": LogEnds { groups: Vec<u64>, fenced: BTreeSet<NodeId> } -> Vec<(u64, LogEnd)>;
     /// Makes the callee the only voter of each group that still has these voter sets.
-    "continue_alone" since 2: ForceSingleVoter { groups: Vec<(u64, Vec<BTreeSet<NodeId>>)> } -> ();
+    "continue_alone": ForceSingleVoter { groups: Vec<(u64, Vec<BTreeSet<NodeId>>)> } -> ();
 }
 
 impl Request {
@@ -302,7 +299,6 @@ impl StoreDeadLetters {
 
 impl Rpc for StoreDeadLetters {
     type Reply = Option<DeadLetterReceipt>;
-    const SINCE: Level = Feature::DeadLetters.level();
 
     fn encode(&self) -> Bytes {
         let mut out = Writer::default();
@@ -346,7 +342,6 @@ impl StoreCaptured {
 
 impl Rpc for StoreCaptured {
     type Reply = Option<Vec<Result<(), String>>>;
-    const SINCE: Level = Feature::MqttTickets.level();
 
     fn encode(&self) -> Bytes {
         let mut out = Writer::default();
@@ -393,12 +388,48 @@ mod tests {
         }
     }
 
+    /// A request of the level after the floor.
+    struct Newer;
+
+    impl Rpc for Newer {
+        type Reply = i64;
+        const SINCE: Level = Level(Level::FLOOR.0 + 1);
+
+        fn encode(&self) -> Bytes {
+            Bytes::new()
+        }
+    }
+
     #[tokio::test]
     async fn a_request_is_sent_only_to_releases_that_handle_it() {
-        for (level, expected) in [(2, None), (3, Some(7)), (4, Some(7))] {
-            let reply = call(&Releases, NodeId(level), &TrustedTime {}, Duration::ZERO);
+        let floor = u64::from(Level::FLOOR.0);
+        for (level, expected) in [(floor, None), (floor + 1, Some(7))] {
+            let reply = call(&Releases, NodeId(level), &Newer, Duration::ZERO);
             assert_eq!(reply.await, expected);
+            let reply = call(&Releases, NodeId(level), &TrustedTime {}, Duration::ZERO);
+            assert_eq!(reply.await, Some(7));
         }
+    }
+
+    #[test]
+    fn a_report_of_pulls_has_the_empty_readers_that_the_last_release_requires() {
+        let waiting = WaitingPulls {
+            group: 16,
+            consumer: "C".to_owned(),
+            readers: [],
+            report: crate::peer::PullReport {
+                version: (1, 2),
+                is_final: false,
+                pulls: Default::default(),
+                rates: None,
+            },
+        };
+        let encoded = serde_json::to_value(&waiting).unwrap();
+        assert_eq!(encoded["readers"], serde_json::json!([]));
+        assert_eq!(
+            serde_json::from_value::<WaitingPulls>(encoded).unwrap(),
+            waiting
+        );
     }
 
     #[test]

@@ -19,16 +19,16 @@ use crate::{GroupId, NodeId};
 #[derive(Debug)]
 pub(crate) enum Request {
     Append(AppendEntriesRequest<Types>),
-    /// An append that claims no lease, from feature level 4 on.
+    /// An append that claims no lease.
     LeaselessAppend(AppendEntriesRequest<Types>),
     Vote(VoteRequest<Types>),
     PreVote(VoteRequest<Types>),
     Transfer(TransferLeaderRequest<Types>),
     Snapshot(SnapshotPart),
     /// Requests the data that a snapshot can leave out. A peer that supports this also accepts pipelined snapshot
-    /// parts. The first release refuses it as malformed.
+    /// parts.
     ResumePoint,
-    /// The heartbeats of idle groups, from feature level 3 on. The group ID in the request's header is ignored.
+    /// The heartbeats of idle groups. The group ID in the request's header is ignored.
     Idle(Vec<IdleGroup>),
 }
 

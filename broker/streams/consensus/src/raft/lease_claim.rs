@@ -3,30 +3,22 @@
 //! Only reads and deliveries rely on one. Until the first of them, appends waive it, and followers that lose their leader
 //! elect another without waiting.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use tokio::time::Instant;
 
+#[derive(Default)]
 pub(crate) struct LeaseClaim {
-    may_waive: Arc<AtomicBool>,
     is_claimed: AtomicBool,
     /// Every append that is sent later claims the lease.
     since: OnceLock<Instant>,
 }
 
 impl LeaseClaim {
-    pub(super) fn new(may_waive: Arc<AtomicBool>) -> Arc<LeaseClaim> {
-        Arc::new(LeaseClaim {
-            may_waive,
-            is_claimed: AtomicBool::new(false),
-            since: OnceLock::new(),
-        })
-    }
-
     /// Whether an append that is sent now waives the lease.
     pub(super) fn is_waived(&self) -> bool {
-        !self.is_claimed.load(Ordering::SeqCst) && self.may_waive.load(Ordering::SeqCst)
+        !self.is_claimed.load(Ordering::SeqCst)
     }
 
     /// Makes all further appends claim the lease. Returns a test for whether one that was sent at a given time did.
@@ -34,7 +26,6 @@ impl LeaseClaim {
         // The time is taken after `is_waived` has begun to return false.
         self.is_claimed.store(true, Ordering::SeqCst);
         let since = *self.since.get_or_init(Instant::now);
-        let may_waive = self.may_waive.load(Ordering::SeqCst);
-        move |sent| !may_waive || *sent > since
+        move |sent| *sent > since
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -15,7 +15,6 @@ const ELECTIONS_MAX: usize = 32;
 
 pub(crate) struct Resources {
     pub(crate) reachable: Reachable,
-    pub(crate) may_waive_leases: Arc<AtomicBool>,
     pub(crate) log_reversions: Arc<AtomicU64>,
     /// The groups whose replicas stay closed until their logs are deleted, because they have diverged.
     pub(crate) diverged: Arc<Mutex<BTreeSet<GroupId>>>,
@@ -27,7 +26,6 @@ impl Resources {
     pub(crate) fn new(limits: &Limits) -> Self {
         Self {
             reachable: Reachable::default(),
-            may_waive_leases: Arc::default(),
             log_reversions: Arc::default(),
             diverged: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),

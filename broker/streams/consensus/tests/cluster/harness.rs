@@ -116,7 +116,6 @@ impl Server {
             blocking: self.blocking,
             seed: self.seed,
         });
-        consensus.coalesce_heartbeats(true);
         self.network.plug(&consensus);
         let ledger = Ledger::open(self.disk.clone());
         self.up = Some(Up {

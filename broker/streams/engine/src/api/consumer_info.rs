@@ -29,7 +29,7 @@ impl Infos {
         info.cluster = coordination::info::cluster_info(&self.servers, local);
         if let Some(dead_letter) = &mut info.dead_letter {
             let origin = local.replica.key();
-            coordination::dead_letters::check_route(&self.env, &self.meta, &origin, dead_letter);
+            coordination::dead_letters::check_route(&self.meta, &origin, dead_letter);
         }
         info
     }

@@ -65,7 +65,7 @@ impl ConsumerRequests {
         if readers::is_local(&self.env, &self.meta, &local.replica, job, &body.config) {
             body.config.set_local_reader();
         }
-        dead_letters::check_config(&self.env, local, &body.config).await?;
+        dead_letters::check_config(local, &body.config).await?;
         let lock = ConsumerLock::acquire(local, &body.config.name)
             .await
             .ok_or(Outcome::Leaderless)?;

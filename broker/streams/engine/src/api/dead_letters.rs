@@ -2,14 +2,10 @@
 
 use std::time::Duration;
 
-use coordination::dead_letters::LEVEL_TOO_LOW;
 use jetstream::ApiError;
 use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;
-use jetstream::dead_letter::refusal;
-use replicas::env::Env;
 use replicas::leader::LocalStream;
-use replicas::level::Feature;
 use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
 
@@ -17,17 +13,13 @@ use tokio::time::{Instant, sleep};
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Refuses a dead-letter stream that older brokers would ignore, and filters that would release pending dead letters.
+/// Refuses filters that would release pending dead letters.
 pub(super) async fn check_config(
-    env: &Env,
     local: &LocalStream,
     config: &ConsumerConfig,
 ) -> Result<(), ApiError> {
     if config.dead_letter_stream().is_none() {
         return Ok(());
-    }
-    if !env.level.allows(Feature::DeadLetters).await {
-        return Err(refusal(LEVEL_TOO_LOW));
     }
     let changes_filters = local.replica.read(|machine| {
         let existing = machine.consumers().get(&config.name);

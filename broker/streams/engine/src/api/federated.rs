@@ -15,7 +15,6 @@ use jetstream::api::{ApiRequest, SUCCESS, Verb};
 use jetstream::config::{validate_create, validate_restore, validate_update};
 use jetstream::{ApiError, StreamConfig};
 use replicas::bus::Outgoing;
-use replicas::level::Feature;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, Ownership};
 use serde::Deserialize;
@@ -83,10 +82,8 @@ async fn account_move(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Routed 
     let local = cluster.meta.stream(account, request.stream);
     let Some(stream) = local.filter(|it| !it.is_arriving()) else {
         return match federation.owner(account, request.stream) {
-            Some(owner) if federation.level().has(Feature::RemotePlacement) => {
-                Err(relay(federation, job, &owner))
-            }
-            _ => Ok(None),
+            Some(owner) => Err(relay(federation, job, &owner)),
+            None => Ok(None),
         };
     };
     let is_cancel = request.verb == Verb::AccountStreamCancelMove;
@@ -169,7 +166,6 @@ fn relay(federation: &Federation, job: &Job, cluster: &str) -> Outcome {
     }
     let here = || checksum(federation.name().as_bytes());
     let origin = job.routing.origin.unwrap_or_else(here);
-    let origin = (federation.level().has(Feature::RemotePlacement)).then_some(origin);
     let message = Outgoing::new(wire::relay_subject(cluster), job.encode_relayed(origin));
     match federation.is_reachable(cluster) && federation.send(message) {
         true => Outcome::Relayed,

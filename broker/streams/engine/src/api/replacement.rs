@@ -12,7 +12,6 @@ use jetstream::api::{ApiRequest, SUCCESS};
 use jetstream::config::validate_restore;
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, StreamConfig};
-use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand, Ownership, StreamKey, staged_key};
 use replicas::peer::rpc::{self, Rpc};
 
@@ -30,10 +29,6 @@ impl StreamChanges {
         config: &StreamConfig,
         created: Timestamp,
     ) -> Result<Ownership, ApiError> {
-        if !self.env.level.allows(Feature::StagedReplacements).await {
-            // The error names the field, as an older release's error about an unknown field does.
-            return Err(ApiError::invalid_json("weir_replace needs feature level 4"));
-        }
         let key = (account.to_owned(), config.name.clone());
         let live = self.planned(&key).ok_or(ApiError::STREAM_NOT_FOUND)?;
         if live.created_ns != created.0 || live.ownership.is_some() {

@@ -13,7 +13,6 @@ use jetstream::api::{
     EvacuateRequest, FenceRequest, Initiated, PeerRequest, RescueResponse, SUCCESS, Verb,
 };
 use replicas::env::StorageEnv;
-use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand};
 
 use super::messages::stated;
@@ -111,9 +110,6 @@ impl ServerRequests {
                 "{reason}; send the peer_ids of lost_quorum on the meta leader's /quorumz"
             ))
         };
-        if !self.env.level.has(Feature::FencedStores) {
-            return Err(ApiError::cluster_no_peers("fencing needs feature level 2"));
-        }
         let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
         let losses = self.losses.lock().clone();
         let lost = losses.iter().flat_map(|loss| &loss.stream.gone);

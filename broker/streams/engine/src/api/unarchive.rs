@@ -10,7 +10,6 @@ use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 use replicas::archive::{AFTER_KEY, may_archive, reads_content};
 use replicas::env::StorageEnv;
-use replicas::level::Feature;
 use replicas::peer::rpc;
 use replicas::replica::archive::{self, recall};
 
@@ -48,7 +47,7 @@ impl Preparation {
             nodes.extend(reply.is_some().then_some(*node));
             capacities.extend(reply);
         }
-        if nodes.is_empty() && env.level.has(Feature::ArchiveCoordination) {
+        if nodes.is_empty() {
             return Err(ApiError::CLUSTER_NOT_AVAIL);
         }
         self.check_space(&capacities)?;

@@ -15,7 +15,7 @@ use quiet::Quiet;
 use replicas::activity::Duty;
 use replicas::env::StorageEnv;
 use replicas::leader::LocalStream;
-use replicas::level::{Feature, Level};
+use replicas::level::Level;
 use replicas::meta::META_GROUP;
 use replicas::replica::Replica;
 use tokio::time::Instant;
@@ -186,11 +186,6 @@ impl Checkpointer {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let (stats, groups) = (env.wal.stats(), env.wal.groups_in_sealed_segments());
             let grown = stats.bytes_written - std::mem::replace(&mut written, stats.bytes_written);
-            // Below level 2, keep the log: a replica on the first release that misses purged entries would get the
-            // whole stream again.
-            if env.is_clustered() && !env.level.has(Feature::QuietCheckpoints) {
-                continue;
-            }
             if should_empty_log(grown, stats.size_bytes, groups.len()) {
                 self.checkpoint_all(groups).await;
             }
@@ -332,7 +327,7 @@ mod tests {
 
     #[test]
     fn a_stop_skips_only_many_short_logs_that_no_older_release_can_replay() {
-        for level in (Level::BASE.0..=Level::NEWEST.0).map(Level) {
+        for level in [Level::BASE, Level::NEWEST] {
             for short in 0..2 * CONCURRENCY {
                 let long = [(SHORT_LOG_BYTES + 2, 'a'), (SHORT_LOG_BYTES + 1, 'b')];
                 let mut logs = vec![(SHORT_LOG_BYTES, 'c'); short];

@@ -15,7 +15,6 @@ use replicas::activity::Duty;
 use replicas::clock::Reading;
 use replicas::env::{Env, StorageEnv};
 use replicas::format::json_version;
-use replicas::level::{Feature, Level};
 use replicas::peer::rpc;
 use storage::format::{Format, NewerFormat};
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
@@ -91,8 +90,6 @@ impl ClockMonitor {
         match tokio::time::timeout(START_TIMEOUT, asked).await {
             Ok(trusted_ns) if env.clock.verify_downtime(trusted_ns) => env.clock.confirm(),
             Ok(_) => {}
-            // Below level 3, a stream cannot exclude unverified downtime from its time.
-            Err(_) if !env.level.has(Feature::ClockOffsets) => {}
             Err(_) => {
                 if let Some(recorded_ns) = read_ns(env, FILE) {
                     env.clock.verify_downtime(recorded_ns);
@@ -108,17 +105,12 @@ impl ClockMonitor {
         let env = &self.env;
         loop {
             let peers = self.servers.connected();
-            let has_trusted_time = env.level.has(Feature::ClockOffsets);
             let ask =
                 |peer: &NodeId| rpc::call(&*env.peers, *peer, &rpc::TrustedTime {}, RPC_TIMEOUT);
-            let answers = join_all(peers.iter().filter(|_| has_trusted_time).map(ask));
+            let answers = join_all(peers.iter().map(ask));
             // Send both queries concurrently, so that one silent peer does not use up `START_TIMEOUT`.
             let ((), answers) = join(votes.collect(env, peers.clone()), answers).await;
-            let trusted_ns = match has_trusted_time {
-                true => answers.into_iter().flatten().min(),
-                false => (!votes.clocks.is_empty()).then(|| env.now_ns()),
-            };
-            match trusted_ns {
+            match answers.into_iter().flatten().min() {
                 Some(trusted_ns) => return trusted_ns,
                 None => tokio::time::sleep(START_RETRY).await,
             }
@@ -140,13 +132,11 @@ impl ClockMonitor {
     }
 
     /// Corrects the streams whose time may differ from the clock, and returns their lags. An idle stream needs a visit
-    /// only after the clock steps, or after a new feature level allows another kind of correction. `followed` holds the
-    /// clock's skew and the level of the previous call.
-    fn follow_clock(&self, followed: &mut Option<(i64, Level)>) -> Vec<i64> {
+    /// only after the clock steps. `followed` holds the clock's skew at the previous call.
+    fn follow_clock(&self, followed: &mut Option<i64>) -> Vec<i64> {
         let now = self.env.clock.read();
         let skew_ns = now.wall_ns.saturating_sub(now.steady_ns);
-        let current = (skew_ns, self.env.level.get());
-        let is_steady = followed.replace(current) == Some(current);
+        let is_steady = followed.replace(skew_ns) == Some(skew_ns);
         let replicas = match is_steady {
             true => self.registry.due(Duty::FollowClock),
             false => self.registry.all(),
@@ -183,9 +173,7 @@ impl ClockMonitor {
             }
             let lags = self.follow_clock(&mut followed);
             let now = env.clock.read();
-            let streams_off = lags.iter().filter(|lag_ns| **lag_ns != 0).count();
-            env.clock.set_streams_off(streams_off);
-            reported = reported.update(now, streams_off);
+            reported = reported.update(now);
             let setback_ns = env.clock.setback_ns();
             let is_due = Instant::now() >= next_record || setback_ns != recorded_setback_ns;
             if is_due && may_record(&lags) {
@@ -196,13 +184,6 @@ impl ClockMonitor {
             }
         }
     }
-}
-
-/// This broker's answer to [`rpc::Time`].
-pub(crate) fn vote(env: &Env) -> Option<i64> {
-    // An outvoted server abstains below level 3, because older releases trust a single response.
-    let abstains = !env.level.has(Feature::ClockOffsets) && env.clock.read().is_outvoted;
-    env.clock.vote_ns().filter(|_| !abstains)
 }
 
 /// The peers' reports about the time.
@@ -264,16 +245,14 @@ fn offset(time_ns: Option<i64>, sent_ns: i64, round_trip_ns: i64) -> Option<Opti
 struct Report {
     is_on_probation: bool,
     is_outvoted: bool,
-    has_streams_off: bool,
 }
 
 impl Report {
     /// Logs what has changed.
-    fn update(self, now: Reading, streams_off: usize) -> Report {
+    fn update(self, now: Reading) -> Report {
         let new = Report {
             is_on_probation: now.doubt_ns > 0,
             is_outvoted: now.is_outvoted,
-            has_streams_off: streams_off > 0,
         };
         match (self.is_on_probation, new.is_on_probation) {
             (false, true) => tracing::warn!(
@@ -289,12 +268,6 @@ impl Report {
             }
             (true, false) => tracing::info!("system clock agrees with the other servers again"),
             _ => {}
-        }
-        if new.has_streams_off && !self.has_streams_off {
-            tracing::warn!(
-                streams = streams_off,
-                "stream timestamps differ from the clock; correcting them needs feature level 3"
-            );
         }
         new
     }

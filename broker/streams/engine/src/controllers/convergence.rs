@@ -16,7 +16,6 @@ use jetstream::command::Action;
 use jetstream::config::Retention;
 use replicas::env::Env;
 use replicas::leader::{LocalStream, Update};
-use replicas::level::{Feature, Level};
 use replicas::meta::Assignment;
 use replicas::peer::rpc;
 use replicas::replica::{Replica, advisory, promotion, ttls};
@@ -50,7 +49,9 @@ impl Convergence<'_> {
     /// Verifies that the stream's log has seen no newer assignment, and records this assignment's version in the log.
     async fn claim(&self, replica: &Replica, assignment: &Assignment) -> bool {
         let logged = replica.read(|machine| machine.assignment_version());
-        if needs_confirmation(assignment.version, logged, self.env.level.get()) {
+        // After a forced recovery, a corrupt replica can keep a version that the meta state never received. So the meta
+        // leader decides whether an assignment that seems older is current.
+        if assignment.version < logged {
             let is_current = read_index::catch_up(self.servers).await
                 && self.meta.assignment(&assignment.key()).as_ref() == Some(assignment);
             if !is_current {
@@ -230,12 +231,6 @@ async fn commit(replica: &Replica, action: Action) -> bool {
     matches!(replica.request(action).await, Some(Ok(_)))
 }
 
-/// Whether the meta leader must confirm an assignment because versions cannot decide. That is so before assignments have
-/// versions, and after a forced recovery, in which a corrupt replica can keep a version that the meta state never received.
-fn needs_confirmation(assigned: u64, logged: u64, level: Level) -> bool {
-    assigned < logged || assigned == 0 && !level.has(Feature::AssignmentVersions)
-}
-
 /// The members that a leader writes, and whether they are the assigned ones. A leader never removes itself.
 fn next_members(assigned: &[NodeId], leader: NodeId) -> (BTreeSet<NodeId>, bool) {
     let members = assigned.iter().copied().chain([leader]);
@@ -245,15 +240,6 @@ fn next_members(assigned: &[NodeId], leader: NodeId) -> (BTreeSet<NodeId>, bool)
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_older_or_unversioned_assignment_needs_confirmation() {
-        assert!(needs_confirmation(1, 2, Level::NEWEST));
-        assert!(needs_confirmation(0, 0, Level::BASE));
-        assert!(!needs_confirmation(0, 0, Level::NEWEST));
-        // This server may learn of a raised level after the assignment.
-        assert!(!needs_confirmation(2, 1, Level::BASE));
-    }
 
     #[test]
     fn a_leaving_leader_stays_a_member_and_does_not_finish_the_move() {

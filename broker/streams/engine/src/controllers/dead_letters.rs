@@ -174,8 +174,9 @@ impl Copier<'_> {
         target: String,
         batch: DeadLetterBatch,
     ) -> Result<DeadLetterReceipt, String> {
-        let (env, origin) = (self.env, self.replica.key());
-        let mut holders = coordination::dead_letters::route(env, self.meta, &origin, &target)?;
+        let env = self.env;
+        let origin = self.replica.key();
+        let mut holders = coordination::dead_letters::route(self.meta, &origin, &target)?;
         let local = self.registry.get(&origin.0, &target);
         let likely = local
             .and_then(|local| local.replica.leader())
@@ -187,7 +188,7 @@ impl Copier<'_> {
             batch,
         };
         for node in holders {
-            let here = async { target::store(env, self.registry, request.clone()).await };
+            let here = async { target::store(self.registry, request.clone()).await };
             if let Some(receipt) = holders::offer(env, node, &request, here).await {
                 self.target_leader = Some(node);
                 return Ok(receipt);

@@ -12,7 +12,6 @@ use replicas::disk::{
     Delays, Diagnosis, DiskFault, DiskProblem, HUNG_AFTER, PROBE_INTERVAL, is_working,
 };
 use replicas::env::{Env, StorageEnv};
-use replicas::level::Feature;
 use replicas::peer::rpc;
 use storage::fs::OpenMode;
 use tokio::task::JoinSet;
@@ -42,7 +41,7 @@ async fn compare(env: &Env, is_slow: &AtomicBool) {
     loop {
         sleep(COMPARE_INTERVAL).await;
         let delays = env.disk.delays.lock().clone();
-        if delays.is_mostly_waiting() && env.level.has(Feature::SlowDisks) {
+        if delays.is_mostly_waiting() {
             let request = |peer| rpc::call(&*env.peers, peer, &rpc::DiskDelay {}, REPORT_TIMEOUT);
             let calls = Vec::from_iter(env.peers.online().into_iter().map(request));
             let replies = futures::future::join_all(calls).await;

@@ -1,8 +1,7 @@
 //! Tells the peers which accounts are short of memory here, so that each leader can apply the highest memory pressure
 //! among its replicas.
 //!
-//! Nothing is sent while memory is plentiful. A server of an earlier release gets no report, and considers only its
-//! own memory.
+//! Nothing is sent while memory is plentiful.
 
 use std::sync::Arc;
 use std::time::Duration;

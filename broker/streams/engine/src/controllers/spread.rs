@@ -10,7 +10,6 @@ use coordination::{Registry, Servers};
 use futures::future::join_all;
 use jetstream::config::Storage;
 use replicas::env::Env;
-use replicas::level::Feature;
 use replicas::meta::{Assignment, MetaCommand, Origin, StreamKey};
 use replicas::peer::{Space, rpc};
 
@@ -21,7 +20,7 @@ use crate::health::zones;
 const MOVES_AT_ONCE: usize = 4;
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// On the meta leader: starts moves that improve the spread. It waits until every server is upgraded, online and in
+/// On the meta leader: starts moves that improve the spread. It waits until every server is online and in
 /// a known zone, so that no stream moves twice. Returns true if nothing can be improved until the meta state
 /// changes or space is freed.
 pub(super) async fn improve(
@@ -34,8 +33,7 @@ pub(super) async fn improve(
     if exposed.is_empty() {
         return true;
     }
-    let are_located = || Candidates::new(servers, &meta.plan()).are_all_located();
-    if !env.level.has(Feature::ZoneSpreading) || !are_located() {
+    if !Candidates::new(servers, &meta.plan()).are_all_located() {
         return false;
     }
     let streams = exposed.iter().filter_map(|key| meta.assignment(key));

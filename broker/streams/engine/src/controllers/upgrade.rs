@@ -16,7 +16,7 @@ use coordination::meta_group::MetaGroup;
 use futures::FutureExt;
 use futures::future::join_all;
 use replicas::env::{Env, StorageEnv};
-use replicas::level::{Feature, Level};
+use replicas::level::Level;
 use replicas::meta::{META_GROUP, MetaCommand, MetaState};
 use replicas::peer::rpc;
 
@@ -45,14 +45,6 @@ pub(crate) fn log_pin(env: &Env) {
 /// Activates the level that the store allows.
 pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
     env.level.set(meta.stored_level());
-    if env.level.has(Feature::ProvisionalSegments) {
-        env.wal.allow_provisional_segments();
-    }
-    if env.level.has(Feature::WaivedLeases) {
-        env.consensus.allow_waiving_leases();
-    }
-    env.consensus
-        .coalesce_heartbeats(env.level.has(Feature::CoalescedHeartbeats));
 }
 
 /// Raises a standalone store to the highest level that this server accepts.

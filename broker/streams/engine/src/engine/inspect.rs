@@ -138,7 +138,7 @@ impl Engine {
         });
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
             let origin = local.replica.key();
-            coordination::dead_letters::check_route(&self.env, self.meta(), &origin, info);
+            coordination::dead_letters::check_route(self.meta(), &origin, info);
         }
         numbers
     }

@@ -47,7 +47,7 @@ impl Engine {
             }
             Request::IsUnreachable(rpc) => rpc.reply(!cluster.servers.is_online(rpc.node)),
             Request::AcceptedLevel(rpc) => rpc.reply(upgrade::accepted(env)),
-            Request::Time(rpc) => rpc.reply(crate::controllers::clocks::vote(env)),
+            Request::Time(rpc) => rpc.reply(env.clock.vote_ns()),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(meta).await),
             Request::IsExcluded(rpc) => rpc.reply(exclusion::decide(member, from, rpc).await),
@@ -140,7 +140,7 @@ impl Engine {
                 rpc.reply(mqtt_runtime::store_captured(registry, rpc).await)
             }
             Request::StoreDeadLetters(rpc) => {
-                rpc.reply(dead_letters::target::store(env, registry, rpc.clone()).await)
+                rpc.reply(dead_letters::target::store(registry, rpc.clone()).await)
             }
 
             Request::ReleaseReplica(rpc) => rpc.reply(

@@ -55,7 +55,7 @@ pub(crate) struct Routing {
     pub(super) is_claimed: bool,
     /// How often the request was relayed from one cluster to another.
     pub hops: u8,
-    /// The checksum of the name of the client's cluster, if that cluster relayed the request and identified itself.
+    /// The checksum of the name of the client's cluster, if that cluster relayed the request.
     pub origin: Option<u64>,
 }
 
@@ -109,8 +109,8 @@ impl Job {
         }
     }
 
-    /// The request for another cluster, which answers its client directly. `origin` needs feature level 3.
-    pub(crate) fn encode_relayed(&self, origin: Option<u64>) -> Bytes {
+    /// The request for another cluster, which answers its client directly.
+    pub(crate) fn encode_relayed(&self, origin: u64) -> Bytes {
         let mut out = Writer::default();
         out.u8(self.routing.hops + 1);
         out.str(&self.account);
@@ -119,9 +119,7 @@ impl Job {
         out.bytes(&self.headers);
         out.bytes(&self.payload);
         out.u8(self.routing.is_repeat.into());
-        if let Some(origin) = origin {
-            out.u64(origin);
-        }
+        out.u64(origin);
         out.finish()
     }
 
@@ -139,11 +137,9 @@ impl Job {
             payload: input.bytes(limit, "payload").ok()?,
             ..Job::default()
         };
-        // Release 0.1 neither sends nor reads this.
-        if let Ok(is_repeat) = input.u8("repeat") {
-            (job.routing.is_repeat, job.routing.is_repeat_known) = (is_repeat != 0, true);
-            job.routing.origin = input.u64("origin").ok();
-        }
+        job.routing.is_repeat = input.u8("repeat").ok()? != 0;
+        job.routing.is_repeat_known = true;
+        job.routing.origin = Some(input.u64("origin").ok()?);
         Some(job)
     }
 

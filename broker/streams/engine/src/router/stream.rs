@@ -7,7 +7,6 @@ use jetstream::consumer::End;
 use replicas::bus::{Handler, Incoming};
 use replicas::leader::inbox::RequestKind;
 use replicas::leader::{GetHandler, Leader, Leadership, LocalStream, Requests, TO_LEADER};
-use replicas::level::Feature;
 
 use super::gets::FollowerGets;
 use super::pulls::{PULL_GROUP, PullBuffer, pull_subject};
@@ -69,7 +68,6 @@ impl StreamRoutes {
             self.buffer_pulls();
         }
         let is_handed_over = leader.leadership().is_handed_over();
-        let forwards_acks = self.router.cluster.env.level.has(Feature::PullHandover);
         let buffer = self.pulls.as_ref().filter(|_| has_successor);
         if let Some(buffer) = buffer.filter(|_| is_handed_over) {
             buffer.hold_late_acks(&self.router);
@@ -78,9 +76,7 @@ impl StreamRoutes {
         let requests = leader.stop(why).into_iter();
         if let Some(buffer) = buffer {
             requests
-                .filter(|it| {
-                    it.kind == RequestKind::Pull || (forwards_acks && it.kind == RequestKind::Ack)
-                })
+                .filter(|it| matches!(it.kind, RequestKind::Pull | RequestKind::Ack))
                 .for_each(|request| buffer.hold(request));
         }
         if !is_handed_over {

@@ -10,9 +10,7 @@ use std::time::Duration;
 use consensus::NodeId;
 use coordination::Registry;
 use futures::FutureExt;
-use jetstream::consumer::status;
 use replicas::activity::Duty;
-use replicas::bus::Outgoing;
 use replicas::leader::handover::report_requests;
 use replicas::leader::{Leadership, LocalStream};
 use replicas::peer::{Rpc, WaitingPulls, rpc};
@@ -24,8 +22,6 @@ use super::{OFFER_TIMEOUT, Router};
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// Rounds that are sent without delay after a quiet period.
 const REPORT_BURST: u32 = 32;
-/// How long a former leader has to report that it has ended its pulls itself.
-const DISMISSAL_WAIT: Duration = Duration::from_millis(200);
 
 /// Stores a leader's reports.
 pub(crate) fn note(registry: &Registry, leader: NodeId, reports: Vec<WaitingPulls>) {
@@ -89,36 +85,10 @@ pub(crate) fn dismissed(router: &Router, local: &LocalStream) {
 }
 
 /// On a new leader, before its first round: continues the pulls of the previous one.
-pub(crate) fn resume(router: &Router, local: &Arc<LocalStream>, leadership: &Arc<Leadership>) {
+pub(crate) fn resume(router: &Router, local: &LocalStream, leadership: &Leadership) {
     let replica = &local.replica;
     let statuses = leadership.with_consumers(replica, |consumers| {
         consumers.resume_pulls(local, router.pulls_changed.clone())
     });
-    replica.send(&statuses);
-    let ending = end_without_snapshot(local.clone(), leadership.clone());
-    router.cluster.tasks.spawn(ending);
-}
-
-/// Ends the pull requests that were reported below feature level 3. Those reports hold only reply subjects, which is
-/// not enough to continue them.
-async fn end_without_snapshot(local: Arc<LocalStream>, leadership: Arc<Leadership>) {
-    sleep(DISMISSAL_WAIT).await;
-    if !local
-        .leadership()
-        .is_some_and(|now| Arc::ptr_eq(&now, &leadership))
-    {
-        return;
-    }
-    let (replica, now_ns) = (&local.replica, local.replica.now_ns());
-    let reports = local.remote_pulls.take(|it| it.report.is_none());
-    let statuses: Vec<Outgoing> = reports
-        .into_iter()
-        .flat_map(|waiting| waiting.readers)
-        .filter(|reader| reader.expires_ns.is_none_or(|at_ns| at_ns > now_ns))
-        .map(|reader| Outgoing {
-            headers: status::line(status::LEADERSHIP_CHANGE),
-            ..Outgoing::new(reader.reply, "")
-        })
-        .collect();
     replica.send(&statuses);
 }

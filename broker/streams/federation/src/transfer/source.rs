@@ -6,8 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::BoxFuture;
 use jetstream::command::{Action, MAX_BATCH_BYTES, Restore};
-use jetstream::consumer::scheduling::BACKLOGS_LEVEL_TOO_LOW;
-use replicas::level::Feature;
+use replicas::level::Level;
 use replicas::meta::Departure;
 use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
@@ -99,20 +98,10 @@ async fn complete(
         return Ok(());
     }
     session.send_messages().await?;
-    if !session.progress.level.has(Feature::Backlogs)
-        && replica.read(|it| it.consumers().has_backlogs())
-    {
-        return Err(Failure::Fatal(BACKLOGS_LEVEL_TOO_LOW.into()));
-    }
-    let moves_schedules = session.progress.level.has(Feature::RestoredSchedules);
-    let splits_pending = session.progress.level.has(Feature::PendingInParts);
     let closing = || {
         replica.read(|machine| {
-            let schedules = moves_schedules.then(|| machine.schedule_actions());
-            schedules
-                .into_iter()
-                .flatten()
-                .chain(machine.closing_actions(splits_pending))
+            let schedules = machine.schedule_actions().into_iter();
+            schedules.chain(machine.closing_actions())
         })
     };
     let (mut commands, mut bytes) = (Vec::new(), 0);
@@ -183,6 +172,14 @@ impl<'a> Session<'a> {
         };
         session.send(Vec::new()).await?;
         session.drain(0).await?;
+        // Below the floor, the replicas of the target may not know all commands of the copy.
+        if session.progress.level < Level::FLOOR {
+            return Err(Failure::Fatal(format!(
+                "the target cluster is at feature level {}; upgrade it to level {} first",
+                session.progress.level,
+                Level::FLOOR
+            )));
+        }
         session.timeout = timeout;
         Ok(session)
     }

@@ -12,7 +12,6 @@ use messages::ReadLimits;
 use mqtt::store::pieces::{self, Joiner};
 use mqtt::store::{ReplayError, Round, State};
 use replicas::env::Env;
-use replicas::level::Feature;
 use replicas::replica::Replica;
 use replicas::replica::proposals::Waiter;
 use replicas::replica::repair::repair_if_corrupt;
@@ -88,9 +87,9 @@ impl<'a> Journal<'a> {
         if round.begins_checkpoint {
             self.checkpoint_seq = self.last_seq + 1;
         }
-        let (record, env) = (std::mem::take(&mut round.record), self.env);
-        let bytes_max = env.consensus.limits().command_bytes_max - COMMAND_OVERHEAD_BYTES;
-        if record.len() > bytes_max && env.level.allows(Feature::JournalPieces).await {
+        let record = std::mem::take(&mut round.record);
+        let bytes_max = self.env.consensus.limits().command_bytes_max - COMMAND_OVERHEAD_BYTES;
+        if record.len() > bytes_max {
             for piece in pieces::split(&record, bytes_max) {
                 self.append_message(piece, round).await?;
             }

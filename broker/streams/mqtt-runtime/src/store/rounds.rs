@@ -9,7 +9,6 @@ use budget::{Holding, Pressure, Purpose};
 use mqtt::limits::Stats;
 use mqtt::store::{Input, Resources, Round, State, Store, TICK_MS};
 use replicas::env::Env;
-use replicas::level::Feature;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot};
@@ -174,8 +173,6 @@ impl Rounds {
     }
 
     fn take_inputs(&mut self) {
-        self.store
-            .allow_tickets(self.env.level.has(Feature::MqttTickets));
         if self.inputs.is_empty() {
             self.store.count_refused(self.inbox.take(&mut self.inputs));
         }

@@ -80,12 +80,13 @@ impl StreamClock {
         }
     }
 
-    /// The `SetClock` to propose before any other command, if one is due. Needs feature level 3. `is_copying` means
+    /// The `SetClock` to propose before any other command, if one is due. `is_copying` means
     /// that the next messages carry another stream's timestamps.
     pub(crate) fn correction(&mut self, now: Reading, is_copying: bool) -> Option<Action> {
         if self.lag_ns(now) != 0 {
             let time_ns = self.at(now);
-            self.continue_from(time_ns, time_ns, now);
+            self.floor = (time_ns, now.steady_ns);
+            self.base_ns = time_ns.saturating_sub(now.steady_ns);
             self.offset_ns = now.wall_ns.saturating_sub(time_ns);
         } else if !self.is_due && (self.is_set || !is_copying) {
             return None;
@@ -111,20 +112,5 @@ impl StreamClock {
     pub(crate) fn is_settled(&self, timeline: &Timeline, now: Reading) -> bool {
         let is_applied = (timeline.offset_ns(), timeline.is_set()) == (self.offset_ns, self.is_set);
         is_applied && !self.is_due && self.lag_ns(now) == 0
-    }
-
-    /// Moves the stream time towards the wall time, for feature levels below 3, which have no offset. A stream time
-    /// that is ahead slows to half speed. One that is behind jumps forward, but only once the clock step is trusted,
-    /// and only if the stream has no expiring messages.
-    pub(crate) fn converge(&mut self, now: Reading, has_expiring_messages: bool) {
-        let (time_ns, lag_ns) = (self.at(now), self.lag_ns(now));
-        if lag_ns < 0 || (lag_ns > 0 && now.doubt_ns == 0 && !has_expiring_messages) {
-            self.continue_from(time_ns, time_ns.saturating_add(lag_ns), now);
-        }
-    }
-
-    fn continue_from(&mut self, time_ns: i64, target_ns: i64, now: Reading) {
-        self.floor = (time_ns, now.steady_ns);
-        self.base_ns = target_ns.saturating_sub(now.steady_ns);
     }
 }

@@ -31,7 +31,6 @@ pub use requests::nobody_listens;
 use super::interest::InterestWatch;
 use crate::bus::Outgoing;
 use crate::leader::pacing::Pacer;
-use crate::level::Feature;
 use crate::replica::Replica;
 use crate::replica::events::{ChangeEvent, Mailbox};
 
@@ -299,9 +298,7 @@ impl Consumers {
         self.with_source(replica, id, |delivery, source| {
             let start = validate_reset(delivery.config(), delivery.state(), seq, source)?;
             delivery.reset(now_ns, start, source);
-            if replica.env.level.has(Feature::LastPerSubjectReset) {
-                delivery.skip_superseded(now_ns, source);
-            }
+            delivery.skip_superseded(now_ns, source);
             Ok(start)
         })
     }

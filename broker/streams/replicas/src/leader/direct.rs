@@ -17,7 +17,6 @@ use tokio::sync::Semaphore;
 
 use super::LocalStream;
 use crate::bus::{Handler, Incoming, Outgoing};
-use crate::level::Feature;
 use crate::replica::Replica;
 
 /// Replaces `$JS.API.` in a get that a follower forwards to the leader.
@@ -83,11 +82,11 @@ impl Handler for GetHandler {
     }
 }
 
-/// Answers or forwards a get, unless that needs a wait or much work.
+/// Answers a get, unless that needs a wait or much work.
 fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) -> bool {
     let replica = &*local.replica;
     if !barrier::is_open(local, is_leader) {
-        return !replica.env.level.has(Feature::FollowerReads) && forward(replica, message);
+        return false;
     }
     let reply = Answer::parse(message)
         .ok()

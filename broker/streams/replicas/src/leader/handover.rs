@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::inbox::Inbox;
 use super::{Consumers, Leadership, LocalStream};
-use crate::level::Feature;
 use crate::peer::{WaitingPulls, rpc};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,8 +36,7 @@ impl LocalStream {
         let group = replica.group().ok_or(ChangeError::NoTarget)?;
         let (account, stream) = replica.key();
         tracing::info!(account, stream, ?reason, "handing over stream leadership");
-        let carries_pulls =
-            replica.env.level.has(Feature::PullHandover) && to != replica.env.node();
+        let carries_pulls = to != replica.env.node();
         let Some(leadership) = self.leadership().filter(|_| carries_pulls) else {
             self.commit_progress().await;
             return group.transfer_leader(Some(to)).await;

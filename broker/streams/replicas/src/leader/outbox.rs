@@ -13,7 +13,6 @@ use jetstream::{ApiError, Publish};
 use super::atomic::AtomicBatches;
 use super::consumers::Collected;
 use crate::bus::Outgoing;
-use crate::level::Feature;
 use crate::replica::acks::publish_reply;
 use crate::replica::batch::{PublishBatch, place};
 use crate::replica::proposals::Waiter;
@@ -115,9 +114,7 @@ impl Proposal {
                 replies: self.batch.places(),
                 bounds: replica.admission.batches.bounds(),
             },
-            None if messages.iter().any(|it| metadata_bucket(it).is_some())
-                && replica.env.level.has(Feature::CompleteObjects) =>
-            {
+            None if messages.iter().any(|it| metadata_bucket(it).is_some()) => {
                 Action::ObjectBatch(messages)
             }
             None => Action::PublishBatch(messages),

@@ -30,25 +30,21 @@ impl RemotePulls {
 
     pub fn note(&self, leader: NodeId, waiting: WaitingPulls) {
         let mut known = self.0.lock();
-        if let Some(report) = &waiting.report {
-            let last = known
+        let report = &waiting.report;
+        let last = known.by_consumer.get(&waiting.consumer);
+        if report.version < last.map_or(known.oldest_version, |it| it.report.version) {
+            return;
+        }
+        let oldest = if report.is_final {
+            report.version
+        } else {
+            (report.version.0, 0)
+        };
+        if oldest > known.oldest_version {
+            known.oldest_version = oldest;
+            known
                 .by_consumer
-                .get(&waiting.consumer)
-                .and_then(|it| it.report.as_ref());
-            if report.version < last.map_or(known.oldest_version, |it| it.version) {
-                return;
-            }
-            let oldest = if report.is_final {
-                report.version
-            } else {
-                (report.version.0, 0)
-            };
-            if oldest > known.oldest_version {
-                known.oldest_version = oldest;
-                known
-                    .by_consumer
-                    .retain(|_, it| it.report.as_ref().is_some_and(|it| it.version >= oldest));
-            }
+                .retain(|_, it| it.report.version >= oldest);
         }
         known.leader = Some(leader);
         match waiting.is_empty() {
@@ -65,41 +61,37 @@ impl RemotePulls {
         }
     }
 
-    pub fn take(&self, is_wanted: impl Fn(&WaitingPulls) -> bool) -> Vec<WaitingPulls> {
-        let mut known = self.0.lock();
-        let taken = known.by_consumer.extract_if(.., |_, it| is_wanted(it));
-        taken.map(|(_, waiting)| waiting).collect()
+    pub fn take(&self) -> Vec<WaitingPulls> {
+        let taken = std::mem::take(&mut self.0.lock().by_consumer);
+        taken.into_values().collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::{PullReport, Reader};
+    use crate::peer::PullReport;
 
     fn waiting(consumer: &str, version: (u64, u64), is_final: bool) -> WaitingPulls {
+        let pin = serde_json::json!({"id": "abcd", "since_ns": 0, "until_ns": 0});
+        let pulls = serde_json::json!({"consumer_seq": 0, "waiting": [], "pin": pin});
         WaitingPulls {
             group: 1,
             consumer: consumer.to_owned(),
-            readers: vec![Reader {
-                reply: "r".to_owned(),
-                expires_ns: None,
-            }],
-            report: Some(PullReport {
+            readers: [],
+            report: PullReport {
                 version,
                 is_final,
-                pulls: Default::default(),
+                pulls: serde_json::from_value(pulls).unwrap(),
                 rates: None,
-            }),
+            },
         }
     }
 
     #[test]
     fn only_current_reports_are_kept_and_taken_once() {
-        let served = WaitingPulls {
-            readers: Vec::new(),
-            ..waiting("a", (2, 6), false)
-        };
+        let mut served = waiting("a", (2, 6), false);
+        served.report.pulls = Default::default();
         for (next, expected) in [
             (waiting("b", (2, 6), false), "ab"),
             (waiting("b", (2, 4), false), "ab"),
@@ -112,13 +104,9 @@ mod tests {
             pulls.note(NodeId(1), waiting("a", (2, 5), false));
             pulls.note(NodeId(1), next);
             pulls.clear(NodeId(2));
-            let names: String = pulls
-                .take(|_| true)
-                .into_iter()
-                .map(|it| it.consumer)
-                .collect();
+            let names: String = pulls.take().into_iter().map(|it| it.consumer).collect();
             assert_eq!(names, expected);
-            assert_eq!(pulls.take(|_| true), []);
+            assert_eq!(pulls.take(), []);
         }
     }
 }

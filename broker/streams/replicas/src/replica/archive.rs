@@ -2,8 +2,8 @@
 //!
 //! The leader uploads each range of messages once and records it in the stream's [`ObjectTable`]. Every replica then
 //! reads the object, and deletes its own file if all of its messages are there ([`share`]). An object is deleted after
-//! every member has confirmed that it no longer needs it ([`collect`]). Below feature level 4, and while its disk is
-//! full, each replica uploads its own files instead ([`own`]).
+//! every member has confirmed that it no longer needs it ([`collect`]). While its disk is full, a replica
+//! uploads its own files instead ([`own`]).
 
 mod collect;
 mod compact;
@@ -43,7 +43,6 @@ use tokio::time::{Instant, timeout};
 
 use super::Replica;
 use crate::archive::{Archive, ArchiveError, Folder, Owners};
-use crate::level::Feature;
 use crate::peer::rpc;
 
 /// The most segments that each stage of a pass moves, so that one stream neither delays the others nor fills the disk.
@@ -296,13 +295,11 @@ impl Pass<'_> {
             true => i64::MAX,
             false => self.replica.env.now_ns().saturating_sub(after_ns),
         };
-        let may_share =
-            self.replica.env.level.has(Feature::SharedArchives) || self.table(ObjectTable::is_open);
         // A full disk accepts no log entry, and a replica's own objects need none. They are converted to shared objects
         // once there is space again.
-        match may_share && !self.lacks_space() {
-            true => self.share_segments(before_ns).await,
-            false => self.upload_own_segments(before_ns).await,
+        match self.lacks_space() {
+            true => self.upload_own_segments(before_ns).await,
+            false => self.share_segments(before_ns).await,
         }
     }
 

@@ -12,7 +12,6 @@ use messages::{Checkpoint, Rewrite};
 use super::directory::Sealed;
 use super::error::store_error;
 use super::{Replica, archive, pages};
-use crate::level::Feature;
 
 /// The state at one position of the log.
 pub(super) struct Captured {
@@ -94,12 +93,7 @@ impl Replica {
         let mut pages = self.files.directory.pages.open(&*self.storage.fs);
         let mut loan_bytes = None;
         let (checkpoint, memory_bytes) = self.owner.begin_checkpoint(|machine| {
-            let is_paged =
-                self.env.level.has(Feature::PagedState) || self.files.directory.pages.count() > 0;
-            let encoded = match is_paged {
-                true => machine.encode_paged_state(&mut pages),
-                false => machine.encode_state(),
-            };
+            let encoded = machine.encode_paged_state(&mut pages);
             let segment_list_bytes = machine.store().pending_indexes().segment_list_bytes;
             self.files
                 .checkpoint_bytes
@@ -187,7 +181,6 @@ mod tests {
     async fn publishes_are_applied_during_every_fsync_of_a_checkpoint() {
         let disk = SimFs::new(1);
         let env = testing::env_with_disk(&disk);
-        env.level.set(crate::level::Level::NEWEST);
         let open = || {
             let assignment = testing::assignment(StreamConfig {
                 duplicate_window_ns: 3_600_000_000_000,

@@ -5,7 +5,6 @@ use jetstream::command::{Action, Restore};
 
 use super::{Propose, Replica};
 use crate::activity::Duty;
-use crate::level::Feature;
 
 impl Replica {
     /// The stream time, valid while this replica leads. All timers of the stream and its consumers use it.
@@ -15,20 +14,12 @@ impl Replica {
     }
 
     /// Corrects the stream's clock if this replica leads. Returns how far the stream's timestamps still lag behind the
-    /// broker's time, negative if they are ahead. Below feature level 3 the lag can persist.
+    /// broker's time, negative if they are ahead.
     pub fn follow_clock(&self) -> i64 {
         if !self.is_leader() {
             return 0;
         }
-        self.read(|machine| {
-            let mut clock = self.role.clock.lock();
-            let now = self.env.clock.read();
-            if self.env.level.has(Feature::ClockOffsets) {
-                clock.repeat_unless_in(machine.timeline());
-            } else if clock.lag_ns(now) != 0 {
-                clock.converge(now, machine.next_removal_ns().is_some());
-            }
-        });
+        self.read(|machine| self.role.clock.lock().repeat_unless_in(machine.timeline()));
         // The next call repeats a correction that fails.
         self.correct_clock(Group::propose, &Action::Tick).ok();
         self.read(|machine| {
@@ -47,7 +38,7 @@ impl Replica {
         propose: Propose,
         next: &Action,
     ) -> Result<i64, ProposeError> {
-        let may_correct = self.env.level.has(Feature::ClockOffsets) && self.is_leader();
+        let may_correct = self.is_leader();
         let is_copying = matches!(
             next,
             Action::Copy(_) | Action::Restore(Restore::Messages(_))

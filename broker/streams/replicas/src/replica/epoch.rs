@@ -8,7 +8,6 @@ use jetstream::command::Action;
 use jetstream::lineage::Lineage;
 
 use super::{Replica, Undecided};
-use crate::level::Feature;
 use crate::random::Random;
 
 pub(super) struct Epochs {
@@ -36,9 +35,7 @@ impl Replica {
     /// stream writes nothing.
     pub(super) fn begin_epoch(&self, time_ns: i64) -> Result<(), ProposeError> {
         let id = self.epoch_id();
-        if self.role.epochs.proposed.load(Ordering::Acquire) != id
-            && self.env.level.has(Feature::StreamEpochs)
-        {
+        if self.role.epochs.proposed.load(Ordering::Acquire) != id {
             self.append(time_ns, Group::propose, Action::BeginEpoch(id), None)?;
             self.role.epochs.proposed.store(id, Ordering::Release);
         }
@@ -48,8 +45,7 @@ impl Replica {
     /// The stream's lineage, once it has the epoch of this leadership. `None` if the stream has none.
     pub async fn current_lineage(&self) -> Result<Option<Lineage>, Undecided> {
         let id = self.epoch_id();
-        let lineage = self.read(StreamMachine::lineage);
-        let Some(lineage) = lineage.filter(|_| self.env.level.has(Feature::StreamEpochs)) else {
+        let Some(lineage) = self.read(StreamMachine::lineage) else {
             return Ok(None);
         };
         if !lineage.is_in_epoch(id) {

@@ -11,7 +11,6 @@ use super::{Replica, snapshot};
 use crate::archive::Folder;
 use crate::blocking;
 use crate::env::StorageEnv;
-use crate::level::Feature;
 use crate::meta::Assignment;
 
 pub struct Files {
@@ -118,7 +117,7 @@ impl Replica {
         group: GroupId,
         stream_remains: bool,
     ) -> Result<(), consensus::OpenError> {
-        match stream_remains && env.level.has(Feature::Tombstones) {
+        match stream_remains {
             true => env.consensus.retire(group),
             false => env.consensus.remove(group),
         }

@@ -24,7 +24,6 @@ use super::proposals::{Undecided, Waiter};
 use super::reads::Preload;
 use super::{Replica, archive, snapshot};
 use crate::blocking;
-use crate::level::Feature;
 
 /// How late followers may apply a command whose effect clients see only through the leader or its read index.
 const HIDDEN_LAG_MAX: Duration = Duration::from_millis(100);
@@ -34,9 +33,7 @@ const VISIBLE_LAG_MAX: Duration = Duration::from_millis(2);
 impl Machine for Replica {
     fn apply_batch(&self, commands: &mut Vec<(u64, Bytes)>) -> Option<PendingApply> {
         let decoded = commands.drain(..).map(|(index, bytes)| {
-            // Reading the feature level while applying is safe here: it affects only how this replica stores a message.
-            let may_borrow = bytes.len() >= self.env.options.files.borrow_bytes_min
-                && self.env.level.has(Feature::BorrowedPayloads);
+            let may_borrow = bytes.len() >= self.env.options.files.borrow_bytes_min;
             let logged = may_borrow.then(|| bytes.clone());
             (index, Command::decode(bytes), logged)
         });

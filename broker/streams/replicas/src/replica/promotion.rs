@@ -18,7 +18,6 @@ use jetstream::stream::message_id;
 use messages::{Error, Filters, StoredMessage};
 use tokio::time::Instant;
 
-use crate::level::Feature;
 use crate::replica::Replica;
 use crate::replica::archive::ArchivedGet;
 
@@ -27,10 +26,9 @@ const ID_OVERHEAD_BYTES: usize = 32;
 
 /// Whether the stream is a mirror that records the ids of the messages it copies.
 pub(crate) fn tracks_ids(replica: &Replica) -> bool {
-    replica.env.level.has(Feature::MirroredIds)
-        && replica.read(|machine| {
-            machine.config().mirror.is_some() && machine.config().duplicate_window_ns > 0
-        })
+    replica.read(|machine| {
+        machine.config().mirror.is_some() && machine.config().duplicate_window_ns > 0
+    })
 }
 
 /// Fills the duplicate window if `desired` promotes a mirror. Returns `None` if a proposal failed; the new
@@ -44,15 +42,6 @@ pub async fn prepare(replica: &Replica, desired: &StreamConfig) -> Option<()> {
         return Some(());
     }
     if !is_detached {
-        if !replica.env.level.has(Feature::MirroredIds) {
-            let (account, stream) = replica.key();
-            tracing::warn!(
-                account,
-                stream,
-                "mirror promoted with an empty duplicate window: feature level is below 2"
-            );
-            return Some(());
-        }
         let detached = StreamConfig {
             mirror: None,
             duplicate_window_ns: desired.duplicate_window_ns,

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use consensus::{Group, ProposeError, Role};
-use jetstream::command::{Action, Restore};
-use jetstream::consumer::{rate, scheduling};
-use jetstream::dead_letter::refusal;
+use jetstream::command::Action;
 use jetstream::stream::Answer;
 use jetstream::{ApiError, Command};
 use parking_lot::Mutex;
@@ -18,7 +16,6 @@ use super::owner::Blocked;
 use super::proposals::{Decision, Undecided, Waiter};
 use crate::blocking;
 use crate::executions::RequestId;
-use crate::level::Feature;
 
 /// How long a request still waits for its outcome after the leadership that proposed it has ended.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(1);
@@ -53,21 +50,6 @@ impl Replica {
     ) -> Result<impl Future<Output = Decision> + use<>, Decision> {
         if !action.is_readable() {
             return Err(Ok(Err(ApiError::BAD_REQUEST)));
-        }
-        if let Some(config) = action.consumer_config() {
-            if config.scheduling().is_some() && !self.env.level.allows(Feature::Scheduling).await {
-                return Err(Ok(Err(refusal(scheduling::LEVEL_TOO_LOW))));
-            }
-            if config.delivery_rates().is_some()
-                && !self.env.level.allows(Feature::RatesAndKeyLeases).await
-            {
-                return Err(Ok(Err(refusal(rate::LEVEL_TOO_LOW))));
-            }
-        }
-        if matches!(&action, Action::Restore(Restore::Consumer { state, .. }) if state.backlogs().is_some())
-            && !self.env.level.allows(Feature::Backlogs).await
-        {
-            return Err(Ok(Err(refusal(scheduling::BACKLOGS_LEVEL_TOO_LOW))));
         }
         while self.is_held_back(&action) && self.is_leader() && !self.has_ended() {
             tokio::time::sleep(GATE_RECHECK).await;

@@ -8,7 +8,6 @@ use jetstream::command::{Action, MAX_BATCH_IDS};
 use messages::Filters;
 
 use super::Replica;
-use crate::level::Feature;
 
 /// Whether the update needs a scan. Only mirrors and sources do, because other streams have refused the header.
 pub fn needs_scan(replica: &Replica, desired: &StreamConfig) -> bool {
@@ -16,7 +15,6 @@ pub fn needs_scan(replica: &Replica, desired: &StreamConfig) -> bool {
     desired.allow_msg_ttl
         && !current.allow_msg_ttl
         && (current.mirror.is_some() || !current.sources.is_empty())
-        && replica.env.level.has(Feature::StoredTtls)
 }
 
 /// Commits the TTLs of the messages after `after_seq`, except archived and corrupt ones. Returns the sequence that it

@@ -19,8 +19,6 @@ const MAX_MESSAGES: u64 = 1_000_000;
 /// Most filters of a consumer with scheduling settings. They are limited because each lane's search is built from them.
 const MAX_FILTERS: usize = 64;
 
-pub const LEVEL_TOO_LOW: &str = "scheduling by key, tenant or priority requires feature level 3; upgrade all servers first, and raise any max_feature_level";
-
 fn invalid(key: &str, problem: impl Display) -> ApiError {
     refusal(format!("metadata {key} {problem}"))
 }

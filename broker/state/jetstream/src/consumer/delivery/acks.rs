@@ -172,9 +172,7 @@ impl Delivery {
     ) -> Answer {
         let stream_seq = token.stream_seq;
         if self.has_dead_letter_stream() && self.state.pending().contains_key(&stream_seq) {
-            if !self.add_dead_letter(now_ns, stream_seq, Some(reason)) {
-                return Answer::Silence;
-            }
+            self.add_dead_letter(now_ns, stream_seq, Some(reason));
         } else if self.config.ack_policy == AckPolicy::Explicit {
             self.finish(now_ns, stream_seq);
         } else if self.acknowledge(now_ns, token, out) == Answer::Silence {

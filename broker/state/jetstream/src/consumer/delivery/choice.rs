@@ -34,7 +34,6 @@ impl Delivery {
                 Some(_) => LaneMemory::NONE,
                 None => self.lane_memory,
             },
-            allows_backlogs: self.allows_backlogs,
             search_error: None,
         };
         (&mut self.scheduler, context)

@@ -13,20 +13,13 @@ pub const MAX_DEAD_LETTERS_WAITING: usize = 10_000;
 pub(super) struct Copying {
     /// The consumer has a dead-letter stream.
     is_configured: bool,
-    /// The feature level allows dead letters in the log. Until it does, a message that would become one stays pending.
-    is_allowed: bool,
     pub(super) error: Option<String>,
 }
 
 impl Delivery {
     /// Whether the consumer has a dead-letter stream.
-    pub fn has_dead_letter_stream(&self) -> bool {
+    pub(super) fn has_dead_letter_stream(&self) -> bool {
         self.dead_letters.is_configured
-    }
-
-    /// Sets whether the feature level allows dead letters.
-    pub fn allow_dead_letters(&mut self, is_allowed: bool) {
-        self.dead_letters.is_allowed = is_allowed;
     }
 
     /// Records that the dead-letter stream has committed the copy of this message.
@@ -66,16 +59,8 @@ impl Delivery {
         }
     }
 
-    /// Makes a dead letter of a pending message. False if the feature level does not allow it.
-    pub(super) fn add_dead_letter(
-        &mut self,
-        now_ns: i64,
-        stream_seq: u64,
-        reason: Option<&[u8]>,
-    ) -> bool {
-        if !self.dead_letters.is_allowed {
-            return false;
-        }
+    /// Makes a dead letter of a pending message.
+    pub(super) fn add_dead_letter(&mut self, now_ns: i64, stream_seq: u64, reason: Option<&[u8]>) {
         let keeps_reason = self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING
             && self.overdraft.is_none();
         let reason = reason.map(|reason| if keeps_reason { reason } else { &[] });
@@ -91,6 +76,5 @@ impl Delivery {
             number: u64::try_from(now_ns).unwrap_or(0).max(last + 1),
             termination: reason.map(|reason| dead_letter::detail(reason).into()),
         });
-        true
     }
 }

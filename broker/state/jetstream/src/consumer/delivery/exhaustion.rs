@@ -34,11 +34,10 @@ impl Delivery {
         let pending = self.state.pending().get(&stream_seq);
         let deliveries = pending.map_or(1, |pending| pending.deliveries);
         self.redelivery.take(stream_seq);
-        if !self.has_dead_letter_stream() {
+        if self.has_dead_letter_stream() {
+            self.add_dead_letter(now_ns, stream_seq, None);
+        } else {
             self.block_or_leave(now_ns, stream_seq);
-        } else if !self.add_dead_letter(now_ns, stream_seq, None) {
-            let wait_ns = self.config.ack_wait_of_ns(deliveries);
-            return self.set_due(stream_seq, now_ns.saturating_add(wait_ns));
         }
         out.push(Action::Advisory(Advisory::MaxDeliveries {
             stream_seq,

@@ -7,12 +7,6 @@ use crate::consumer::state::Leases;
 use super::Delivery;
 
 impl Delivery {
-    /// Sets whether the feature level allows leases, and the holds of a consumer with only a rate, in the log. Until it
-    /// does, only this leader has the leases.
-    pub fn allow_level_4(&mut self, is_allowed: bool) {
-        self.has_level_4 = is_allowed;
-    }
-
     /// Whether the message has been delivered again since this delivery.
     pub(super) fn is_superseded(&self, token: &AckToken) -> bool {
         let pending = self.state.pending().get(&token.stream_seq);

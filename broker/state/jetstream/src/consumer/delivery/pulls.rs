@@ -141,12 +141,6 @@ impl Pulls {
         self.waiting.len()
     }
 
-    /// The reply subject and the expiry time of each waiting request.
-    pub(super) fn replies(&self) -> impl Iterator<Item = (&Bytes, Option<i64>)> {
-        let waiting = self.waiting.iter();
-        waiting.map(|waiting| (&waiting.reply, waiting.expires_ns))
-    }
-
     pub(super) fn memory_bytes(&self) -> usize {
         self.len() * size_of::<Waiting>() + self.reply_bytes
     }

@@ -5,7 +5,7 @@ use messages::MessageStore;
 use crate::consumer::info::{BlockedKey, PriorityInfo, SchedulingInfo};
 use crate::consumer::progress::Hold;
 use crate::consumer::scheduler::LaneScheduler;
-use crate::consumer::scheduling::{LEVEL_TOO_LOW, OrderBy};
+use crate::consumer::scheduling::OrderBy;
 use crate::timestamp::Timestamp;
 
 use super::{Delivery, MAX_BLOCKED_KEYS};
@@ -16,12 +16,6 @@ const LISTED_KEYS: usize = 10;
 impl Delivery {
     /// `None` for an ordinary consumer. Only the index of `store` is read.
     pub fn scheduling_info(&self, now_ns: i64, store: &dyn MessageStore) -> Option<SchedulingInfo> {
-        if self.scheduler.is_suspended() {
-            return Some(SchedulingInfo {
-                error: Some(LEVEL_TOO_LOW.to_owned()),
-                ..SchedulingInfo::default()
-            });
-        }
         let scheduler = self.scheduler.lanes()?;
         let (settings, state) = (scheduler.settings(), &self.state);
         let is_ordered = settings.order_by.is_some();

@@ -37,8 +37,7 @@ impl Delivery {
     /// Queues the messages whose ack wait is over. If `max_deliver` is 1, they are given up at once instead.
     pub(super) fn expire_acks(&mut self, now_ns: i64, out: &mut Vec<Action>) -> Step {
         let (expired, has_more) = self.redelivery.expired(now_ns, &self.config, &self.state);
-        let gives_up =
-            self.gives_up_at_once() || self.config.max_deliver == 1 && !self.awaits_feature_level();
+        let gives_up = self.gives_up_at_once() || self.config.max_deliver == 1;
         for stream_seq in expired {
             let pending = self.state.pending().get(&stream_seq);
             let due_ns = pending.map_or(now_ns, |pending| deadline_ns(&self.config, pending));
@@ -83,7 +82,6 @@ impl Delivery {
     /// strict order, and a cumulative ack of a later message would settle the one that waits.
     fn frees_slots_for_rate(&self) -> bool {
         self.throttle.is_some()
-            && self.has_level_4
             && self.config.max_ack_pending > 1
             && self.config.ack_policy == AckPolicy::Explicit
     }

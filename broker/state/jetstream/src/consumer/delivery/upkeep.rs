@@ -91,7 +91,7 @@ impl Delivery {
         scheduler.restart(&mut cx, now_ns);
     }
 
-    /// After a reset, makes a `last_per_subject` consumer skip superseded messages again. Needs feature level 3.
+    /// After a reset, makes a `last_per_subject` consumer skip superseded messages again.
     pub fn skip_superseded(&mut self, now_ns: i64, source: &dyn MessageSource) {
         if self.config.deliver_policy == DeliverPolicy::LastPerSubject {
             self.record(Fact::LastPerSubject {

@@ -1,4 +1,4 @@
-//! The positions from which the messages of a tenant and class wait without a lane for each key. Needs feature level 5.
+//! The positions from which the messages of a tenant and class wait without a lane for each key.
 
 use std::collections::{BTreeMap, BTreeSet};
 

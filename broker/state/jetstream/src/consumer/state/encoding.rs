@@ -24,23 +24,20 @@ impl State {
             out.u64(stream_seq);
             out.u64(u64::from(deliveries));
         }
-        // Dead letters need feature level 2, and a stream state version that indicates them.
+        // Dead letters need a stream state version that indicates them.
         match (&self.dead_letters, &self.lanes) {
             (Some(dead), _) => dead.encode(&mut out),
             (None, Some(_)) => DeadLetters::default().encode(&mut out),
             (None, None) => {}
         }
-        // Lanes need feature level 3.
         if let Some(lanes) = &self.lanes {
             lanes.encode(&mut out);
         }
-        // Leases need feature level 4.
         match (self.leases(), self.backlogs()) {
             (Some(leases), _) => leases.encode(&mut out),
             (None, Some(_)) => Leases::default().encode(&mut out),
             (None, None) => {}
         }
-        // Backlogs need feature level 5.
         if let Some(backlogs) = self.backlogs() {
             backlogs.encode(&mut out);
         }

@@ -1,4 +1,4 @@
-//! The replicated state of a consumer that delivers out of stream order. Needs feature level 3.
+//! The replicated state of a consumer that delivers out of stream order.
 //!
 //! Such a consumer moves its cursor past messages that it cannot send yet. They wait in their
 //! [lane](crate::consumer::Scheduling::lane_of). Only each lane's first message, its head, is recorded. The others are
@@ -32,7 +32,7 @@ pub struct Lanes {
     hold_counts: [usize; Hold::ALL.len()],
     /// Encoded separately, because backups omit leases.
     pub(super) leases: Leases,
-    /// Encoded separately, because they need a higher feature level. Each one counts as a lane.
+    /// Encoded separately, because the format gained them later. Each one counts as a lane.
     pub(crate) backlogs: Backlogs,
 }
 

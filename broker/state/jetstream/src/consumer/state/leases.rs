@@ -1,4 +1,4 @@
-//! Leases: keys that stay reserved for a worker although their message is no longer pending. Needs feature level 4.
+//! Leases: keys that stay reserved for a worker although their message is no longer pending.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,8 +14,6 @@ use crate::stream::Position;
 /// The copier's knowledge of the origin's lineage.
 #[derive(Debug, Default)]
 pub(super) struct Epochs {
-    /// The log can store lineages.
-    is_enabled: bool,
     /// The lineage of the messages that are passed to the log.
     lineage: Option<Lineage>,
     logging: Logging,
@@ -80,11 +78,6 @@ impl OriginHistory {
         self.epochs.lineage = lineage;
     }
 
-    /// Enables lineage tracking once the log can store lineages. Returns false if it was already enabled.
-    pub fn enable_lineage(&mut self) -> bool {
-        !std::mem::replace(&mut self.epochs.is_enabled, true)
-    }
-
     /// Records that the origin has reached at least this sequence.
     pub fn set_known_seq(&mut self, seq: u64) {
         self.epochs.known_seq = seq;
@@ -94,8 +87,7 @@ impl OriginHistory {
     pub fn take_lineage_note(&mut self, has_stretch: bool) -> Option<OriginNote> {
         let epochs = &mut self.epochs;
         epochs.predecessor.take_if(|_| has_stretch);
-        let is_due =
-            epochs.is_enabled && epochs.logging == Logging::Due && epochs.predecessor.is_none();
+        let is_due = epochs.logging == Logging::Due && epochs.predecessor.is_none();
         is_due.then(|| {
             epochs.logging = Logging::Proposed;
             OriginNote::Lineage(epochs.lineage.clone())
@@ -121,9 +113,8 @@ impl OriginHistory {
         }
     }
 
-    /// The sequence up to which the origin must share the copied history, and the lineage of that history. `None` while
-    /// lineage tracking is disabled.
-    pub fn claim(&self) -> Option<(u64, Option<&Lineage>)> {
+    /// The sequence up to which the origin must share the copied history, and the lineage of that history.
+    pub fn claim(&self) -> (u64, Option<&Lineage>) {
         let (handed, lineage) = (&self.cursor.handed, self.epochs.lineage.as_ref());
         let lineage = lineage.filter(|it| self.is_mirror || handed.is_in(it));
         // Heartbeats can advance the position to just below the configured start, which the origin may not have reached
@@ -133,7 +124,7 @@ impl OriginHistory {
         } else {
             0
         };
-        self.epochs.is_enabled.then_some((seq, lineage))
+        (seq, lineage)
     }
 
     /// Compares the origin's lineage with the copied one. If they are related, the copy continues in the origin's
@@ -152,10 +143,9 @@ impl OriginHistory {
             self.epochs.set(Some(lineage));
             self.epochs.known_seq = 0;
         }
-        let shared = self.claim().and_then(|(claimed_seq, copied)| {
-            Some((claimed_seq, copied?.shared_with(origin)?, copied?.clone()))
-        });
-        let Some((claimed_seq, shared_seq, copied)) = shared else {
+        let (claimed_seq, copied) = self.claim();
+        let shared = copied.and_then(|copied| Some((copied.shared_with(origin)?, copied.clone())));
+        let Some((shared_seq, copied)) = shared else {
             return Ok(Continuation {
                 is_related: false,
                 has_moved: has_returned,
@@ -195,7 +185,7 @@ impl OriginHistory {
     /// Call this after a failed attempt with a replaced origin. Returns true if the next attempt should compare
     /// lineages first, because the origin may be replaced again by a stream that continues the copy.
     pub fn prefers_lineage_again(&mut self) -> bool {
-        matches!(self.claim(), Some((_, Some(_)))) && std::mem::take(&mut self.has_new_identity)
+        matches!(self.claim(), (_, Some(_))) && std::mem::take(&mut self.has_new_identity)
     }
 
     /// Reports as lost the uncopied sequences that the origin had before it was rewound to `shared_seq`.

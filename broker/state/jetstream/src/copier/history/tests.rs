@@ -45,7 +45,6 @@ fn outcome(is_mirror: bool, evidence: &[Evidence]) -> (String, u64, Option<Diver
             identity: "a".to_owned(),
         },
     );
-    history.enable_lineage();
     history.load_lineage(Lineage::parse("a 1:0"));
     history.note_last_message(Some(COPIED), COPIED as i64 * SECOND);
     let mut divergence = None;

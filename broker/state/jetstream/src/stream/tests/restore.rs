@@ -168,7 +168,7 @@ fn a_moved_stream_equals_its_frozen_source() {
         Err(ApiError::STREAM_MOVE_IN_PROGRESS)
     );
     send_messages(&source, &mut copy);
-    for action in source.machine.closing_actions(true) {
+    for action in source.machine.closing_actions() {
         copy.answer(action).unwrap();
     }
     assert_eq!(copy.seqs(), [2, 4, 5]);

@@ -49,7 +49,6 @@ impl Server {
         (options.segment_size_bytes, options.sync) = (32 << 10, sync);
         let wal = Wal::open(Arc::new(fs.clone()), Path::new("/wal"), options).unwrap();
         assert_eq!(wal.damaged(), []);
-        wal.allow_provisional_segments();
         let mut server = Server {
             fs: fs.clone(),
             wal,

@@ -525,10 +525,14 @@ fn a_ticket_stays_the_same_until_its_publish_is_committed() {
         ..message("a", "x")
     };
     let device = world.device("device");
-    assert_eq!(world.publish(device, captured), Outcome::NoSubscribers);
+    // A publish that the store has taken without a ticket, as earlier releases did, gets one when it is repeated.
+    let plain = Message::<&[u8]> {
+        headers: b"NATS/1.0\r\nNmqtt-Pub:2\r\n\r\n",
+        ..captured
+    };
+    assert_eq!(world.publish(device, plain), Outcome::NoSubscribers);
     assert!(world.journal.iter().all(|record| record[0] == 1));
 
-    world.store.allow_tickets(true);
     let repeated = world.publish(device, captured);
     assert!(matches!(repeated, Outcome::Ticket { is_new: false, .. }));
     world.ask(device, Request::Release(1));

@@ -182,11 +182,8 @@ fn disk(fs: &SimFs, encrypted_from: EncryptedFrom, start: u8) -> Arc<dyn FileSys
     }
 }
 
-/// As if many syncs had been quick. Most starts are at the newest feature level.
-fn prepare(wal: &Wal, start: u8) {
-    if start % 3 != 1 {
-        wal.allow_provisional_segments();
-    }
+/// As if many syncs had been quick.
+fn prepare(wal: &Wal) {
     wal.core.writer.lock().usual_sync = Duration::ZERO;
 }
 
@@ -203,7 +200,7 @@ impl Run {
         let encrypted_from = [None, Some(0), Some(1)][seed as usize % 3];
         let disk = disk(&fs, encrypted_from, 0);
         let wal = Wal::open(disk, &dir(), options.clone()).unwrap();
-        prepare(&wal, 0);
+        prepare(&wal);
         let (base, now) = (Model::default(), Model::default());
         let acked = Arc::default();
         Run {
@@ -418,7 +415,7 @@ impl Run {
     fn open(&mut self) -> Result<Wal, Error> {
         self.starts = self.starts.wrapping_add(1);
         let disk = disk(&self.fs, self.encrypted_from, self.starts);
-        Wal::open(disk, &dir(), self.options.clone()).inspect(|wal| prepare(wal, self.starts))
+        Wal::open(disk, &dir(), self.options.clone()).inspect(prepare)
     }
 
     /// Opens the log again and finds out how many steps it kept.

@@ -110,22 +110,8 @@ fn a_batch_is_written_during_a_sync_and_answered_by_the_next() {
 }
 
 #[test]
-fn a_roll_that_earlier_releases_can_follow_takes_two_syncs() {
-    let rig = Rig::start(SyncPolicy::Interval(WAIT), "wal");
-    assert!((0..3).all(|_| is_durable(&rig.append(LARGE))));
-    let rolled = rig.append(LARGE);
-    for _ in 0..2 {
-        let _sync = rig.next_sync();
-        assert!(rolled.try_recv().is_err());
-    }
-    assert!(is_durable(&rolled));
-    rig.stop().unwrap();
-}
-
-#[test]
 fn a_roll_takes_one_sync() {
     let rig = Rig::start(SyncPolicy::Always, "wal");
-    rig.wal.allow_provisional_segments();
     for _ in 0..4 {
         let answer = rig.append(LARGE);
         let sync = rig.next_sync();
@@ -141,7 +127,6 @@ fn a_roll_takes_one_sync() {
 fn with_an_interval_rolls_wait_for_no_sync_and_survive_a_kill() {
     for is_power_cut in [false, true] {
         let rig = Rig::start(SyncPolicy::Interval(WAIT), "wal");
-        rig.wal.allow_provisional_segments();
         assert!((0..4).all(|_| is_durable(&rig.append(LARGE))));
         let (sync, fs) = (rig.next_sync(), rig.fs.clone());
         assert!((4..10).all(|_| is_durable(&rig.append(LARGE))));

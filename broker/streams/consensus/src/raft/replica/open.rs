@@ -72,7 +72,7 @@ impl Replica {
             reversions: Reversions::new(group, resources.log_reversions.clone()),
             split_vote: Arc::default(),
             announced_commit: Arc::default(),
-            lease_claim: LeaseClaim::new(resources.may_waive_leases.clone()),
+            lease_claim: Arc::default(),
             requested_commit: CompactWatch::channel(0).0,
             machine: Arc::downgrade(&machine),
             snapshot_window: resources.snapshot_window.clone(),

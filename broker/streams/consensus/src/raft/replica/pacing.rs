@@ -7,7 +7,7 @@ use super::*;
 
 impl Replica {
     /// Called once in each heartbeat interval. An idle leader returns its heartbeat and its followers instead of sending.
-    pub(crate) fn beat(&self, may_coalesce: bool) -> Option<(IdleGroup, Vec<NodeId>)> {
+    pub(crate) fn beat(&self) -> Option<(IdleGroup, Vec<NodeId>)> {
         if self.stop.is_raised() {
             return None;
         }
@@ -30,7 +30,7 @@ impl Replica {
         if followers.is_empty() || self.withholds_heartbeats() {
             return None;
         }
-        let idle = self.as_idle().filter(|_| may_coalesce);
+        let idle = self.as_idle();
         if idle.is_none() {
             self.send_heartbeats();
         }

@@ -28,7 +28,6 @@ use replicas::blocking;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
 use replicas::leader::LocalStream;
-use replicas::level::Feature;
 use replicas::listening::Listening;
 use replicas::meta::ReplyTo;
 use replicas::meta::allowance::replicas_of;
@@ -280,10 +279,6 @@ enum Failure {
     NoReply,
     #[error("stream leader changed")]
     Interrupted,
-    #[error(
-        "backups of nats-server 2.14 and earlier need feature level 2: upgrade all brokers, and raise any max_feature_level"
-    )]
-    Upgrading,
 }
 
 impl From<Failure> for ApiError {
@@ -334,12 +329,6 @@ impl<'a> Session<'a> {
     async fn chunk(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.reader.push(bytes);
         while let Some(item) = self.next_item()? {
-            // Every replica must support `Restore::Remove`.
-            if matches!(item, Item::Legacy(_))
-                && !self.env.level.allows(Feature::RestoreCommands).await
-            {
-                return Err(Failure::Upgrading);
-            }
             let is_large = self.memory.amount() > ENTRY_BYTES_MIN;
             match blocking::run(is_large, || self.restoring.item(item))? {
                 None => {}
@@ -392,19 +381,11 @@ impl<'a> Session<'a> {
         }
         let end = self.restoring.end()?;
         self.flush().await?;
-        let positions = self.restoring.positions();
-        // Every replica must support `Restore::Position`. Below that level, the positions are derived from the
-        // messages' headers.
-        if !positions.is_empty() && self.env.level.allows(Feature::RestoreCommands).await {
-            for position in positions {
-                self.store(position).await?;
-            }
+        for position in self.restoring.positions() {
+            self.store(position).await?;
         }
-        let replica = &self.local.replica;
-        if self.env.level.has(Feature::StreamEpochs) {
-            for entry in self.restoring.lineage(replica.epoch_id()) {
-                self.store(entry).await?;
-            }
+        for entry in self.restoring.lineage(self.local.replica.epoch_id()) {
+            self.store(entry).await?;
         }
         self.store(end).await
     }
@@ -429,14 +410,11 @@ impl<'a> Session<'a> {
         if messages.is_empty() {
             return Ok(());
         }
-        let env = self.env;
-        let schedules = self.restoring.schedules(&messages, env.now_ns());
+        let schedules = self.restoring.schedules(&messages, self.env.now_ns());
         self.pipeline(Restore::Messages(messages), bytes).await?;
         match schedules {
-            Some(schedules) if env.level.allows(Feature::RestoredSchedules).await => {
-                self.store(schedules).await
-            }
-            _ => Ok(()),
+            Some(schedules) => self.store(schedules).await,
+            None => Ok(()),
         }
     }
 
@@ -452,8 +430,9 @@ impl<'a> Session<'a> {
 
     /// Like [`store`](Session::store), but a large consumer's pending messages and lanes follow it in commands of their own.
     async fn store_in_parts(&mut self, mut part: Restore) -> Result<(), Failure> {
-        let splits = part.is_oversized() && self.env.level.allows(Feature::PendingInParts).await;
-        let rest = splits.then(|| blocking::run(true, || part.split_off_state(true)));
+        let rest = part
+            .is_oversized()
+            .then(|| blocking::run(true, || part.split_off_state()));
         self.store(part).await?;
         let mut rest = rest.unwrap_or_default().into_iter();
         while let Some(part) = rest.next() {

@@ -3,22 +3,17 @@
 use coordination::Registry;
 use jetstream::command::{Action, DeadLetterBatch};
 use jetstream::{Answer, ApiError};
-use replicas::env::Env;
-use replicas::level::Feature;
 use replicas::peer::DeadLetterReceipt;
 use replicas::peer::rpc::StoreDeadLetters;
 use replicas::replica::Replica;
 
 /// `None` if this server does not lead the target, or does not learn the outcome.
 pub(crate) async fn store(
-    env: &Env,
     registry: &Registry,
     request: StoreDeadLetters,
 ) -> Option<DeadLetterReceipt> {
     let local = registry.get(&request.account, &request.target)?;
-    if local.leadership().is_none() || !env.level.has(Feature::DeadLetters) {
-        return None;
-    }
+    local.leadership()?;
     let (replica, batch) = (&local.replica, request.batch);
     let outcome = match admit(replica, &batch) {
         Ok(()) => replica.request(Action::StoreDeadLetters(batch)).await?,

@@ -1,6 +1,6 @@
 //! Reports the usage of the streams that this server leads to its peers.
 //!
-//! From feature level 3, a peer that has received everything so far gets only the accounts that have changed.
+//! A peer that has received everything so far gets only the accounts that have changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,8 @@ use std::time::Duration;
 
 use consensus::NodeId;
 use futures::FutureExt;
-use replicas::level::Feature;
 use replicas::meta::allowance::UsageByAccount;
-use replicas::peer::{Rpc, rpc};
+use replicas::peer::rpc;
 use tokio::time::Instant;
 
 use super::Quotas;
@@ -80,7 +79,7 @@ impl Reporter {
         let is_full_due = self
             .full_sent_at
             .is_none_or(|at| at.elapsed() >= FULL_INTERVAL);
-        if is_full_due || !env.level.has(Feature::UsageChanges) {
+        if is_full_due {
             self.full_sent_at = self.sent_at;
             self.sessions.clear();
         }
@@ -91,9 +90,7 @@ impl Reporter {
             let is_accepted = match session.serial {
                 0 => {
                     let accounts = ledger.led().clone();
-                    // The reply is not decoded, because that of an older release is empty.
-                    let call =
-                        transport.call(peer, rpc::ReportUsage { accounts }.encode(), TIMEOUT);
+                    let call = rpc::call(transport, peer, &rpc::ReportUsage { accounts }, TIMEOUT);
                     call.map(|reply| reply.is_some()).boxed()
                 }
                 serial => {

@@ -11,8 +11,7 @@ use tokio::sync::Notify;
 use super::Consumers;
 use crate::bus::Outgoing;
 use crate::leader::LocalStream;
-use crate::level::Feature;
-use crate::peer::{PullReport, Reader, WaitingPulls};
+use crate::peer::{PullReport, WaitingPulls};
 
 /// The maximum number of one consumer's pull requests that are reported to the other replicas in case of a crash. Any
 /// further ones are reported as lost by the servers that forwarded them.
@@ -82,10 +81,11 @@ impl Consumers {
         self.reports.reporter = Some(reporter);
         let (replica, mut out) = (&local.replica, Vec::new());
         let (stream, now_ns) = (replica.config(), replica.now_ns());
-        for waiting in local.remote_pulls.take(|it| it.report.is_some()) {
-            let (Some(id), Some(report)) = (self.wake(&waiting.consumer), waiting.report) else {
+        for waiting in local.remote_pulls.take() {
+            let Some(id) = self.wake(&waiting.consumer) else {
                 continue;
             };
+            let report = waiting.report;
             // A leader of a term in between may have used tokens for deliveries that it never committed.
             let is_successor = matches!(*replica.role_changes().borrow(), Role::Leader { term } if term <= report.version.0 + 1);
             let mut actions = Vec::new();
@@ -132,7 +132,7 @@ impl Consumers {
             let (delivery, mut actions) = (&mut consumer.delivery, Vec::new());
             let end = interruption(delivery, &stream);
             let steps_down = end == End::LeadershipChange && stepping_down == Some(name.as_str());
-            if steps_down || delivery.waiting().count() > TRANSFERRED_PULLS_MAX {
+            if steps_down || delivery.live_info().num_waiting > TRANSFERRED_PULLS_MAX as u64 {
                 delivery.end(end, &mut actions);
             }
             self.reports.changed.insert(name.clone());
@@ -149,22 +149,13 @@ impl Consumers {
             .remote_pulls
             .next_version(term, local.replica.env.now_ns());
         let group = local.replica.id();
-        let has_snapshots = local.replica.env.level.has(Feature::PullHandover);
         let mut reports = Vec::new();
         for consumer in std::mem::take(&mut self.reports.changed) {
             let delivery = self.delivery(&consumer);
-            let readers = delivery
-                .filter(|_| !has_snapshots)
-                .into_iter()
-                .flat_map(Delivery::waiting);
-            let readers = readers.take(limit).filter_map(|(reply, expires_ns)| {
-                let reply = std::str::from_utf8(reply).ok()?.to_owned();
-                Some(Reader { reply, expires_ns })
-            });
             let waiting = WaitingPulls {
                 group,
-                readers: readers.collect(),
-                report: has_snapshots.then(|| PullReport {
+                readers: [],
+                report: PullReport {
                     version,
                     is_final: self.is_suspended(),
                     pulls: delivery
@@ -173,7 +164,7 @@ impl Consumers {
                     rates: delivery
                         .filter(|_| self.is_suspended())
                         .and_then(Delivery::snapshot_rates),
-                }),
+                },
                 consumer,
             };
             if !waiting.is_empty() {

@@ -15,7 +15,6 @@ use messages::Filters;
 
 use super::{Consumer, Consumers};
 use crate::leader::pacing::Pacer;
-use crate::level::Feature;
 use crate::replica::Replica;
 
 impl Consumers {
@@ -179,7 +178,6 @@ impl Consumers {
                 }
             }
         };
-        consumer.allow_scheduling(replica, machine, now_ns);
         consumer.delivery.set_clock_offset(offset_ns);
         charge(&consumer.memory, consumer.delivery.memory_bytes());
         self.feed.set_interest(
@@ -199,7 +197,8 @@ impl Consumer {
         replica: &Replica,
         machine: &StreamMachine,
     ) -> Gaps {
-        let (delivery, (news, gaps)) = (&mut self.delivery, feed.read(&mut self.subscription));
+        let delivery = &mut self.delivery;
+        let (news, gaps) = feed.read(&mut self.subscription);
         if let Some(news) = news {
             let source = StoreSource {
                 gaps,
@@ -211,25 +210,7 @@ impl Consumer {
         }
         delivery.set_clock_offset(machine.timeline().offset_ns());
         delivery.set_memory_pressure(replica.memory_pressure().0);
-        if delivery.has_dead_letter_stream() {
-            delivery.allow_dead_letters(replica.env.level.has(Feature::DeadLetters));
-        }
-        if delivery.state().lanes().is_some() || delivery.has_rate() {
-            delivery.allow_level_4(replica.env.level.has(Feature::RatesAndKeyLeases));
-            delivery.allow_backlogs(replica.env.level.has(Feature::Backlogs));
-        }
-        if delivery.awaits_feature_level() {
-            self.allow_scheduling(replica, machine, machine.now_ns());
-        }
         gaps
-    }
-
-    /// Enables scheduling once the feature level allows it. The delivery must be up to date with the stream.
-    fn allow_scheduling(&mut self, replica: &Replica, machine: &StreamMachine, now_ns: i64) {
-        if self.delivery.awaits_feature_level() && replica.env.level.has(Feature::Scheduling) {
-            let source = unattended(machine, &self.filters);
-            self.delivery.allow_scheduling(now_ns, &source);
-        }
     }
 
     /// The stream must have stayed locked since [`Consumer::catch_up`].

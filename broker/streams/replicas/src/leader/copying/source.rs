@@ -16,7 +16,6 @@ use super::api_request;
 use super::external::Reachability;
 use super::schedule::Waker;
 use crate::bus::{Handler, Incoming, Outgoing};
-use crate::level::Feature;
 use crate::listening::Listening;
 use crate::replica::Replica;
 use crate::turns::{BYTES_PER_MESSAGE, TURN_TIME, Turns};
@@ -223,9 +222,6 @@ impl Source {
     fn send(&mut self, replica: &Replica, waker: &Waker) {
         let options = &replica.env.options;
         let token = || short_hash(&replica.env.random.draw().to_le_bytes());
-        if replica.env.level.has(Feature::StreamEpochs) {
-            self.copier.enable_lineage(replica.now_ns());
-        }
         let mut sends = Vec::new();
         let logged = replica.read(|machine| self.copier.logged_position(machine));
         let copied = self.copier.copied_seq(&logged);
@@ -324,11 +320,10 @@ impl Source {
         Listening::open(&replica.env.bus, &replica.account(), subject, handler)
     }
 
-    /// Takes the next batch to propose. Below feature level 3, a gap is not replicated but only logged, and a mark is
-    /// kept only for this leadership.
+    /// Takes the next batch to propose, and logs the gap that it reports.
     fn take_stretch(&mut self, replica: &Replica, max_bytes: usize) -> Option<Copied> {
         let stretch = self.copier.take_stretch(max_bytes);
-        let mut copied = stretch.or_else(|| self.copier.take_noted())?;
+        let copied = stretch.or_else(|| self.copier.take_noted())?;
         let gap = match copied.note {
             Some(OriginNote::Lost { after, up_to, .. }) => Some((after, up_to)),
             _ => copied.is_gap.then_some((copied.after, copied.up_to)),
@@ -343,9 +338,6 @@ impl Source {
                 last_seq = up_to,
                 "origin stream removed messages before they were copied"
             );
-        }
-        if !replica.env.level.has(Feature::StreamEpochs) {
-            (copied.is_gap, copied.note) = (false, None);
         }
         Some(copied)
     }

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 
 use super::remote_leader;
 use crate::leader::{LocalStream, read_index};
-use crate::level::Feature;
 use crate::peer::rpc;
 
 /// A follower that takes longer to apply the read index forwards its gets.
@@ -116,8 +115,7 @@ async fn round(local: &LocalStream) -> Option<Verdict> {
     }
     let leader = remote_leader(&local.replica)?;
     // For a single get right after a write, forwarding is quicker than waiting for the commit notice.
-    if !env.level.has(Feature::FollowerReads) || local.gets.waiting() == 1 && group.commit_lag() > 0
-    {
+    if local.gets.waiting() == 1 && group.commit_lag() > 0 {
         return Some(Verdict::Forward);
     }
     let request = rpc::StreamReadIndex {

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::{Pass, SEGMENTS_PER_STAGE};
 use crate::archive::{ArchiveError, record};
-use crate::level::Feature;
 use crate::replica::{Replica, repair};
 
 /// The pause after a check that failed, so that checks do not crowd out the downloads for readers.
@@ -97,9 +96,7 @@ impl Pass<'_> {
         let Some(loss) = describe(replica, &lost).filter(|_| !replica.has_ended()) else {
             return Ok(());
         };
-        let may_abandon = self.archive.ownership.is_approved(&loss.approval)
-            && replica.is_leader()
-            && replica.env.level.has(Feature::LostObjects);
+        let may_abandon = self.archive.ownership.is_approved(&loss.approval) && replica.is_leader();
         if may_abandon {
             for (&first, &last) in &lost {
                 match self.abandon(first..=last).await {

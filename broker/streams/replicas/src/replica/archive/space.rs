@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep};
 use super::{Pass, SEGMENTS_PER_STAGE, recall, reserve};
 use crate::archive::{Archive, ArchiveError, may_archive};
 use crate::env::StorageEnv;
-use crate::level::Feature;
 use crate::peer::rpc;
 use crate::replica::Replica;
 
@@ -189,10 +188,7 @@ pub async fn report_shortage(replica: &Replica) {
     archive.request_pass(group);
     // A follower that cannot use the archive must not slow the others.
     let is_working = !replica.archiving.shortage.lock().has_last_pass_failed;
-    if is_working
-        && env.level.has(Feature::ArchiveCoordination)
-        && let Some(leader) = replica.remote_leader()
-    {
+    if is_working && let Some(leader) = replica.remote_leader() {
         let report = rpc::ReportShortage { group };
         rpc::call(&*env.peers, leader, &report, REPORT_LIFETIME).await;
     }

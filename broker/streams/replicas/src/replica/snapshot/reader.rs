@@ -143,7 +143,6 @@ impl SnapshotReader for Reader {
     fn resume(&mut self, point: Bytes) {
         let mut fields = Fields::new(point.clone());
         if let Ok(after_seq) = read_seq(&mut fields) {
-            // Releases below feature level 4 do not send this field.
             self.sends_references = fields.bool("references").unwrap_or(false);
             self.point = Some(point);
             (self.next_seq, self.is_resumed) = (after_seq + 1, true);

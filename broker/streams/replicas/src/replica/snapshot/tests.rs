@@ -75,9 +75,14 @@ async fn a_replica_keeps_its_copy_of_what_the_sender_has_lost() {
 async fn it_gets_that_copy_from_its_archive() {
     let first = testing::env();
     let second = testing::env_with_archive();
-    // Own objects need no log, which this replica lacks.
-    second.level.set(crate::level::Level(3));
-    let (broken, whole) = (broken(&first), replica(&second));
+    let broken = broken(&first);
+    let whole = replica(&second);
+    // A replica that lacks space uploads its own objects. They need no log, which this replica lacks.
+    let archive = second.archive.as_ref().expect("there is one");
+    archive
+        .failed_snapshots
+        .lock()
+        .insert(whole.id(), tokio::time::Instant::now());
     crate::replica::archive::maintain(
         &whole,
         crate::archive::Owners {

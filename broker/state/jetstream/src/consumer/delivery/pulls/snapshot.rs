@@ -7,7 +7,7 @@ use crate::consumer::action::Action;
 use crate::consumer::delivery::priority::Pin;
 use crate::consumer::delivery::{Delivery, End, Mode};
 
-/// The waiting pulls of one consumer, in stream time. Its fields are part of the peer protocol from feature level 3.
+/// The waiting pulls of one consumer, in stream time. Its fields are part of the peer protocol.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PullSnapshot {
     /// The last delivery before the snapshot.

@@ -12,9 +12,7 @@ fn bench(max_ack_pending: i64, count: u64) -> Bench {
         metadata: [(TARGET_KEY.to_owned(), "DEAD".to_owned())].into(),
         ..explicit()
     };
-    let mut bench = Bench::new(config, count);
-    bench.delivery.allow_dead_letters(true);
-    bench
+    Bench::new(config, count)
 }
 
 #[test]
@@ -37,23 +35,6 @@ fn a_dead_letter_is_done_only_when_it_is_stored() {
     bench.commit();
     assert_eq!(bench.done, [1]);
     assert_eq!(bench.replicated.ack_floor().stream_seq, 1);
-}
-
-#[test]
-fn below_the_feature_level_a_message_stays_pending() {
-    let mut bench = bench(10, 1);
-    bench.delivery.allow_dead_letters(false);
-    bench.pull("2", "r");
-    assert!(bench.ack("1.1.1", "+TERM", "c").is_empty());
-    assert!(bench.after(60 * SECOND).is_empty());
-    bench.commit();
-    assert_eq!(bench.replicated.dead_letters(), None);
-    assert_eq!(bench.replicated.pending().len(), 1);
-
-    bench.delivery.allow_dead_letters(true);
-    bench.after(60 * SECOND);
-    bench.commit();
-    assert!(bench.replicated.is_dead(1));
 }
 
 #[test]

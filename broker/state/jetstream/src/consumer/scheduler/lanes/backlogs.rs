@@ -146,8 +146,7 @@ impl LaneScheduler {
         subject: &[u8],
         cx: &mut Context<'_>,
     ) -> Result<(), Shortage> {
-        let may_start_backlog =
-            cx.allows_backlogs && self.settings.order_by.is_some() && self.settings.looks_ahead();
+        let may_start_backlog = self.settings.order_by.is_some() && self.settings.looks_ahead();
         let fits = match self.queued_heads(subject) {
             0 => self.check_fits(self.first_need(), key, cx),
             _ if !may_start_backlog => self.check_fits(Need::LookAhead, key, cx),

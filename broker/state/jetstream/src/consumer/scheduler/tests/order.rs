@@ -150,15 +150,3 @@ fn a_server_that_ignores_the_lanes_of_a_backup_loses_nothing() {
     rig.commit();
     assert_eq!(seqs(&rig.fetch(10)), [2, 3]);
 }
-
-#[test]
-fn nothing_is_sent_below_feature_level_3() {
-    let mut rig = Rig::below_level_3(config("order-by=subject"), Retention::Limits);
-    rig.publish(["a", "a"]);
-    assert_eq!(seqs(&rig.fetch(10)), NONE);
-    assert!(!rig.commit_one());
-    assert!(rig.info().error.unwrap().contains("feature level 3"));
-    rig.with(|delivery, source| delivery.allow_scheduling(SECOND, source));
-    rig.commit();
-    assert_eq!(seqs(&rig.fetch(10)), [1]);
-}

@@ -60,7 +60,6 @@ pub(super) struct Rig {
     pub(super) machine: StreamMachine,
     pub(super) now_ns: i64,
     pub(super) lane_memory: LaneMemory,
-    pub(super) allows_backlogs: bool,
     leader: Option<Leader>,
 }
 
@@ -92,13 +91,6 @@ impl Rig {
     }
 
     pub(super) fn with_retention(config: ConsumerConfig, retention: Retention) -> Rig {
-        let mut rig = Rig::below_level_3(config, retention);
-        rig.fail_over();
-        rig.commit();
-        rig
-    }
-
-    pub(super) fn below_level_3(config: ConsumerConfig, retention: Retention) -> Rig {
         assert!(
             config.scheduling().is_some() || config.delivery_rates().is_some(),
             "{config:?}"
@@ -107,12 +99,12 @@ impl Rig {
             machine: empty_stream(retention),
             now_ns: SECOND,
             lane_memory: LaneMemory::UNLIMITED,
-            allows_backlogs: true,
             leader: None,
         };
         let (name, config) = (NAME.to_owned(), Box::new(config));
         rig.apply(Change::CreateConsumer { name, config });
-        rig.elect();
+        rig.fail_over();
+        rig.commit();
         rig
     }
 
@@ -135,7 +127,6 @@ impl Rig {
     pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T) -> T {
         let leader = self.leader.as_mut().unwrap();
         leader.delivery.set_lane_memory(self.lane_memory);
-        leader.delivery.allow_backlogs(self.allows_backlogs);
         let result = work(&mut leader.delivery, &source(&self.machine));
         let progress = std::iter::from_fn(|| leader.delivery.take_progress());
         let progress = progress.map(|it| Progress::decode(it.encode()).unwrap());
@@ -173,12 +164,7 @@ impl Rig {
         assert_eq!(self.replicated(), &before);
         self.elect();
         let now_ns = self.now_ns;
-        self.with(|delivery, source| {
-            delivery.allow_dead_letters(true);
-            delivery.allow_level_4(true);
-            delivery.take_over(now_ns);
-            delivery.allow_scheduling(now_ns, source);
-        });
+        self.with(|delivery, _| delivery.take_over(now_ns));
     }
 
     /// A planned leader change.
@@ -216,7 +202,7 @@ impl Rig {
         let items = backup.into_iter().map(stream_snapshot::Item::Entry);
         let mut parts = Vec::new();
         for mut part in items.filter_map(|item| restoring.item(item).unwrap()) {
-            let rest = part.split_off_state(true);
+            let rest = part.split_off_state();
             parts.extend(std::iter::once(part).chain(rest));
         }
         parts.push(restoring.end().unwrap());
@@ -230,7 +216,7 @@ impl Rig {
         let messages = self.machine.messages_after(0, 1 << 30).unwrap();
         let parts = [Restore::Begin { first_seq }, Restore::Messages(messages)];
         let parts = parts.map(Change::Restore).into_iter();
-        self.replace_stream(parts.chain(self.machine.closing_actions(true)).collect());
+        self.replace_stream(parts.chain(self.machine.closing_actions()).collect());
     }
 
     pub(super) fn apply(&mut self, action: Change) {

@@ -69,20 +69,17 @@ fn limited_tenants_keep_their_weights_and_delay_no_bystander() {
 }
 
 #[test]
-fn a_campaign_takes_a_bounded_share_of_the_lanes_from_level_5() {
-    for (allows_backlogs, lanes) in [(true, 10_000), (false, 11_999)] {
-        let mut rig = Rig::new(config(
-            "order-by=1,2; fair-by=1; max-deliveries-per-tenant=1/s",
-        ));
-        rig.allows_backlogs = allows_backlogs;
-        rig.now_ns += 2 * SECOND;
-        rig.publish((0..12_000).map(|key| format!("big.{key}")));
-        rig.publish(["small.1"]);
-        assert_eq!(seqs(&rig.fetch(10)), [1, 12_001]);
-        assert_eq!((rig.info().lanes, rig.info().error), (lanes, None));
-        rig.commit();
-        assert_eq!(rig.machine.encode_state()[0] == 12, allows_backlogs);
-    }
+fn a_campaign_takes_a_bounded_share_of_the_lanes() {
+    let mut rig = Rig::new(config(
+        "order-by=1,2; fair-by=1; max-deliveries-per-tenant=1/s",
+    ));
+    rig.now_ns += 2 * SECOND;
+    rig.publish((0..12_000).map(|key| format!("big.{key}")));
+    rig.publish(["small.1"]);
+    assert_eq!(seqs(&rig.fetch(10)), [1, 12_001]);
+    assert_eq!((rig.info().lanes, rig.info().error), (10_000, None));
+    rig.commit();
+    assert_eq!(rig.machine.encode_state()[0], 12);
 }
 
 #[test]

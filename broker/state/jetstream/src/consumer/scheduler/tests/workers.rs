@@ -76,15 +76,6 @@ fn a_removed_message_holds_its_key_through_a_failover_until_its_ack_wait_ends() 
 }
 
 #[test]
-fn below_feature_level_4_a_lease_stays_out_of_the_log() {
-    let (mut rig, late, _) = overtaken(config("order-by=1"));
-    rig.with(|delivery, _| delivery.allow_level_4(false));
-    rig.finish(&[late]);
-    assert!(rig.fetch(1).is_empty());
-    assert_eq!(rig.replicated().state.leases(), None);
-}
-
-#[test]
 fn a_lease_takes_no_slot_and_outlasts_a_failover_during_a_long_backoff() {
     let mut rig = Rig::new(ConsumerConfig {
         backoff_ns: vec![ACK_WAIT, 100 * ACK_WAIT],
