@@ -123,11 +123,12 @@ reasons! {
         ChangeNotSeen: "The StatefulSet controller has not seen the latest change yet.";
         Connecting: "Brokers are connecting to a leafnode remote or gateway.";
         Deleting: "A deleted Bridge waits for its pod to stop.";
-        EnablingTLS: "Brokers are changing from plaintext routes to TLS.";
-        Enforcing: "Brokers are closing their plaintext routes.";
+        EnablingTLS: "The route certificate was lost, and brokers are loading a new one.";
+        Enforcing: "Brokers are closing the routes that have no pinned certificate.";
         Evacuating: "Replicas are leaving a broker that will be removed.";
         GrowingVolumes: "Volumes are being expanded.";
-        MigrationPending: "Routes change to mutual TLS after the rolling update.";
+        MigrationPending: "A new image waits until the brokers report feature level 5."
+            => "If it lasts, check that all brokers are online and reachable.";
         Moving: "The stream's replicas are moving to other brokers.";
         RecoveringStreams: "An approved recovery of streams has begun.";
         Reloading: "A broker has not loaded the current configuration yet.";
@@ -160,6 +161,8 @@ reasons! {
             => "To restart them now, change `update.maintenanceWindows`.";
     }
     "Problems of a Cluster" {
+        BrokersTooOld: "The brokers are older than 0.4.0, so the operator changes nothing."
+            => "Upgrade release by release, or stop all brokers." in "operate/operations.md#brokers-before-040";
         CertificateExpired: "A listener's certificate has expired."
             => "Renew it." in "on-call/troubleshooting.md#weircertificateexpiry";
         CertificateExpiring: "A listener's certificate expires soon."

@@ -5,7 +5,7 @@
 //! 1. `dereference` reads the objects that the Cluster refers to and owns.
 //! 2. `validate` builds the complete desired state; it is pure. Certificates from cert-manager (`issue`) are requested and
 //!    awaited here, and `client_ca` issues the managed ones.
-//! 3. `observe` reads the brokers' reports.
+//! 3. `observe` reads the brokers' reports, from which `floor` decides whether they are recent enough to be updated.
 //! 4. `scale`, `route_tls` and `build` decide the number of servers, how they authenticate each other, and all objects; no I/O.
 //! 5. `apply` writes those objects to the Kubernetes API.
 //! 6. `fleet`, `config_sync`, `roll` and `volumes` decide the next actions for running servers; they are pure. `act` executes
@@ -28,6 +28,7 @@ mod config_sync;
 mod dereference;
 mod diagnosis;
 mod fleet;
+mod floor;
 mod guard;
 mod issue;
 mod links;
@@ -84,6 +85,7 @@ use certificates::Listener;
 use config_sync::Sync;
 use dereference::Found;
 use fleet::{PodState, Server};
+use floor::Verdict;
 use observe::Observed;
 use roll::{Decision, Rules};
 use scale::Plan;
@@ -252,6 +254,18 @@ async fn reconcile_cluster(
             return Ok(Action::requeue(SETTLED));
         }
     };
+    let observed = observe::observe(&found.pods, &valid.spec).await;
+    match floor::check(cluster, &valid.image, &found, &observed) {
+        Verdict::Proceed => {}
+        Verdict::KeepImage { image, message } => {
+            valid.image = image;
+            valid.postponed_update = Some(message);
+        }
+        Verdict::Refuse { message } => {
+            report(cluster, context, status::too_old(cluster, &message, now)).await?;
+            return Ok(Action::requeue(SETTLED));
+        }
+    }
     client_ca::issue(cluster, &found, &mut valid, now).map_err(Error::ClientCertificate)?;
     if let Some(kept) = found.kept_tls.get(&Listener::Client) {
         let is_loaded = client_ca::is_loaded(cluster, Listener::Client, kept);
@@ -267,7 +281,7 @@ async fn reconcile_cluster(
         valid,
         now,
     };
-    pass.run().await
+    pass.run(observed).await
 }
 
 /// Requests certificates from cert-manager. Returns a requeue action until every listener has a certificate.
@@ -321,7 +335,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    async fn run(&self) -> Result<Action, Error> {
+    async fn run(&self, observed: Observed) -> Result<Action, Error> {
         let valid = &self.valid;
         let actions = Actions::new(self.context, self.cluster, valid, &self.found.roots);
         if let Some(obsolete) = claim_settings::obsolete(&valid.pools, &self.found) {
@@ -331,7 +345,6 @@ impl Pass<'_> {
             report(self.cluster, self.context, status).await?;
             return Ok(Action::requeue(WORKING));
         }
-        let observed = observe::observe(&self.found.pods, &valid.spec).await;
         let mut plan = scale::plan(valid, &self.found, &observed);
         let catching_up = CatchingUp::of(&self.found.pods, &observed);
         let route_tls = route_tls::plan(&route_tls::Inputs {

@@ -59,7 +59,7 @@ pub struct Built {
 
 /// Builds a cluster's objects. A hibernated cluster keeps its configuration but has no pods.
 pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Built {
-    let rollout = route_tls.rollout.as_ref();
+    let rollout = &route_tls.rollout;
     let config = config::render(cluster, sizes, rollout);
     let stateful_sets = cluster
         .pools

@@ -1,7 +1,7 @@
 //! Reads the brokers' monitoring pages, on which they report about themselves and each other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use api::ClusterSpec;
 pub use diagnostics::health::StopSafety;
@@ -12,6 +12,7 @@ use serde::Deserialize;
 use settings::reload::RESTART_METADATA;
 
 use super::certificates::Listener;
+use super::floor::Levels;
 use super::pages;
 use super::recovery::{LISTED_STREAMS_MAX, Reports};
 use super::token_login::IssuerReport;
@@ -29,7 +30,7 @@ pub struct Observed {
     pub meta_leader: Option<String>,
     /// Members of the meta group that are offline.
     pub offline: Vec<String>,
-    /// Each server's own view of the quorum. Brokers of the first release report none.
+    /// Each server's own view of the quorum.
     pub quorum: Reports,
 }
 
@@ -38,6 +39,8 @@ pub struct Observed {
 pub struct ServerReport {
     /// The server's ID in the system account.
     pub id: String,
+    /// Its feature levels, once its JetStream has started.
+    pub levels: Option<Levels>,
     /// The hash of the configuration that it has loaded.
     pub config: Option<String>,
     /// It has loaded only the certificates and credentials of that configuration.
@@ -147,21 +150,23 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
         .collect();
     let mut observed = Observed::default();
     let requests = addresses.iter().map(|(server, address)| async move {
-        let (varz, leafnodes, gateways) = futures::join!(
+        let (varz, levels, leafnodes, gateways) = futures::join!(
             pages::read::<Varz>(*address, PORT, "/varz", 200),
+            levels(*address),
             remotes(*address, "/leafz", !spec.leafnode_remotes.is_empty()),
             remotes(*address, "/gatewayz", spec.gateway.is_some()),
         );
-        (*server, *address, varz, leafnodes, gateways)
+        (*server, *address, varz, levels, leafnodes, gateways)
     });
     let mut responding = Vec::new();
-    for (server, address, varz, leafnode_remotes, gateways) in join_all(requests).await {
+    for (server, address, varz, levels, leafnode_remotes, gateways) in join_all(requests).await {
         match varz {
             Ok(mut varz) => {
                 responding.push(address);
                 let report = ServerReport {
                     certificate_ends: varz.certificate_ends(),
                     id: varz.server_id,
+                    levels,
                     config: varz.metadata.remove(names::CONFIG_METADATA),
                     needs_restart: varz.metadata.contains_key(RESTART_METADATA),
                     route_tls: varz.metadata.remove(names::ROUTE_TLS_METADATA),
@@ -202,6 +207,16 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
         }
     }
     observed
+}
+
+async fn levels(address: IpAddr) -> Option<Levels> {
+    match pages::read_text(SocketAddr::new(address, PORT), "/metrics").await {
+        Ok(metrics) => Levels::parse(&metrics),
+        Err(error) => {
+            tracing::debug!(%address, %error, "cannot read the feature level");
+            None
+        }
+    }
 }
 
 async fn remotes(address: IpAddr, path: &str, is_configured: bool) -> Vec<RemoteReport> {

@@ -15,6 +15,7 @@ use settings::options::{
 use settings::{Problems, Source, unserved};
 
 use super::certificates::Listener;
+use super::floor::FLOOR;
 use super::validate::{Invalid, ValidCluster};
 use super::{build, route_tls};
 use crate::names;
@@ -330,6 +331,12 @@ pub fn checked(cluster: ValidCluster) -> Result<ValidCluster, Invalid> {
     let with = with.map_err(|found| Invalid::Config(reasons(&found)))?;
     if let Some(reason) = unserved::find(&with) {
         return Err(Invalid::Config(reason));
+    }
+    if let Some(pin) = with.jetstream.max_feature_level.filter(|pin| *pin < FLOOR) {
+        return Err(Invalid::Config(format!(
+            "max_feature_level is {pin}, and this release needs {FLOOR}; remove it, which ends the chance to roll back \
+             to a release before 0.4.0"
+        )));
     }
     let changed = DECIDED
         .iter()

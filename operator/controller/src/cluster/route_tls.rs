@@ -2,8 +2,7 @@
 //!
 //! The desired certificate comes from `listeners.cluster.tls` or from the managed CA (`authority`). Brokers reach it
 //! in steps (`rollout`). The current step is stored in the configuration Secret, so a broker gets its configuration
-//! and certificates atomically and without a restart, and the operator keeps nothing in memory. Only options that
-//! every released broker understands are used.
+//! and certificates atomically and without a restart, and the operator keeps nothing in memory.
 
 mod rollout;
 
@@ -11,10 +10,7 @@ mod rollout;
 mod tests;
 
 use api::Reason;
-use api::cluster::{
-    CONFIG_APPLIED, Cluster, QUORUM_HEALTHY, ROTATE_CA_ANNOTATION, ROUTES_AUTHENTICATED, UPGRADING,
-};
-use k8s_openapi::api::core::v1::Secret;
+use api::cluster::{Cluster, ROTATE_CA_ANNOTATION, ROUTES_AUTHENTICATED};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
@@ -36,8 +32,8 @@ pub struct RouteTls {
     pub desired: TlsSecret,
     /// The managed CA, unless the Cluster brings its own certificate.
     pub authority: Option<Authority>,
-    /// The brokers' current certificates. `None` only while a plaintext Cluster awaits its migration.
-    pub rollout: Option<Rollout>,
+    /// The brokers' current certificates.
+    pub rollout: Rollout,
     /// Why `desired` is not rolled out.
     pub rejected: Option<String>,
     /// Brokers that have yet to load `rollout`.
@@ -71,12 +67,12 @@ pub fn plan(inputs: &Inputs<'_>) -> Result<RouteTls, rcgen::Error> {
     };
     let problem = inputs.verify(&desired).err();
     let rollout = inputs.next(&desired, problem.is_none());
-    let is_presented = rollout.as_ref().is_some_and(|now| now.presents(&desired));
+    let is_presented = rollout.presents(&desired);
     let mut reports = inputs.observed.servers.values();
     Ok(RouteTls {
         rejected: problem.filter(|_| !is_presented),
-        pending: rollout.iter().flat_map(|now| inputs.pending(now)).collect(),
-        is_enforced: rollout.as_ref().is_some_and(|now| !now.is_migrating())
+        pending: inputs.pending(&rollout),
+        is_enforced: !rollout.is_migrating()
             && reports.all(|one| one.route_tls.as_deref().is_some_and(rollout::is_pinned)),
         desired,
         authority,
@@ -94,13 +90,13 @@ fn purpose(cluster: &ValidCluster) -> Purpose<'_> {
 }
 
 impl Inputs<'_> {
-    fn next(&self, desired: &TlsSecret, is_usable: bool) -> Option<Rollout> {
+    fn next(&self, desired: &TlsSecret, is_usable: bool) -> Rollout {
         let request = self.request();
         if self.brokers().next().is_none() {
-            return Some(Rollout::new(desired, request));
+            return Rollout::new(desired, request);
         }
         let Some(mut rollout) = self.found.config.as_ref().and_then(Rollout::read) else {
-            return self.first(desired, is_usable);
+            return self.first(desired);
         };
         if !rollout.presents(desired) && self.verify(&rollout.presented()).is_err() {
             // Brokers cannot connect with their current certificate, so there is no compatibility to preserve.
@@ -108,57 +104,19 @@ impl Inputs<'_> {
         } else if self.pending(&rollout).is_empty() {
             rollout.advance(is_usable.then_some(desired), request);
         }
-        Some(rollout)
+        rollout
     }
 
-    /// The first step for running brokers that have no stored rollout, because an earlier operator configured them or the
-    /// configuration Secret was lost.
-    fn first(&self, desired: &TlsSecret, is_usable: bool) -> Option<Rollout> {
+    /// The first step for running brokers whose configuration Secret has no stored rollout.
+    fn first(&self, desired: &TlsSecret) -> Rollout {
         let request = self.request();
-        if self.found.config.as_ref().is_some_and(is_plaintext) {
-            let mut reports = self.observed.servers.values();
-            let has_begun = reports.any(|one| one.route_tls.is_some());
-            let migrates = has_begun || is_usable && self.is_stable();
-            return migrates.then(|| Rollout::unpinned(desired, request));
-        }
         let kept = self.found.kept_tls.get(&Listener::Cluster);
         let kept = kept.filter(|kept| kept.check(true).is_ok());
-        Some(
-            match kept.or(self.valid.certificates.of(Listener::Cluster)) {
-                // A supplied certificate's issuer may be shared, so it is never trusted without pins.
-                Some(supplied) => Rollout::adopt(supplied, request),
-                None => Rollout::unpinned(desired, request),
-            },
-        )
-    }
-
-    /// Whether the rolling update is complete and all brokers are healthy. Until then routes stay plaintext, so that the update
-    /// can be rolled back to an operator that supports only plaintext routes.
-    fn is_stable(&self) -> bool {
-        let Some(status) = &self.cluster.status else {
-            return false;
-        };
-        let expected = [
-            // Shows that this version of the operator wrote the status.
-            (ROUTES_AUTHENTICATED, "False"),
-            (UPGRADING, "False"),
-            (CONFIG_APPLIED, "True"),
-            (QUORUM_HEALTHY, "True"),
-        ];
-        let holds = |(type_, value): &(&str, &str)| {
-            status.conditions.iter().any(|condition| {
-                condition.type_ == *type_
-                    && condition.status == *value
-                    && condition.observed_generation == self.cluster.metadata.generation
-            })
-        };
-        let is_healthy = |broker: &String| {
-            let stop_safety = self.observed.stop_safety.get(broker);
-            self.observed.servers.contains_key(broker) && stop_safety.is_some_and(|one| one.current)
-        };
-        status.image == self.valid.image
-            && expected.iter().all(holds)
-            && self.found.members.iter().all(is_healthy)
+        match kept.or(self.valid.certificates.of(Listener::Cluster)) {
+            // A supplied certificate's issuer may be shared, so it is never trusted without pins.
+            Some(supplied) => Rollout::adopt(supplied, request),
+            None => Rollout::unpinned(desired, request),
+        }
     }
 
     /// Pods that may have read a configuration. An unscheduled one will start with the latest.
@@ -189,28 +147,15 @@ impl Inputs<'_> {
     }
 }
 
-/// Whether the Secret holds broker configurations, none of which has TLS on its routes.
-fn is_plaintext(config: &Secret) -> bool {
-    let files = config.data.iter().flatten();
-    let mut files = files.filter(|(name, _)| name.ends_with(".conf")).peekable();
-    files.peek().is_some()
-        && files.all(|(_, text)| {
-            let text = String::from_utf8_lossy(&text.0);
-            let block = text.split_once("\ncluster {\n");
-            block.is_some_and(|(_, block)| !block.contains("\n  tls {"))
-        })
-}
-
 impl RouteTls {
     /// Whether all brokers should reload at once, because they cannot open new connections to those that have not.
     pub fn is_cutover(&self) -> bool {
-        self.rollout.as_ref().is_some_and(Rollout::is_cutover)
+        self.rollout.is_cutover()
     }
 
     /// Whether no step is left.
     pub fn is_settled(&self) -> bool {
-        let is_done = |rollout: &Rollout| rollout.activity().is_none();
-        self.is_enforced && self.rejected.is_none() && self.rollout.as_ref().is_some_and(is_done)
+        self.is_enforced && self.rejected.is_none() && self.rollout.activity().is_none()
     }
 
     /// The `RoutesAuthenticated` condition.
@@ -218,26 +163,22 @@ impl RouteTls {
         let secret = &self.desired.name;
         let pending = self.pending.join(", ");
         let waiting = |step: &str| format!("{step}; waiting for {pending}");
-        let (reason, message) = match (&self.rejected, &self.rollout) {
-            (Some(why), _) => (
+        let (reason, message) = match &self.rejected {
+            Some(why) => (
                 Reason::CertificateUnusable,
                 format!(
                     "brokers would reject the route certificate in Secret {secret} ({why}); they keep their current settings until it is replaced"
                 ),
             ),
-            (None, None) => (
-                Reason::MigrationPending,
-                "routes are plaintext and unauthenticated; mutual TLS is enabled once all brokers are up to date and healthy".to_owned(),
-            ),
-            (None, Some(rollout)) if rollout.pins().is_none() => (
+            None if self.rollout.pins().is_none() => (
                 Reason::EnablingTLS,
                 waiting("requiring mutual TLS for new connections"),
             ),
-            (None, Some(_)) if !self.is_enforced => (
+            None if !self.is_enforced => (
                 Reason::Enforcing,
                 waiting("closing connections without a pinned certificate"),
             ),
-            (None, Some(rollout)) => match rollout.activity() {
+            None => match self.rollout.activity() {
                 Some(step) => (Reason::Rotating, waiting(step)),
                 None => (
                     Reason::MutualTLS,

@@ -54,11 +54,7 @@ impl Situation<'_> {
     /// The certificate of a listener that uses TLS.
     fn certificate(&self, listener: Listener) -> Option<&TlsSecret> {
         match listener {
-            Listener::Cluster => self
-                .route_tls
-                .rollout
-                .as_ref()
-                .map(|_| &self.route_tls.desired),
+            Listener::Cluster => Some(&self.route_tls.desired),
             Listener::Client
             | Listener::WebSocket
             | Listener::Mqtt
@@ -169,6 +165,15 @@ pub fn invalid(cluster: &Cluster, invalid: &Invalid, now: Timestamp) -> ClusterS
         let state = ConditionState::new(api::cluster::CONFIG_APPLIED, false, reason, message);
         keep_others(&mut status, vec![state], cluster, now);
     }
+    status
+}
+
+/// The status of a Cluster whose brokers are too old for this operator. `Upgrading` keeps the refusal while they are down.
+pub fn too_old(cluster: &Cluster, message: &str, now: Timestamp) -> ClusterStatus {
+    let reason = Reason::BrokersTooOld;
+    let mut status = stalled(cluster, reason, message, now);
+    let state = ConditionState::new(api::cluster::UPGRADING, false, reason, message);
+    keep_others(&mut status, vec![state], cluster, now);
     status
 }
 

@@ -34,6 +34,8 @@ pub struct ValidCluster {
     pub namespace: String,
     pub owner: OwnerReference,
     pub image: String,
+    /// Why `image` is still that of the running brokers, and not the desired one.
+    pub postponed_update: Option<String>,
     /// The installation's pod settings, with the pull Secrets that this Cluster's pods get.
     pub pod_defaults: PodDefaults,
     pub extensions: Extensions,
@@ -213,6 +215,7 @@ pub fn validate(
             .image
             .clone()
             .unwrap_or_else(|| default_image.to_owned()),
+        postponed_update: None,
         leftover: leftover(&pools, found)?,
         pools,
         bootstrap: found.bootstrap.clone(),

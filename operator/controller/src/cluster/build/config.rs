@@ -34,16 +34,14 @@ pub struct Config {
 pub fn render(
     cluster: &ValidCluster,
     sizes: &Sizes,
-    rollout: Option<&Rollout>,
+    rollout: &Rollout,
 ) -> BTreeMap<String, Config> {
-    let pins = rollout.map(|rollout| rollout.pins().unwrap_or_default());
-    let revision = rollout.map_or_else(String::new, |rollout| {
-        format!(
-            ", {}: {}",
-            names::ROUTE_TLS_METADATA,
-            quoted(&rollout.revision())
-        )
-    });
+    let pins = rollout.pins().unwrap_or_default();
+    let revision = format!(
+        ", {}: {}",
+        names::ROUTE_TLS_METADATA,
+        quoted(&rollout.revision())
+    );
     let servers = servers(cluster, sizes);
     let routes: Vec<String> = servers
         .iter()
@@ -57,7 +55,7 @@ pub fn render(
         .map(|(pool, server)| {
             let mut text = String::new();
             // Writing to a `String` cannot fail.
-            write(&mut text, cluster, pool, server, &routes, pins.as_deref()).ok();
+            write(&mut text, cluster, pool, server, &routes, &pins).ok();
             let hash = hash(&format!("{text}{revision}"), cluster);
             let key = names::CONFIG_METADATA;
             writeln!(
@@ -77,7 +75,7 @@ pub fn sample(cluster: &ValidCluster) -> String {
     if let Some(pool) = cluster.pools.first() {
         let server = names::server(&pool.stateful_set, 0);
         let any_pin = "0".repeat(64);
-        write(&mut text, cluster, pool, &server, &[], Some(&[&any_pin])).ok();
+        write(&mut text, cluster, pool, &server, &[], &[&any_pin]).ok();
     }
     text
 }
@@ -95,9 +93,9 @@ pub fn managed_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
 pub fn secret(
     cluster: &ValidCluster,
     configs: &BTreeMap<String, Config>,
-    rollout: Option<&Rollout>,
+    rollout: &Rollout,
 ) -> Secret {
-    let mut files = rollout.map(Rollout::data).unwrap_or_default();
+    let mut files = rollout.data();
     let remotes = cluster.remotes.iter().flat_map(|remote| &remote.resolved);
     files.extend(remotes.flat_map(|remote| remote.files()));
     files.extend(cluster.token_login.file());
@@ -134,14 +132,13 @@ fn hash(text: &str, cluster: &ValidCluster) -> String {
     text
 }
 
-/// Routes are plaintext if `route_pins` is `None`.
 fn write(
     out: &mut String,
     cluster: &ValidCluster,
     pool: &ValidPool,
     server: &str,
     routes: &[String],
-    route_pins: Option<&[&str]>,
+    route_pins: &[&str],
 ) -> fmt::Result {
     let spec = &cluster.spec;
     let mut more = Overrides::of(spec);
@@ -190,15 +187,13 @@ fn write(
         writeln!(out, "  no_advertise: true")?;
     }
     let mut tls_options = more.take(&["cluster", "tls"]);
-    if let Some(pins) = route_pins {
-        let path = names::CONFIG_PATH;
-        let certificates = format!(
-            "cert_file: \"{path}/{CERTIFICATE_FILE}\", key_file: \"{path}/{KEY_FILE}\", ca_file: \"{path}/{CA_FILE}\", verify: true"
-        );
-        // The pins come last, so that they take precedence over `configOverrides`.
-        tls_options.push(format!("pinned_certs: {}", serde_json::json!(pins)));
-        write_tls(out, "  ", certificates, tls_options)?;
-    }
+    let path = names::CONFIG_PATH;
+    let certificates = format!(
+        "cert_file: \"{path}/{CERTIFICATE_FILE}\", key_file: \"{path}/{KEY_FILE}\", ca_file: \"{path}/{CA_FILE}\", verify: true"
+    );
+    // The pins come last, so that they take precedence over `configOverrides`.
+    tls_options.push(format!("pinned_certs: {}", serde_json::json!(route_pins)));
+    write_tls(out, "  ", certificates, tls_options)?;
     write_more(out, "  ", more.take(&["cluster"]))?;
     writeln!(out, "}}")?;
     write_more(out, "", more.take(&[]))

@@ -84,7 +84,7 @@ impl Rollout {
         rollout
     }
 
-    /// The first step for brokers whose connections are plaintext, or use a certificate that is no longer known.
+    /// The first step for brokers whose connections use a certificate that is no longer known.
     pub fn unpinned(tls: &TlsSecret, request: Option<&str>) -> Rollout {
         let mut rollout = Rollout::new(tls, request);
         rollout.state.step = Step::Enable;

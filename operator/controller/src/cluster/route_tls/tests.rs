@@ -1,6 +1,6 @@
 //! Reconciles a model cluster. Only the Secrets that are built survive a pass, as if the operator restarted each time.
 
-use api::ClusterStatus;
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::SignedDuration;
 use serde_json::json;
 
@@ -8,9 +8,7 @@ use super::*;
 use crate::cluster::build::tests::{fixture, found, options};
 use crate::cluster::build::{Sizes, build};
 use crate::cluster::certificates::Certificates;
-use crate::cluster::observe::StopSafety;
 use crate::cluster::validate::validate;
-use crate::conditions;
 
 const BROKERS: [&str; 3] = ["shop-0", "shop-1", "shop-2"];
 const IMAGE: &str = "weir:new";
@@ -36,17 +34,8 @@ impl Model {
         for broker in BROKERS.map(str::to_owned) {
             let pod = json!({"spec": {"nodeName": "n1", "containers": []}});
             let pod = serde_json::from_value(pod).unwrap();
-            let stop_safety = StopSafety {
-                current: true,
-                ..StopSafety::default()
-            };
             model.found.pods.insert(broker.clone(), pod);
-            model
-                .observed
-                .stop_safety
-                .insert(broker.clone(), stop_safety);
             model.load(&broker);
-            model.found.members.push(broker);
         }
         model
     }
@@ -77,14 +66,6 @@ impl Model {
             .iter()
             .flat_map(Certificates::kept)
             .collect();
-    }
-
-    fn store_plaintext(&mut self) {
-        let planned = RouteTls {
-            rollout: None,
-            ..self.pass()
-        };
-        self.store(&planned);
     }
 
     fn stored(&self) -> Rollout {
@@ -130,7 +111,7 @@ impl Model {
             assert_eq!(planned.condition().reason, "Rotating");
             assert!(self.accepts(&before, &after) && self.accepts(&after, &before));
             for broker in BROKERS {
-                assert_eq!(self.pass().rollout.as_ref(), Some(&after));
+                assert_eq!(self.pass().rollout, after);
                 self.load(broker);
             }
         }
@@ -184,22 +165,6 @@ impl Model {
     fn wait_days(&mut self, days: i64) {
         self.now += SignedDuration::from_hours(24 * days);
     }
-
-    fn report(&mut self, image: &str, is_upgrading: bool) {
-        let claims = [
-            (ROUTES_AUTHENTICATED, false),
-            (UPGRADING, is_upgrading),
-            (CONFIG_APPLIED, true),
-            (QUORUM_HEALTHY, true),
-        ];
-        let claims = claims
-            .map(|(type_, holds)| ConditionState::new(type_, holds, api::Reason::Working, ""));
-        self.cluster.status = Some(ClusterStatus {
-            image: image.to_owned(),
-            conditions: conditions::merge(&[], claims.into(), None, self.now),
-            ..ClusterStatus::default()
-        });
-    }
 }
 
 #[test]
@@ -251,7 +216,7 @@ fn rotations_may_overtake_each_other() {
         for pass in 0..12 {
             model.request(&(pass / passes).to_string());
             let before = model.stored();
-            let after = model.pass().rollout.unwrap();
+            let after = model.pass().rollout;
             assert!(model.accepts(&before, &after) && model.accepts(&after, &before));
             model.load_all();
         }
@@ -334,34 +299,8 @@ fn an_expired_certificate_is_replaced_without_waiting_for_brokers() {
 }
 
 #[test]
-fn a_plaintext_cluster_migrates_after_its_rolling_update() {
-    let mut model = Model::new();
-    model.store_plaintext();
-    model.load_all();
-    for (image, is_upgrading) in [("weir:old", false), (IMAGE, true)] {
-        model.report(image, is_upgrading);
-        assert_eq!(model.pass().condition().reason, "MigrationPending");
-    }
-    model.report(IMAGE, false);
-    model.observed.servers.remove("shop-2");
-    assert_eq!(model.pass().rollout, None);
-    model.load_all();
-    assert!(model.pass().is_cutover());
-    assert_eq!(model.reasons(), ["EnablingTLS", "Enforcing", "MutualTLS"]);
-}
-
-#[test]
-fn a_hibernated_cluster_migrates_in_one_step() {
-    let mut model = Model::new();
-    model.store_plaintext();
-    model.found.pods.clear();
-    model.observed = Observed::default();
-    assert!(model.pass().is_settled());
-}
-
-#[test]
 fn losing_the_stored_state_never_leads_back_to_plaintext() {
-    let losses: [fn(&mut Model); 4] = [
+    let losses: [fn(&mut Model); 3] = [
         |model| model.found.config = None,
         |model| (model.found.config, model.found.route_ca) = (None, None),
         |model| {
@@ -369,7 +308,6 @@ fn losing_the_stored_state_never_leads_back_to_plaintext() {
             data.retain(|name, _| name.ends_with(".conf"));
             model.observed.servers.clear();
         },
-        Model::store_plaintext,
     ];
     for lose in losses {
         let mut model = Model::new();
@@ -385,5 +323,5 @@ fn a_supplied_certificate_without_stored_state_is_pinned_at_once() {
     model.rotate();
     let before = model.stored();
     model.found.config = None;
-    assert_eq!(model.pass().rollout.unwrap().revision(), before.revision());
+    assert_eq!(model.pass().rollout.revision(), before.revision());
 }

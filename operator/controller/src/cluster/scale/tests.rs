@@ -33,6 +33,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         recovery: Default::default(),
         mqtt_waits_by_default: false,
         image: String::new(),
+        postponed_update: None,
         pools: vec![pool],
         bootstrap: reconcile::Bootstrap {
             operator_token: String::new(),

@@ -106,9 +106,8 @@ fn ready(
     if let Some(kept) = kept_certificate(situation, READY, false) {
         return kept;
     }
-    let routes = situation.route_tls.condition();
-    let is_postponed = awaits_window && routes.reason == Reason::MigrationPending;
-    if !situation.route_tls.is_settled() && !is_postponed {
+    if !situation.route_tls.is_settled() {
+        let routes = situation.route_tls.condition();
         return ConditionState::new(READY, false, routes.reason, routes.message);
     }
     if awaits_window {
@@ -309,6 +308,9 @@ fn safe(situation: &Situation<'_>) -> ConditionState {
 }
 
 fn upgrading(situation: &Situation<'_>) -> ConditionState {
+    if let Some(message) = &situation.valid.postponed_update {
+        return ConditionState::new(UPGRADING, true, Reason::MigrationPending, message);
+    }
     let waiting = situation.waiting.join(", ");
     if situation.valid.spec.update.strategy == UpdateStrategy::Manual && !waiting.is_empty() {
         let message =

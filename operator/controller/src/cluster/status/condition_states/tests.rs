@@ -218,8 +218,8 @@ const TABLE: &[Row] = &[
         "MutualTLS",
     ),
     (
-        "routes are plaintext",
-        |world| world.route_tls.rollout = None,
+        "the brokers are below the floor",
+        |world| world.valid.postponed_update = Some("level 4".to_owned()),
         READY,
         NO,
         "MigrationPending",
