@@ -207,7 +207,7 @@ pub struct AccountLimits {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_payload: Option<Quantity>,
     /// Memory that the account's JetStream state may take on each broker: subject indexes, message ids, consumers and
-    /// memory streams. Zero is no limit. Brokers before 0.3.0 ignore it.
+    /// memory streams. Zero is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_state: Option<Quantity>,
 }

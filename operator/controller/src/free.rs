@@ -111,7 +111,7 @@ async fn free(context: &Context) -> anyhow::Result<()> {
     for kind in kinds.into_iter().chain([api::bridge::KIND]) {
         let resource = resource(kind);
         let objects = match all(context, &resource).await {
-            // CRDs that are installed separately may be those of an older release.
+            // CRDs that are installed separately may be gone already.
             Err(error) if crate::secrets::is_missing(&error) => continue,
             objects => objects?,
         };

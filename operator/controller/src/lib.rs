@@ -37,7 +37,6 @@ pub mod metrics;
 mod names;
 pub mod options;
 pub mod pod;
-mod rollback;
 pub mod secrets;
 pub mod stop;
 pub mod topology;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join_all};
 use kube::Client;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -63,11 +63,7 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
 /// Runs all controllers until `stop`, and lets them finish the reconciliations in progress.
 async fn work(context: &Arc<Context>, secrets: &SecretCache, stop: &Stop) -> anyhow::Result<()> {
     context.metrics.set_leader(true);
-    let hand_over = async {
-        stop.clone().wait().await;
-        crate::rollback::hand_over(context).await;
-    };
-    let all = join(join_all(controllers(context, stop)), hand_over);
+    let all = join_all(controllers(context, stop));
     let stopping = stop.clone();
     let too_late = async {
         stopping.wait().await;

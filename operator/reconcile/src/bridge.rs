@@ -69,7 +69,7 @@ pub fn restrict(bridge: &Bridge, policy: &BridgePolicy) -> Result<Vec<String>, H
         .collect())
 }
 
-/// The environment variable that gives `weir-bridge` its Account's payload limit. An older program would refuse an argument.
+/// The environment variable that gives `weir-bridge` its Account's payload limit.
 #[must_use]
 pub fn payload_limit(account: &Account) -> Option<(&'static str, String)> {
     let bytes = account.spec.limits.as_ref()?.max_payload?.bytes();

@@ -104,12 +104,7 @@ impl Issuers {
             }
         }
         if !entries.is_empty() {
-            // Brokers of 0.1.0 refuse an unknown option unless it is used as a variable.
-            // The second line lets them run beside newer ones.
-            config.statement = format!(
-                "token_issuers: {}\ntoken_issuers: $token_issuers\n",
-                Value::from(entries)
-            );
+            config.statement = format!("token_issuers: {}\n", Value::from(entries));
         }
         config
     }

@@ -130,11 +130,8 @@ pub async fn list(
     };
     let mut page = ListParams::default().limit(PAGE);
     loop {
-        let list = match api.list(&page).await {
-            // An older release of the operator has fewer CRDs.
-            Err(kube::Error::Api(status)) if status.code == 404 && kind != KINDS[0] => break,
-            list => list.with_context(|| format!("cannot list {kind} resources"))?,
-        };
+        let list = api.list(&page).await;
+        let list = list.with_context(|| format!("cannot list {kind} resources"))?;
         let next = list
             .metadata
             .continue_

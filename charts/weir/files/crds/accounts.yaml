@@ -1232,7 +1232,7 @@ spec:
                   maxState:
                     description: |-
                       Memory that the account's JetStream state may take on each broker: subject indexes, message ids, consumers and
-                      memory streams. Zero is no limit. Brokers before 0.3.0 ignore it.
+                      memory streams. Zero is no limit.
                     minimum: 0.0
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     x-kubernetes-int-or-string: true

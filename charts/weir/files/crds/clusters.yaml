@@ -3717,8 +3717,8 @@ spec:
                           rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                       waitForStreams:
                         description: |-
-                          Send PUBACK and PUBREC only when the stream that captures the message has committed it. Needs brokers of 0.2.0 or
-                          later. Default: `status.mqttWaitsByDefault`.
+                          Send PUBACK and PUBREC only when the stream that captures the message has committed it.
+                          Default: `status.mqttWaitsByDefault`.
                         type: boolean
                     type: object
                   websocket:

@@ -52,8 +52,8 @@ pub struct MqttListener {
     /// Grant QoS 1 to subscriptions that ask for QoS 2.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub downgrade_qos2_subscribe: bool,
-    /// Send PUBACK and PUBREC only when the stream that captures the message has committed it. Needs brokers of 0.2.0 or
-    /// later. Default: `status.mqttWaitsByDefault`.
+    /// Send PUBACK and PUBREC only when the stream that captures the message has committed it.
+    /// Default: `status.mqttWaitsByDefault`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wait_for_streams: Option<bool>,
     /// Limits on sessions, queues and retained messages. They apply to each account separately.

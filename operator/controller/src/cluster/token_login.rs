@@ -117,11 +117,6 @@ impl TokenLogin {
                 pending.push(format!("{name} has yet to load the configuration"));
                 continue;
             }
-            if issuers.is_empty() {
-                pending.push(format!(
-                    "{name} runs 0.1.0 and refuses tokens; upgrade its image"
-                ));
-            }
             for issuer in issuers {
                 let field = self.config.fields.get(&issuer.name).unwrap_or(&issuer.name);
                 match (&issuer.error, issuer.keys) {
@@ -237,7 +232,6 @@ mod tests {
         assert_eq!(verdict(&login, true, loaded.clone()).0, "KeysLoaded");
         for (is_current, issuers, text) in [
             (false, loaded, "yet to load"),
-            (true, json!([]), "runs 0.1.0"),
             (true, json!([{"name": name, "keys": 0}]), "is fetching"),
             (
                 true,

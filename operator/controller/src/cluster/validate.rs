@@ -471,7 +471,7 @@ impl ValidCluster {
     }
 
     /// A server's tags: those of all servers, of its pool, and from its node's labels. Tags for its zone and node follow, unless
-    /// the others already include them. They are plain tags, so that brokers of every release accept them.
+    /// the others already include them.
     pub fn tags(&self, pool: &ValidPool, server: &str) -> Vec<String> {
         let configured = self.spec.server_tags.clone().unwrap_or_default();
         let labels = self.node_labels.get(server);

@@ -39,7 +39,7 @@ pub fn condition(reports: &Reports) -> ConditionState {
         None => (
             None,
             Reason::NoAnswer,
-            "no meta leader of 0.2.0 or later reports the zones of streams".to_owned(),
+            "no meta leader reports the zones of streams".to_owned(),
         ),
         Some(report) if report.dependent_count > 0 => (
             Some(false),

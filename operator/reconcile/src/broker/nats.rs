@@ -182,7 +182,7 @@ impl Servers {
             })
     }
 
-    /// Sends an account's JWT in pieces, and returns the response to the last one. Servers before 0.4.0 do not respond.
+    /// Sends an account's JWT in pieces, and returns the response to the last one.
     async fn send_pieces(
         &self,
         client: &Client,

@@ -87,8 +87,7 @@ impl RevocationList {
     pub(super) fn write(&self, claims: &mut AccountClaims, is_suspended: bool) {
         let mut entries = self.0.clone();
         if is_suspended {
-            // The entry is marked as expired, so that an older operator without support for suspensions also removes it.
-            entries.insert(EVERY_KEY.to_owned(), (SUSPENDED, Some(0)));
+            entries.insert(EVERY_KEY.to_owned(), (SUSPENDED, None));
         }
         claims.tags.retain(|tag| !tag.starts_with(REVOKED));
         claims.body.revocations.0.clear();

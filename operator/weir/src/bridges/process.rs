@@ -148,11 +148,10 @@ impl Launch {
             command.env_remove(variable);
         }
         let child = command
-            // Hides the selected context of the nats CLI. The bridge of release 0.1.0 would refuse `--no-context`.
-            .env("XDG_CONFIG_HOME", &self.directory)
             .envs(self.payload_limit.clone())
             .arg(file)
             .args(&self.arguments)
+            .arg("--no-context")
             .arg("--creds")
             .arg(&self.creds)
             .arg("--secrets")

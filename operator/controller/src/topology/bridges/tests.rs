@@ -35,7 +35,7 @@ fn deployment(bridge: &Bridge) -> Deployment {
 }
 
 #[test]
-fn the_payload_limit_is_a_variable_because_older_images_refuse_the_argument() {
+fn the_payload_limit_is_a_variable() {
     let pod = json!(deployment(&bridge()))["spec"]["template"]["spec"].clone();
     let container = &pod["containers"][0];
     assert_eq!(
