@@ -1101,7 +1101,7 @@ spec:
         - message: 'metadata.name is used in the Service name NAME-bridge: use at most 56 lowercase letters, digits and dashes, starting with a letter'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 56
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -2469,6 +2469,6 @@ spec:
         - message: 'metadata.name is used in the Service name NAME-bridge: use at most 56 lowercase letters, digits and dashes, starting with a letter'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 56
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

@@ -513,7 +513,7 @@ spec:
           message: 'bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name'
           rule: 'has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -1142,6 +1142,6 @@ spec:
           message: 'bucket is immutable: buckets cannot be renamed; create a new KVBucket with the new name'
           rule: 'has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

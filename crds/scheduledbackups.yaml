@@ -409,7 +409,7 @@ spec:
         title: ScheduledBackup
         type: object
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -941,6 +941,6 @@ spec:
         title: ScheduledBackup
         type: object
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

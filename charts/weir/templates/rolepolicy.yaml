@@ -14,7 +14,7 @@ metadata:
 spec:
   # The CRD may be missing.
   failurePolicy: Ignore
-  paramKind: {apiVersion: weir.dev/v1alpha1, kind: {{ $kind }}}
+  paramKind: {apiVersion: weir.dev/v1, kind: {{ $kind }}}
   matchConstraints:
     namespaceSelector:
       matchExpressions:

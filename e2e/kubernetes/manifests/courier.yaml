@@ -1,5 +1,5 @@
 # An account whose users are signed by keys that take turns, and a user whose credentials do not last.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: depot
@@ -7,7 +7,7 @@ spec:
   signingKeys:
     rotation: {every: 60s, overlap: 30s}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: courier

@@ -1,4 +1,4 @@
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: kept
@@ -8,7 +8,7 @@ spec:
   name: KEPT
   subjects: [deletion.kept]
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: dropped

@@ -1,5 +1,5 @@
 # More replicas than there are zones.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: everywhere

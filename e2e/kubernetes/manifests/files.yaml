@@ -1,5 +1,5 @@
 # Objects live on the servers of one pool.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: ObjectStore
 metadata:
   name: files

@@ -1,5 +1,5 @@
 # An account on the brokers of another namespace.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: guest

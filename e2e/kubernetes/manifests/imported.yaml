@@ -1,5 +1,5 @@
 # An account with a key that exists already, in a Secret that does not exist yet.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: moved
@@ -9,7 +9,7 @@ spec:
     name: given
     key: seed
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: mover

@@ -16,7 +16,7 @@ kind: Issuer
 metadata: {name: ca, namespace: issued}
 spec: {ca: {secretName: ca}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata: {name: main, namespace: issued}
 spec:
@@ -26,17 +26,17 @@ spec:
     client: {tls: {issuerRef: {name: ca}}}
     cluster: {tls: {issuerRef: {name: ca}}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: app, namespace: issued}
 spec: {jetstreamLimits: {fileStore: 256Mi}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: app, namespace: issued}
 spec: {accountRef: {name: app}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: load, namespace: issued}
 spec: {accountRef: {name: app}, name: LOAD, subjects: [load], replicas: 3}

@@ -1,5 +1,5 @@
 # One broker in a namespace of its own, to try on what would disturb the others.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: bench
@@ -12,7 +12,7 @@ spec:
       whenDeleted: Delete
       whenScaled: Delete
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: tests
@@ -22,7 +22,7 @@ spec:
     fileStore: 512Mi
     memoryStore: 64Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: tester
@@ -31,7 +31,7 @@ spec:
   accountRef:
     name: tests
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: sample

@@ -1,5 +1,5 @@
 # One replica; the scenario says where.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: placed

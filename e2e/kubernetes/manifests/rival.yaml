@@ -1,5 +1,5 @@
 # Another tenant on the same brokers.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: rival
@@ -8,7 +8,7 @@ spec:
     fileStore: 64Mi
     streams: 5
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: spy

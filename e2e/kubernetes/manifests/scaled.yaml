@@ -1,5 +1,5 @@
 # Made when there are five brokers; a broker that leaves has its replica moved first.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: scaled

@@ -1,5 +1,5 @@
 # Claims the stream that examples/orders.yaml has already.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: second-orders

@@ -4,7 +4,7 @@ kind: Namespace
 metadata:
   name: secure
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
   name: safe
@@ -26,7 +26,7 @@ spec:
       tls:
         secretName: certificates
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: vault
@@ -35,7 +35,7 @@ spec:
   jetstreamLimits:
     fileStore: 64Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: keeper

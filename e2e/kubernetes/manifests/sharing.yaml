@@ -1,5 +1,5 @@
 # One tenant lets another see its news and ask it questions.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: press
@@ -9,7 +9,7 @@ spec:
   - subject: ask
     type: Service
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata:
   name: reader
@@ -24,7 +24,7 @@ spec:
     subject: ask
     type: Service
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: editor
@@ -32,7 +32,7 @@ spec:
   accountRef:
     name: press
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata:
   name: subscriber

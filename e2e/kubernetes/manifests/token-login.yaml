@@ -15,7 +15,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: web, namespace: tokens-rival}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata: {name: main, namespace: tokens}
 spec:
@@ -25,13 +25,13 @@ spec:
   allowedNamespaces: [tokens-rival]
   tokenLogin: {serviceAccounts: {}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: shop, namespace: tokens}
 spec:
   jetstreamLimits: {fileStore: 64Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: web, namespace: tokens}
 spec:
@@ -40,13 +40,13 @@ spec:
   serviceAccountName: web
   permissions: {publish: {allow: ["orders.>"]}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: rival, namespace: tokens-rival}
 spec:
   clusterRef: {name: main, namespace: tokens}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: web, namespace: tokens-rival}
 spec:

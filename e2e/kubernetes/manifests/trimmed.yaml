@@ -1,5 +1,5 @@
 # A stream that is to hold less than it has.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata:
   name: trimmed

@@ -28,7 +28,7 @@ pub struct Kind {
 const fn weir(kind: &'static str, plural: &'static str) -> Kind {
     Kind {
         group: "weir.dev",
-        version: "v1alpha1",
+        version: "v1",
         kind,
         plural,
     }

@@ -26,7 +26,7 @@ pub use exchange::{
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Account",
     namespaced,
     cel,

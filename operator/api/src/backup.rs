@@ -23,7 +23,7 @@ const TENANTS_NEED_CLUSTER: &str =
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Backup",
     namespaced,
     doc = "One backup of streams, an Account or a Cluster. Deleting the resource does not delete the backup.",
@@ -55,7 +55,7 @@ pub struct BackupSpec {
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "ScheduledBackup",
     namespaced,
     doc = "Creates Backups on a schedule, one at a time.",
@@ -156,7 +156,7 @@ pub struct Retention {
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Restore",
     namespaced,
     doc = "Restores a backup once. It replaces streams that hold data only after approval.",

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::container::{PullPolicy, Resources};
 use crate::reference::same_target;
 use crate::user::{ConnectionType, Permissions, SubjectRules, UserLimits};
-use crate::{AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, STORED_API_VERSION, User, UserSpec};
+use crate::{ALPHA_API_VERSION, AccountRef, DEFAULT_NAMESPACE, DeletionPolicy, User, UserSpec};
 
 pub const KIND: &str = "Bridge";
 /// Names the Bridge on everything that it owns.
@@ -27,7 +27,7 @@ pub const MONITOR_PORT: u16 = 9090;
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Bridge",
     namespaced,
     cel,
@@ -326,7 +326,8 @@ impl Bridge {
         let mut spec = json!(self.spec.pipeline);
         spec["accountRef"] = json!(self.spec.account_ref);
         let file = json!({
-            "apiVersion": STORED_API_VERSION,
+            // The file is part of the pod template, so another version would restart every bridge.
+            "apiVersion": ALPHA_API_VERSION,
             "kind": KIND,
             "metadata": {"name": self.name_or_empty(), "namespace": self.namespace_or_default()},
             "spec": spec,

@@ -57,7 +57,7 @@ pub const REBALANCE_ANNOTATION: &str = "weir.dev/rebalance";
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Cluster",
     namespaced,
     cel,

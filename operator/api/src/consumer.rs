@@ -23,7 +23,7 @@ pub use scheduling::{
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Consumer",
     namespaced,
     cel,

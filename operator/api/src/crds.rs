@@ -66,13 +66,14 @@ pub(crate) fn schema(mut definition: CustomResourceDefinition) -> Value {
     serde_json::to_value(schema).unwrap_or_default()
 }
 
-/// Completes the generated version, which is the stored one, and adds `v1`.
+/// Derives both served versions from the generated one. `v1` comes last.
 fn adapted(mut definition: CustomResourceDefinition) -> CustomResourceDefinition {
     let kind = &definition.spec.names.kind;
-    let stored = &mut definition.spec.versions[0];
-    let mut stable = stored.clone();
-    (stable.name, stable.storage) = ("v1".to_owned(), false);
-    if let Some(schema) = stored
+    let alpha = &mut definition.spec.versions[0];
+    let mut stable = alpha.clone();
+    crate::ALPHA_VERSION.clone_into(&mut alpha.name);
+    alpha.storage = false;
+    if let Some(schema) = alpha
         .schema
         .as_mut()
         .and_then(|it| it.open_api_v3_schema.as_mut())

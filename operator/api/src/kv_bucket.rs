@@ -18,7 +18,7 @@ use crate::{
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "KVBucket",
     plural = "kvbuckets",
     namespaced,

@@ -65,12 +65,12 @@ pub use user::{User, UserSpec, UserStatus};
 
 /// The API group of every kind.
 pub const GROUP: &str = "weir.dev";
-/// The `apiVersion` that manifests should have.
+/// The version that the API server stores, and that manifests should have.
+pub const VERSION: &str = "v1";
 pub const API_VERSION: &str = "weir.dev/v1";
-/// The version that the API server stores, and that Weir's programs request and put in owner references. The CRDs of releases
-/// before 0.4.0 have no other, so a rollback depends on it.
-pub const STORED_VERSION: &str = "v1alpha1";
-pub const STORED_API_VERSION: &str = "weir.dev/v1alpha1";
+/// The other version that is served. It has the same fields and fewer rules, so it accepts every stored object.
+pub const ALPHA_VERSION: &str = "v1alpha1";
+pub const ALPHA_API_VERSION: &str = "weir.dev/v1alpha1";
 /// The namespace of a resource that names none.
 pub const DEFAULT_NAMESPACE: &str = "default";
 /// Approves a change that loses data. Its value is the name that the condition `Ready` gives the change; several are
@@ -81,5 +81,5 @@ pub const FINALIZER: &str = "weir.dev/cleanup";
 
 /// Whether an `apiVersion` is one of Weir's. All have the same fields.
 pub fn is_served(api_version: &str) -> bool {
-    [API_VERSION, STORED_API_VERSION].contains(&api_version)
+    [API_VERSION, ALPHA_API_VERSION].contains(&api_version)
 }

@@ -22,7 +22,7 @@ pub use source::{External, SourceConsumer, SourceGap, SourceStatus, StreamSource
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "Stream",
     namespaced,
     cel,

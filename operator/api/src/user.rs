@@ -21,7 +21,7 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
 #[derive(CustomResource, Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "weir.dev",
-    version = "v1alpha1",
+    version = "v1",
     kind = "User",
     namespaced,
     cel,

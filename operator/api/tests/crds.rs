@@ -159,26 +159,26 @@ fn no_resource_is_current_before_the_operator_has_seen_it() {
     }
 }
 
-/// Nothing converts between the versions, and the CRDs of earlier releases have only the stored one.
+/// Nothing converts between the versions.
 #[test]
-fn both_versions_have_the_same_fields_and_the_older_one_is_stored() {
+fn both_versions_have_the_same_fields_and_v1_is_stored() {
     for definition in crds::definitions() {
         let versions = &definition.spec.versions;
         let served = Vec::from_iter(versions.iter().map(|it| (&*it.name, it.served, it.storage)));
-        assert_eq!(served, [("v1alpha1", true, true), ("v1", true, false)]);
-        let [stored, stable] = [0, 1].map(|index| {
+        assert_eq!(served, [("v1alpha1", true, false), ("v1", true, true)]);
+        let [alpha, stable] = [0, 1].map(|index| {
             let mut all = Vec::new();
             fields(
                 &serde_json::json!(versions[index].schema)["openAPIV3Schema"],
                 "",
                 &mut all,
             );
-            // The stored version preserves these names as unknown fields.
+            // `v1alpha1` preserves these names as unknown fields.
             all.retain(|(path, _)| {
                 !(path.starts_with("spec.podTemplate.") && path.ends_with("[].name"))
             });
             Vec::from_iter(all.into_iter().map(|(path, _)| path))
         });
-        assert_eq!(stored, stable);
+        assert_eq!(alpha, stable);
     }
 }

@@ -32,6 +32,7 @@ use serde::de::DeserializeOwned;
 
 use crate::context::{Context, MANAGER, Scope};
 use crate::drive::{Driven, by_namespace, drive};
+use crate::owners;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
 use crate::unparsable;
@@ -86,8 +87,11 @@ impl<K> Kind for K where
 
 fn controller<K: Kind, Child: Kind>(scope: &Scope) -> Controller<DeserializeGuard<K>> {
     let ours = watcher::Config::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    Controller::new(scope.api(), watcher::Config::default())
-        .owns(scope.api::<PartialObjectMeta<Child>>(), ours)
+    Controller::new(scope.api(), watcher::Config::default()).watches(
+        scope.api::<PartialObjectMeta<Child>>(),
+        ours,
+        |child| owners::of(&child),
+    )
 }
 
 fn start<K: Kind + Driven, F: Future<Output = kube::Result<Action>> + Send + 'static>(

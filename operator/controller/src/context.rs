@@ -2,7 +2,7 @@
 
 use api::Reason;
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference, Secret};
-use kube::api::{ApiResource, DynamicObject, PostParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PostParams};
 use kube::core::NamespaceResourceScope;
 use kube::runtime::events::{Event, EventType, Recorder, Reporter};
 use kube::{Api, Client, Resource};
@@ -141,6 +141,14 @@ impl Context {
             .collect()
     }
 
+    /// The API through which the status of one of Weir's kinds is written. An apply must have [`api::ALPHA_API_VERSION`].
+    ///
+    /// Before Kubernetes 1.33, a status write checks the unchanged spec against the rules of the requested version.
+    /// Through `v1`, an object that only `v1alpha1` accepts would get no status.
+    pub fn status_api(&self, kind: &str, namespace: &str) -> Api<DynamicObject> {
+        Api::namespaced_with(self.client.clone(), namespace, &alpha_resource(kind))
+    }
+
     /// Whether one of the listed namespaces is gone or being deleted. This needs no Role in it.
     pub async fn is_deleted(&self, namespace: &str) -> bool {
         let namespaces: Api<Namespace> = Api::all(self.client.clone());
@@ -193,15 +201,15 @@ impl Context {
             action: format!("Reconcile-{}", crate::difference::hash(&note)),
             secondary,
         };
-        // `kubectl events --for` selects Events by the API server's preferred version.
-        let mut about = about.clone();
-        if about.api_version.as_deref() == Some(api::STORED_API_VERSION) {
-            about.api_version = Some(api::API_VERSION.to_owned());
-        }
-        if let Err(error) = self.recorder.publish(&event, &about).await {
+        if let Err(error) = self.recorder.publish(&event, about).await {
             tracing::warn!(error = chain(&error), %reason, note, "cannot record Event");
         }
     }
+}
+
+/// One of Weir's kinds in the version that accepts every stored object.
+pub fn alpha_resource(kind: &str) -> ApiResource {
+    ApiResource::from_gvk(&GroupVersionKind::gvk(api::GROUP, api::ALPHA_VERSION, kind))
 }
 
 /// Truncates a note to the API server's limit.

@@ -127,11 +127,7 @@ async fn free(context: &Context) -> anyhow::Result<()> {
 }
 
 fn resource(kind: &str) -> ApiResource {
-    ApiResource::from_gvk(&GroupVersionKind::gvk(
-        api::GROUP,
-        api::STORED_VERSION,
-        kind,
-    ))
+    ApiResource::from_gvk(&GroupVersionKind::gvk(api::GROUP, api::VERSION, kind))
 }
 
 /// All objects of a kind, including those that cannot be parsed.
@@ -169,7 +165,7 @@ mod tests {
     use crate::kubernetes::Kubernetes;
     use crate::options::{Cli, Command};
 
-    const API: &str = "/apis/weir.dev/v1alpha1/namespaces/shop";
+    const API: &str = "/apis/weir.dev/v1/namespaces/shop";
 
     #[test]
     fn the_hook_runs_for_helm_and_argo_cd_but_not_for_kubectl() {

@@ -89,7 +89,11 @@ impl Kubernetes {
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await.expect("a body");
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let path = parts.uri.path().to_owned();
+        // Both versions serve the same objects.
+        let path = parts
+            .uri
+            .path()
+            .replace(api::ALPHA_API_VERSION, api::API_VERSION);
         let mut state = self.0.lock();
         if path.contains("/events") {
             if parts.method == Method::POST {

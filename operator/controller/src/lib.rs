@@ -36,6 +36,7 @@ pub mod manager;
 pub mod metrics;
 mod names;
 pub mod options;
+mod owners;
 pub mod pod;
 pub mod secrets;
 pub mod stop;

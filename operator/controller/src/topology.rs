@@ -39,6 +39,7 @@ use tokio::sync::OnceCell;
 
 use crate::context::{Context, MANAGER};
 use crate::drive::drive;
+use crate::owners;
 use crate::secrets::MANAGED_BY;
 use crate::stop::Stop;
 use coverage::Coverage;
@@ -125,7 +126,9 @@ fn with_secrets(context: &Context, users: Controllers<User>) -> Controllers<User
     let secrets = context.watched::<PartialObjectMeta<Secret>>();
     let watched = users.into_iter().zip(secrets);
     watched
-        .map(|(controller, secrets)| controller.owns(secrets, ours.clone()))
+        .map(|(controller, secrets)| {
+            controller.watches(secrets, ours.clone(), |secret| owners::of(&secret))
+        })
         .collect()
 }
 

@@ -48,7 +48,7 @@ where
         }
         return remove_finalizer(&api, object, finalizer).await;
     }
-    match explain(context, &api, &resource, &object, &invalid.error).await {
+    match explain(context, &resource, &object, &invalid.error).await {
         // The object was deleted in the meantime.
         Err(error) if is_missing(&error) => Ok(()),
         outcome => outcome,
@@ -57,7 +57,6 @@ where
 
 async fn explain(
     context: &Context,
-    api: &Api<DynamicObject>,
     resource: &ApiResource,
     object: &DynamicObject,
     error: &str,
@@ -83,6 +82,7 @@ async fn explain(
         field_manager: Some(MANAGER.to_owned()),
         ..PatchParams::default()
     };
+    let api = context.status_api(&resource.kind, &object.namespace().unwrap_or_default());
     api.patch_status(&object.name_any(), &params, &patch)
         .await?;
     let about = object.object_ref(resource);
@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::kubernetes::Kubernetes;
 
-    const CLUSTER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/clusters/main";
+    const CLUSTER: &str = "/apis/weir.dev/v1/namespaces/shop/clusters/main";
     const FINALIZER: &str = "weir.dev/held";
 
     /// Parses the Cluster as a watch would, and reports the error.
@@ -118,7 +118,7 @@ mod tests {
     async fn an_unparsable_object_is_reported_once_and_can_be_deleted() {
         let kubernetes = Kubernetes::default();
         let mut cluster = json!({
-            "apiVersion": "weir.dev/v1alpha1", "kind": "Cluster",
+            "apiVersion": "weir.dev/v1", "kind": "Cluster",
             "metadata": {"name": "main", "namespace": "shop", "generation": 2, "finalizers": [FINALIZER, "other"]},
             "spec": {"update": {"progressDeadline": "300000d"}},
             "status": {"image": "weir", "conditions": []},

@@ -121,7 +121,7 @@ pub async fn list(
     namespace: Option<&str>,
 ) -> anyhow::Result<Vec<Found>> {
     let mut all = Vec::new();
-    let resource = GroupVersionKind::gvk(api::GROUP, api::STORED_VERSION, kind);
+    let resource = GroupVersionKind::gvk(api::GROUP, api::VERSION, kind);
     let resource = ApiResource::from_gvk(&resource);
     let client = client.clone();
     let api: Api<DynamicObject> = match namespace {

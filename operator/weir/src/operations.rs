@@ -148,7 +148,7 @@ impl Session<'_> {
         };
         Ok(Session {
             target,
-            clusters: api(api::GROUP, api::STORED_VERSION, "Cluster"),
+            clusters: api(api::GROUP, api::VERSION, "Cluster"),
             pods: api("", "v1", "Pod"),
         })
     }

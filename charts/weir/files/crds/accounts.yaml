@@ -677,7 +677,7 @@ spec:
         - message: 'clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account'
           rule: '!has(self.spec.clusterRef) || has(oldSelf.spec.clusterRef) || !has(oldSelf.status) || !has(oldSelf.status.cluster) || (has(self.spec.clusterRef.__namespace__) ? oldSelf.status.cluster == self.spec.clusterRef.__namespace__ + ''/'' + self.spec.clusterRef.name : oldSelf.status.cluster.endsWith(''/'' + self.spec.clusterRef.name))'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -1535,6 +1535,6 @@ spec:
         - message: 'clusterRef must name the Cluster in status.cluster: an account cannot move between clusters; create a new Account'
           rule: '!has(self.spec.clusterRef) || has(oldSelf.spec.clusterRef) || !has(oldSelf.status) || !has(oldSelf.status.cluster) || (has(self.spec.clusterRef.__namespace__) ? oldSelf.status.cluster == self.spec.clusterRef.__namespace__ + ''/'' + self.spec.clusterRef.name : oldSelf.status.cluster.endsWith(''/'' + self.spec.clusterRef.name))'
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

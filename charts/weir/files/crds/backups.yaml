@@ -400,7 +400,7 @@ spec:
         title: Backup
         type: object
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -922,6 +922,6 @@ spec:
         title: Backup
         type: object
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

@@ -2509,7 +2509,7 @@ spec:
         - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
           rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true
-    storage: true
+    storage: false
     subresources:
       scale:
         labelSelectorPath: .status.selector
@@ -5872,7 +5872,7 @@ spec:
         - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
           rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true
-    storage: false
+    storage: true
     subresources:
       scale:
         labelSelectorPath: .status.selector

@@ -737,7 +737,7 @@ spec:
           message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
           rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -1635,6 +1635,6 @@ spec:
           message: 'name is immutable: consumers cannot be renamed; create a new Consumer with the new name'
           rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

@@ -350,7 +350,7 @@ spec:
           message: 'bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name'
           rule: 'has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -769,6 +769,6 @@ spec:
           message: 'bucket is immutable: object stores cannot be renamed; create a new ObjectStore with the new name'
           rule: 'has(oldSelf.spec.bucket) ? (has(self.spec.bucket) ? self.spec.bucket : self.metadata.name) == oldSelf.spec.bucket : !has(self.spec.bucket) || self.spec.bucket == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

@@ -420,7 +420,7 @@ spec:
         - message: the spec is immutable while the Restore runs; create a new Restore
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || oldSelf.status.phase != ''Running'' || self.spec == oldSelf.spec'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -966,6 +966,6 @@ spec:
         - message: the spec is immutable once the Restore has ended; create a new Restore
           rule: '!has(oldSelf.status) || !has(oldSelf.status.phase) || !(oldSelf.status.phase in [''Completed'', ''Failed'']) || self.spec == oldSelf.spec'
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

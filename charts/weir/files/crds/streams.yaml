@@ -809,7 +809,7 @@ spec:
           message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
           rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -1812,6 +1812,6 @@ spec:
           message: 'name is immutable: streams cannot be renamed; create a new Stream with the new name'
           rule: 'has(oldSelf.spec.name) ? (has(self.spec.name) ? self.spec.name : self.metadata.name) == oldSelf.spec.name : !has(self.spec.name) || self.spec.name == self.metadata.name || self.metadata.name.contains(''.'')'
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

@@ -433,7 +433,7 @@ spec:
         title: User
         type: object
     served: true
-    storage: true
+    storage: false
     subresources:
       status: {}
   - additionalPrinterColumns:
@@ -959,6 +959,6 @@ spec:
         title: User
         type: object
     served: true
-    storage: false
+    storage: true
     subresources:
       status: {}

@@ -1,4 +1,4 @@
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: ScheduledBackup
 metadata: {name: regular, namespace: messaging}
 spec:

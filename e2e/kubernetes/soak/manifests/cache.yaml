@@ -1,5 +1,5 @@
 # A tenant without limits.maxState, so that it can take the brokers to their memory limit.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: cache, namespace: cache}
 spec:
@@ -8,7 +8,7 @@ spec:
   limits: {connections: 100}
   rateLimits: {messages: 5000, bytes: 20Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: app, namespace: cache}
 spec:
@@ -17,7 +17,7 @@ spec:
     publish: {allow: ["pages.>", "$JS.>"]}
     subscribe: {allow: ["_INBOX.>"]}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: pages, namespace: cache}
 spec:

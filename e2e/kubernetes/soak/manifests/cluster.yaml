@@ -1,5 +1,5 @@
-# Follows docs/operate/production.md. The previous release installs these files, so they use its API version and field names.
-apiVersion: weir.dev/v1alpha1
+# Follows docs/operate/production.md. The previous release installs these files, so they use only its fields.
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata: {name: main, namespace: messaging}
 spec:

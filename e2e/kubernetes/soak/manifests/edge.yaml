@@ -1,5 +1,5 @@
 # The shop's leafnode, which stores sales and forwards them to the hub.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Cluster
 metadata: {name: edge, namespace: shop}
 spec:
@@ -18,21 +18,21 @@ spec:
     credentialsSecretName: link
     tls: {secretName: tls}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: link, namespace: shop}
 spec:
   accountRef: {name: shop}
   limits: {allowedConnectionTypes: [Leafnode]}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: store, namespace: shop}
 spec:
   clusterRef: {name: edge}
   jetstreamLimits: {fileStore: 64Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: till, namespace: shop}
 spec:
@@ -41,7 +41,7 @@ spec:
     publish: {allow: ["sales.>"]}
     subscribe: {allow: ["_INBOX.>"]}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: outbox, namespace: shop}
 spec:
@@ -53,7 +53,7 @@ spec:
   discard: {policy: New}
   limits: {maxBytes: 16Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: sales, namespace: shop}
 spec:
@@ -66,7 +66,7 @@ spec:
     maxAge: 30d
     maxMessages: ${retained}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata: {name: sales-worker, namespace: shop}
 spec:

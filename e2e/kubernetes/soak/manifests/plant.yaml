@@ -1,5 +1,5 @@
 # A tenant with MQTT devices and an ordered queue.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: plant, namespace: plant}
 spec:
@@ -8,7 +8,7 @@ spec:
   limits: {connections: 100, maxState: 64Mi}
   rateLimits: {messages: 5000, bytes: 20Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: app, namespace: plant}
 spec:
@@ -17,7 +17,7 @@ spec:
     publish: {allow: ["jobs.>", "$JS.>"]}
     subscribe: {allow: ["_INBOX.>"]}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: device, namespace: plant}
 spec:
@@ -28,7 +28,7 @@ spec:
     publish: {allow: ["readings.>"]}
     subscribe: {allow: ["readings.>"]}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: readings, namespace: plant}
 spec:
@@ -41,7 +41,7 @@ spec:
     maxAge: 30d
     maxMessages: ${retained}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: jobs, namespace: plant}
 spec:
@@ -54,7 +54,7 @@ spec:
   discard: {policy: New}
   limits: {maxBytes: 16Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata: {name: jobs-worker, namespace: plant}
 spec:
@@ -64,7 +64,7 @@ spec:
   deadLetter: {stream: FAILED}
   scheduling: {orderBy: {subject: true}}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: failed, namespace: plant}
 spec:

@@ -1,5 +1,5 @@
 # A tenant with an archived stream, a bucket, an object store and a ServiceAccount login.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Account
 metadata: {name: shop, namespace: shop}
 spec:
@@ -8,7 +8,7 @@ spec:
   limits: {connections: 100, maxState: 64Mi}
   rateLimits: {messages: 5000, bytes: 20Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: app, namespace: shop}
 spec:
@@ -21,7 +21,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: {name: visitor, namespace: shop}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: visitor, namespace: shop}
 spec:
@@ -32,7 +32,7 @@ spec:
     publish: {allow: ["visits.>"]}
     subscribe: {allow: ["visits.>"]}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: orders, namespace: shop}
 spec:
@@ -45,7 +45,7 @@ spec:
     maxAge: 30d
     maxMessages: ${retained}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata: {name: orders-worker, namespace: shop}
 spec:
@@ -54,7 +54,7 @@ spec:
   ack: {wait: 15s, maxDeliver: 20}
   deadLetter: {stream: FAILED}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: failed, namespace: shop}
 spec:
@@ -64,7 +64,7 @@ spec:
   replicas: 3
   limits: {maxBytes: 32Mi}
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: KVBucket
 metadata: {name: stock, namespace: shop}
 spec:
@@ -73,7 +73,7 @@ spec:
   history: 5
   maxBytes: 16Mi
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: ObjectStore
 metadata: {name: photos, namespace: shop}
 spec:

@@ -1,5 +1,5 @@
 # Created and deleted again and again, under new names.
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Stream
 metadata: {name: "${name}", namespace: shop}
 spec:
@@ -8,7 +8,7 @@ spec:
   limits: {maxBytes: 1Mi}
   deletionPolicy: Delete
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: Consumer
 metadata: {name: "${name}", namespace: shop}
 spec:
@@ -16,7 +16,7 @@ spec:
   streamRef: {name: "${name}"}
   deletionPolicy: Delete
 ---
-apiVersion: weir.dev/v1alpha1
+apiVersion: weir.dev/v1
 kind: User
 metadata: {name: "${name}", namespace: shop}
 spec:

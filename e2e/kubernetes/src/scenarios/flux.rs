@@ -16,7 +16,7 @@ use crate::publishing::{self, Publishing};
 use crate::world::World;
 
 const INVOICES: &str = "---
-{apiVersion: weir.dev/v1alpha1, kind: Stream, metadata: {name: invoices}, spec: {accountRef: {name: shop}, subjects: [orders.paid]}}
+{apiVersion: weir.dev/v1, kind: Stream, metadata: {name: invoices}, spec: {accountRef: {name: shop}, subjects: [orders.paid]}}
 ";
 
 struct Repository {

@@ -1,4 +1,4 @@
-//! What `v1` adds to the stored schema: one documented spelling, and rules that could refuse an existing `v1alpha1` manifest.
+//! What `v1` adds to the schema of `v1alpha1`: one documented spelling, and rules that could refuse an existing `v1alpha1` manifest.
 //!
 //! There is no conversion, so both versions must have the same fields and accept the same enum values.
 

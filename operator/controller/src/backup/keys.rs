@@ -225,7 +225,8 @@ fn add_resource(bundle: &mut Bundle, object: &Value) {
         &object["metadata"],
     );
     let manifest = json!({
-        "apiVersion": api::STORED_API_VERSION,
+        // `v1` could refuse a spec that was created as `v1alpha1`.
+        "apiVersion": api::ALPHA_API_VERSION,
         "kind": kind,
         "metadata": {"name": metadata["name"], "labels": metadata["labels"]},
         "spec": object["spec"],

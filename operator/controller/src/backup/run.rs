@@ -142,13 +142,13 @@ pub async fn write_status<K: Kind>(
 ) -> kube::Result<bool> {
     let name = object.name_any();
     let patch = json!({
-        "apiVersion": api::STORED_API_VERSION,
+        "apiVersion": api::ALPHA_API_VERSION,
         "kind": K::kind(&()),
         "metadata": {"name": name, "resourceVersion": object.resource_version()},
         "status": status,
     });
     let params = PatchParams::apply(MANAGER).force();
-    let api: Api<K> = beside(context, object);
+    let api = context.status_api(&K::kind(&()), &object.namespace().unwrap_or_default());
     match api.patch_status(&name, &params, &Patch::Apply(patch)).await {
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(false),
         written => written.map(|_| true),

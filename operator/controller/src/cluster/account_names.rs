@@ -73,11 +73,11 @@ mod tests {
         let kubernetes = Kubernetes::default();
         for (name, cluster) in [("shop", "sales/main"), ("standby", "sales/other")] {
             let account = json!({
-                "apiVersion": "weir.dev/v1alpha1", "kind": "Account", "spec": {},
+                "apiVersion": "weir.dev/v1", "kind": "Account", "spec": {},
                 "metadata": {"name": name, "namespace": "team"},
                 "status": {"publicKey": "A", "cluster": cluster},
             });
-            let path = format!("/apis/weir.dev/v1alpha1/namespaces/team/accounts/{name}");
+            let path = format!("/apis/weir.dev/v1/namespaces/team/accounts/{name}");
             kubernetes.put(&path, account);
         }
         let mut cluster = Cluster::new("main", Default::default());

@@ -158,7 +158,7 @@ mod tests {
     fn after(is_protected: bool, is_deleted: bool, finalizers: &[&str]) -> Option<Vec<String>> {
         let deleted = is_deleted.then_some("2030-01-01T00:00:00Z");
         let cluster = serde_json::from_value(json!({
-            "apiVersion": "weir.dev/v1alpha1", "kind": "Cluster",
+            "apiVersion": "weir.dev/v1", "kind": "Cluster",
             "metadata": {"name": "shop", "finalizers": finalizers, "deletionTimestamp": deleted},
             "spec": {"deletionProtection": is_protected},
         }));

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::events::EventType;
-use kube::{Api, Resource, ResourceExt};
+use kube::{Resource, ResourceExt};
 
 use super::apply::Applied;
 use super::catching_up::CatchingUp;
@@ -262,9 +262,9 @@ pub async fn report(
         ..status
     };
     let namespace = cluster.namespace().unwrap_or_default();
-    let api: Api<Cluster> = Api::namespaced(context.client.clone(), &namespace);
+    let api = context.status_api(&Cluster::kind(&()), &namespace);
     let patch = serde_json::json!({
-        "apiVersion": Cluster::api_version(&()),
+        "apiVersion": api::ALPHA_API_VERSION,
         "kind": Cluster::kind(&()),
         "metadata": { "name": cluster.name_any() },
         "status": &status,

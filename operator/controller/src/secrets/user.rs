@@ -248,8 +248,12 @@ impl Plan {
             template,
             method: user.spec.auth_method,
             connection_details: connection_details.clone(),
-            // An object from the API server always has a UID.
-            owner: user.owner_ref(&()).unwrap_or_default(),
+            owner: OwnerReference {
+                // After a rollback, 0.4.0 would stop a Bridge whose Secret names another version.
+                api_version: api::ALPHA_API_VERSION.to_owned(),
+                // An object from the API server always has a UID.
+                ..user.owner_ref(&()).unwrap_or_default()
+            },
         }
     }
 

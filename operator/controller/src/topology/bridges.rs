@@ -208,13 +208,17 @@ impl Reconciliation<'_> {
         }
         let name = self.bridge.name_or_empty();
         let patch = Patch::Apply(json!({
-            "apiVersion": api::STORED_API_VERSION,
+            "apiVersion": api::ALPHA_API_VERSION,
             "kind": api::bridge::KIND,
             "metadata": {"name": name},
             "status": new,
         }));
         let params = PatchParams::apply(MANAGER).force();
-        let api = self.owned.api::<Bridge>();
+        let namespace = self.bridge.namespace_or_default();
+        let api = self
+            .topology
+            .context
+            .status_api(api::bridge::KIND, namespace);
         api.patch_status(name, &params, &patch).await?;
         if let Some(type_) = status::event(&old, health) {
             self.event(type_, health.reason, &health.message).await;

@@ -55,7 +55,7 @@ pub struct ClusterView {
 impl ClusterView {
     /// The API resource of Clusters.
     pub fn resource() -> ApiResource {
-        let kind = GroupVersionKind::gvk(api::GROUP, api::STORED_VERSION, "Cluster");
+        let kind = GroupVersionKind::gvk(api::GROUP, api::VERSION, "Cluster");
         ApiResource::from_gvk(&kind)
     }
 

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use api::Reason;
 use futures::{StreamExt, stream};
-use kube::Api;
-use kube::api::{DynamicObject, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use kube::runtime::events::EventType;
 use serde_json::json;
 use tokio::time::sleep;
@@ -140,11 +139,7 @@ async fn report_unmanaged(
             .await?
     );
     if found != *unmanaged {
-        let api: Api<DynamicObject> = Api::namespaced_with(
-            topology.context.client.clone(),
-            namespace,
-            &ClusterView::resource(),
-        );
+        let api = topology.context.status_api("Cluster", namespace);
         let params = PatchParams {
             field_manager: Some(MANAGER.to_owned()),
             ..PatchParams::default()

@@ -28,5 +28,5 @@ pub(super) fn refusal(secret: &Secret) -> Option<(Reason, String)> {
 pub(super) fn is_login(secret: &Secret, key: &str) -> bool {
     let mut owners = secret.owner_references().iter();
     matches!(key, "user.creds" | "user.jwt" | "username" | "password")
-        && owners.any(|owner| owner.api_version == api::STORED_API_VERSION && owner.kind == "User")
+        && owners.any(|owner| crate::owners::is_kind(owner, "User"))
 }

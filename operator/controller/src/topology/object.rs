@@ -282,14 +282,17 @@ impl<K: Topological> Reconciliation<'_, K> {
 
     async fn write_status(&self, id: &ResourceId, status: &Value) -> kube::Result<()> {
         let patch = json!({
-            "apiVersion": api::STORED_API_VERSION,
+            "apiVersion": api::ALPHA_API_VERSION,
             "kind": K::KIND.as_str(),
             "metadata": { "name": id.name, "namespace": id.namespace },
             "status": status,
         });
         let params = PatchParams::apply(MANAGER).force();
-        self.api
-            .patch_status(&id.name, &params, &Patch::Apply(patch))
+        let api = self
+            .topology
+            .context
+            .status_api(K::KIND.as_str(), &id.namespace);
+        api.patch_status(&id.name, &params, &Patch::Apply(patch))
             .await
             .map(drop)
     }

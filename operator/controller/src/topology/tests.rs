@@ -23,8 +23,8 @@ use super::*;
 use crate::finalizer::FINALIZER;
 use crate::kubernetes::Kubernetes;
 
-const STREAM: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/streams/orders";
-const USER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/users/web";
+const STREAM: &str = "/apis/weir.dev/v1/namespaces/shop/streams/orders";
+const USER: &str = "/apis/weir.dev/v1/namespaces/shop/users/web";
 
 /// A connection to a port on which nothing listens.
 const NOWHERE: &str = "connection: {servers: ['nats://127.0.0.1:1']}";
@@ -32,7 +32,7 @@ const NOWHERE: &str = "connection: {servers: ['nats://127.0.0.1:1']}";
 pub(super) fn document(kind: &str, name: &str, spec: &str) -> Value {
     let spec = spec.trim_end().replace('\n', "\n  ");
     let yaml = format!(
-        "apiVersion: weir.dev/v1alpha1\nkind: {kind}\n\
+        "apiVersion: weir.dev/v1\nkind: {kind}\n\
          metadata: {{name: {name}, namespace: shop, generation: 1, uid: u, resourceVersion: '1'}}\n\
          spec:\n  {spec}\n"
     );

@@ -103,10 +103,7 @@ impl Reconciliation<'_> {
         let secret = self.owned.api::<Secret>().get_opt(&name).await?;
         let is_users = |secret: &Secret| {
             let mut owners = secret.owner_references().iter();
-            owners.any(|owner| {
-                (&*owner.api_version, &*owner.kind, &owner.name)
-                    == (api::STORED_API_VERSION, "User", &name)
-            })
+            owners.any(|owner| crate::owners::is_kind(owner, "User") && owner.name == name)
         };
         match secret {
             Some(secret) if !is_users(&secret) => Err(self.owned.taken::<Secret>().into()),

@@ -30,7 +30,7 @@ fn split(name: &str) -> (&str, &str) {
 pub fn path((kind, name): (&str, &str)) -> String {
     let (namespace, name) = split(name);
     format!(
-        "/apis/weir.dev/v1alpha1/namespaces/{namespace}/{}s/{name}",
+        "/apis/weir.dev/v1/namespaces/{namespace}/{}s/{name}",
         kind.to_lowercase()
     )
 }
@@ -97,7 +97,7 @@ impl Run {
     pub fn create(&mut self, name: Name, spec: Value) {
         let ((namespace, short), uid) = (split(name.1), self.random.random::<u64>().to_string());
         let metadata = json!({"name": short, "namespace": namespace, "generation": 1, "uid": uid, "resourceVersion": "new", "creationTimestamp": self.now});
-        self.kubernetes.put(&path(name), json!({"apiVersion": api::STORED_API_VERSION, "kind": name.0, "metadata": metadata, "spec": spec}));
+        self.kubernetes.put(&path(name), json!({"apiVersion": api::API_VERSION, "kind": name.0, "metadata": metadata, "spec": spec}));
     }
 
     pub fn edit(&mut self, name: Name, change: impl FnOnce(&mut Value)) {
