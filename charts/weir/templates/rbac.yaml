@@ -109,7 +109,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-lea
 subjects:
   {{- $subjects | nindent 2 }}
 ---
-# Read-only access to cluster-scoped resources: node labels provide server tags and zones, StorageClasses show whether volume
+# Cluster-scoped resources: node labels provide server tags and zones, StorageClasses show whether volume
 # expansion is allowed, and the UID of the kube-system namespace is the default installation ID.
 # A watched namespace is read to learn whether it was deleted.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -132,6 +132,21 @@ rules:
     resources: [namespaces]
     resourceNames: [kube-system{{ range .Values.watchNamespaces }}, {{ quote . }}{{ end }}]
     verbs: [get]
+  # Weir's CRDs say which versions are stored. An operator of all namespaces updates that once it has rewritten every resource.
+  {{- $definitions := list }}
+  {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
+  {{- $definitions = append $definitions (base $path | replace ".yaml" ".weir.dev") }}
+  {{- end }}
+  - apiGroups: [apiextensions.k8s.io]
+    resources: [customresourcedefinitions]
+    resourceNames: {{ toJson $definitions }}
+    verbs: [get]
+  {{- if not .Values.watchNamespaces }}
+  - apiGroups: [apiextensions.k8s.io]
+    resources: [customresourcedefinitions/status]
+    resourceNames: {{ toJson $definitions }}
+    verbs: [patch]
+  {{- end }}
   # The public keys of ServiceAccount tokens, for a Cluster's tokenLogin.
   - nonResourceURLs: [/.well-known/openid-configuration, /openid/v1/jwks]
     verbs: [get]

@@ -60,7 +60,7 @@ impl Kubernetes {
 
     /// The objects of a kind, by its plural.
     pub fn all(&self, plural: &str) -> Vec<Value> {
-        let list = self.0.lock().list(plural).expect("a known kind");
+        let list = self.0.lock().list(plural, "").expect("a known kind");
         list["items"].as_array().cloned().unwrap_or_default()
     }
 
@@ -162,7 +162,7 @@ impl Kubernetes {
             },
             _ => match state.objects.get(&path) {
                 Some(found) => respond(StatusCode::OK, found),
-                None => match path.rsplit('/').next().and_then(|kind| state.list(kind)) {
+                None => match state.list(&path, parts.uri.query().unwrap_or_default()) {
                     Some(list) => respond(StatusCode::OK, &list),
                     None => missing(),
                 },
@@ -172,9 +172,9 @@ impl Kubernetes {
 }
 
 impl State {
-    /// All objects of a kind, in all namespaces.
-    fn list(&self, plural: &str) -> Option<Value> {
-        const KINDS: [&str; 7] = [
+    /// The objects of a collection that match the query's label selector. Without a namespace, the path lists all.
+    fn list(&self, path: &str, query: &str) -> Option<Value> {
+        const KINDS: [&str; 11] = [
             "clusters",
             "accounts",
             "users",
@@ -182,13 +182,41 @@ impl State {
             "kvbuckets",
             "objectstores",
             "consumers",
+            "secrets",
+            "statefulsets",
+            "pods",
+            "persistentvolumeclaims",
         ];
-        let is_one = |path: &str| path.rsplit('/').nth(1) == Some(plural);
-        let found = self.objects.iter().filter(|(path, _)| is_one(path));
-        let items: Vec<&Value> = found.map(|(_, object)| object).collect();
+        let plural = path.rsplit('/').next()?;
+        let is_one = |found: &str| match path.contains("/namespaces/") {
+            true => found.starts_with(&format!("{path}/")),
+            false => found.rsplit('/').nth(1) == Some(plural),
+        };
+        let found = self.objects.iter().filter(|(found, _)| is_one(found));
+        let items: Vec<&Value> = found
+            .map(|(_, object)| object)
+            .filter(|object| is_selected(object, query))
+            .collect();
         let list = json!({"kind": "List", "apiVersion": "v1", "metadata": {}, "items": items});
         KINDS.contains(&plural).then_some(list)
     }
+}
+
+/// Supports the requirements `KEY`, `!KEY` and `KEY=VALUE`.
+fn is_selected(object: &Value, query: &str) -> bool {
+    let mut parameters = query.split('&');
+    let Some(selector) = parameters.find_map(|one| one.strip_prefix("labelSelector=")) else {
+        return true;
+    };
+    let selector = percent_encoding::percent_decode_str(selector).decode_utf8_lossy();
+    let labels = &object["metadata"]["labels"];
+    selector.split(',').all(|requirement| {
+        match (requirement.strip_prefix('!'), requirement.split_once('=')) {
+            (Some(key), _) => labels[key].is_null(),
+            (None, Some((key, value))) => labels[key] == value,
+            (None, None) => labels[requirement].is_string(),
+        }
+    })
 }
 
 fn is_applied(headers: &HeaderMap) -> bool {

@@ -11,6 +11,7 @@
 //! - [`backup`]: Backups, ScheduledBackups and Restores, and the program that their Jobs run.
 //! - [`unparsable`]: reports objects that cannot be parsed, and lets them be deleted.
 //! - [`free`]: removes finalizers before the operator is uninstalled.
+//! - `migration`: one-time changes to what earlier releases left in the API server.
 //! - [`secrets`]: the key store that is backed by Secrets.
 //! - [`topology`]: accounts, users, streams, buckets, object stores and consumers.
 //!
@@ -34,6 +35,7 @@ pub mod http;
 mod kubernetes;
 pub mod manager;
 pub mod metrics;
+mod migration;
 mod names;
 pub mod options;
 mod owners;

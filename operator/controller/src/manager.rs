@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use kube::Client;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::election::Election;
 use crate::http::{self, Pages};
 use crate::metrics::Metrics;
+use crate::migration;
 use crate::options::Options;
 use crate::stop::{self, Stop, Stopper};
 use crate::topology;
@@ -63,7 +64,11 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
 /// Runs all controllers until `stop`, and lets them finish the reconciliations in progress.
 async fn work(context: &Arc<Context>, secrets: &SecretCache, stop: &Stop) -> anyhow::Result<()> {
     context.metrics.set_leader(true);
-    let all = join_all(controllers(context, stop));
+    let all = async {
+        unless_stopped(stop, migration::records::complete(context)).await;
+        let storage = unless_stopped(stop, migration::storage::migrate(context));
+        join(join_all(controllers(context, stop)), storage).await;
+    };
     let stopping = stop.clone();
     let too_late = async {
         stopping.wait().await;
@@ -71,9 +76,17 @@ async fn work(context: &Arc<Context>, secrets: &SecretCache, stop: &Stop) -> any
         tokio::time::sleep(STOP_TIMEOUT).await;
     };
     tokio::select! {
-        _ = all => Ok(()),
+        () = all => Ok(()),
         _ = join_all(context.watched().into_iter().map(|api| secrets.watch(api))) => bail!("the watch of Secrets has ended"),
         () = too_late => bail!("reconciliations did not finish within {STOP_TIMEOUT:?} of shutdown"),
+    }
+}
+
+/// Runs a task that can be interrupted anywhere.
+async fn unless_stopped(stop: &Stop, task: impl Future<Output = ()>) {
+    tokio::select! {
+        () = task => {}
+        () = stop.clone().wait() => {}
     }
 }
 

@@ -323,16 +323,16 @@ fn an_account_stays_on_its_cluster_when_there_are_more() {
         account["status"] = status;
         serde_json::from_value(account).expect("an account")
     };
-    let found = world.cluster_of(&account(json!({"publicKey": "A"})));
-    assert_eq!(found.map(|found| found.name).as_deref(), Ok("b"));
     let pinned = |id: &str| world.cluster_of(&account(json!({"publicKey": "A", "cluster": id})));
     assert_eq!(pinned("shop/a").map(|found| found.name).as_deref(), Ok("a"));
     assert!(matches!(
         pinned("shop/gone"),
         Err(world::NoCluster::NotFound { .. })
     ));
-    let new = world.cluster_of(&account(json!({})));
-    assert!(matches!(new, Err(world::NoCluster::Several { .. })));
+    for unrecorded in [json!({}), json!({"publicKey": "A"})] {
+        let found = world.cluster_of(&account(unrecorded));
+        assert!(matches!(found, Err(world::NoCluster::Several { .. })));
+    }
 }
 
 #[test]

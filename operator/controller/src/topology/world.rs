@@ -81,14 +81,9 @@ impl World {
             };
             return self.cluster_named(&reference, namespace);
         }
-        let found = self.clusters().filter(|found| found.namespace == namespace);
-        let mut found: Vec<ClusterView> = found.collect();
-        // Earlier releases did not record the Cluster. An existing account was created when there was only
-        // one, so it is on the oldest.
-        found.sort_by_key(|cluster| cluster.created);
-        let is_one_chosen = found.len() == 1 || is_known(account);
-        match found.into_iter().next() {
-            Some(cluster) if is_one_chosen => Ok(cluster),
+        let mut found = self.clusters().filter(|found| found.namespace == namespace);
+        match found.next() {
+            Some(cluster) if found.next().is_none() => Ok(cluster),
             Some(_) => Err(NoCluster::Several { namespace }),
             None if !self.coverage.covers(&namespace, "Cluster") => {
                 Err(NoCluster::Unreadable { namespace })

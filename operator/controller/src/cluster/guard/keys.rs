@@ -38,12 +38,10 @@ pub fn to_change(cluster: &Cluster, accounts: &[Account], secrets: &[Metadata]) 
         foreign.flat_map(|account| ACCOUNT_ENDINGS.map(|ending| account.name_any() + ending));
     let foreign: BTreeSet<String> = foreign.collect();
     let changes = secrets.iter().filter(|secret| {
-        let (own, labels) = (secret.name_any(), secret.labels());
-        let is_keys = own == names::keys_secret(&name);
+        let own = secret.name_any();
+        let labels = secret.labels();
         if !cluster.spec.deletion_protection {
-            // Earlier releases labelled only the keys, and did not name the Cluster.
-            return labels.get(PROTECTED_BY_LABEL) == Some(&name)
-                || (is_keys && labels.contains_key(PROTECTED_LABEL));
+            return labels.get(PROTECTED_BY_LABEL) == Some(&name);
         }
         !labels.contains_key(PROTECTED_LABEL)
             && (needed.contains(&own)
@@ -119,7 +117,7 @@ mod tests {
     fn only_its_own_labels_are_taken_back() {
         let by = |cluster| json!({PROTECTED_LABEL: "true", PROTECTED_BY_LABEL: cluster});
         let secrets = [
-            ("main-keys", json!({PROTECTED_LABEL: "true"})),
+            ("main-keys", by("main")),
             ("gone-account", by("main")),
             ("far-account", by("other")),
             ("seed", json!({PROTECTED_LABEL: "true"})),
