@@ -1,7 +1,7 @@
 //! `helm upgrade` from a release, `helm rollback` from half-way, and the upgrade to the end, under load.
 //!
-//! One Cluster follows the chart's image. Another is pinned to the released image, so its pods must stay. If the release has
-//! plaintext routes, it moves to mutual TLS and back by reloads alone. Nothing stays installed.
+//! One Cluster follows the chart's image. Another is pinned to the released image, so its pods must stay.
+//! Each upgrade stores the resources as `v1`. Nothing stays installed.
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Pod;
@@ -39,7 +39,6 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     )?;
     pinned.change(json!({"image": old})).await?;
     let pinned_pods = identities(&pinned.brokers().await?);
-    let had_plaintext_routes = open_brokers(&following.brokers().await?).await? > 0;
 
     // Restarting by hand holds the update at exactly one new broker.
     following
@@ -49,12 +48,9 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     following.says("Upgrading", "WaitingForPerson").await;
     kubectl(&["delete", "pod", &format!("{BROKERS}-2"), "-n", FOLLOWING]).await?;
     following.runs(&world.image, 1).await?;
-    let routes = match had_plaintext_routes {
-        true => "MigrationPending",
-        false => "MutualTLS",
-    };
-    following.says(CONDITION, routes).await;
+    following.says(CONDITION, "MutualTLS").await;
     pinned.is_enforced().await?;
+    stores(&crds, &["v1"]).await;
 
     helm(&["rollback", RELEASE, "--namespace", SYSTEM, "--wait"]).await?;
     wait(SOON, "only the released operator runs", async || {
@@ -67,17 +63,17 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
         .change(json!({"update": {"strategy": "Rolling"}}))
         .await?;
     following.runs(old, REPLICAS).await?;
+    stores(&crds, &["v1", "v1alpha1"]).await;
     for site in [&following, &pinned] {
-        match had_plaintext_routes {
-            true => site.is_plaintext().await,
-            false => site.is_enforced().await?,
-        }
+        site.is_enforced().await?;
+        site.reconciles_changes().await?;
     }
 
     helm_install(world, &[]).await?;
     following.runs(&world.image, REPLICAS).await?;
     following.is_enforced().await?;
     pinned.is_enforced().await?;
+    stores(&crds, &["v1"]).await;
     let after = identities(&pinned.brokers().await?);
     ensure!(after == pinned_pods, "{pinned_pods:?} became {after:?}");
     let (following, pinned) = tokio::try_join!(following.settle(), pinned.settle())?;
@@ -94,7 +90,7 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     ])
     .await?;
     Ok(Outcome::Passed(format!(
-        "after an upgrade, a rollback from half-way and another upgrade, routes require mutual TLS and old credentials work; \
+        "after an upgrade, a rollback from half-way and another upgrade, resources are stored as v1 and old credentials work; \
          with the new image {following}; pinned to the released image, without a restart, {pinned}"
     )))
 }
@@ -167,14 +163,13 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
-    async fn is_plaintext(&self) {
-        wait(LATER, "routes are as the release has them", async || {
-            let open = open_brokers(&self.brokers().await?).await?;
-            ensure!(open == REPLICAS, "{open} brokers accept plaintext");
-            Ok(())
-        })
-        .await;
-        self.clusters.ready(LATER, BROKERS).await;
+    /// The operator applies a change of the Stream, and writes its status.
+    async fn reconciles_changes(&self) -> anyhow::Result<()> {
+        let streams = Objects::new(&self.world.client, STREAM, self.namespace);
+        let change = json!({"spec": {"description": "changed after the rollback"}});
+        streams.patch("orders", change).await?;
+        streams.ready(SOON, "orders").await;
+        Ok(())
     }
 
     async fn is_enforced(&self) -> anyhow::Result<()> {
@@ -204,6 +199,26 @@ impl<'a> Site<'a> {
             "all {acked} acknowledged messages are stored, longest pause {pause}"
         ))
     }
+}
+
+/// Waits until every CRD in the directory `crds` lists these stored versions, which must be sorted.
+async fn stores(crds: &str, versions: &[&str]) {
+    wait(LATER, &format!("the CRDs store {versions:?}"), async || {
+        let list: Value =
+            serde_json::from_str(&kubectl(&["get", "-o", "json", "-f", crds]).await?)?;
+        for definition in list["items"].as_array().context("a list of CRDs")? {
+            let stored = definition["status"]["storedVersions"].clone();
+            let mut stored: Vec<String> = serde_json::from_value(stored)?;
+            stored.sort();
+            ensure!(
+                stored == versions,
+                "{} stores {stored:?}",
+                definition["metadata"]["name"]
+            );
+        }
+        Ok(())
+    })
+    .await;
 }
 
 fn has_image(pod: &Pod, image: &str) -> bool {
