@@ -53,6 +53,9 @@ mod volumes;
 mod x509;
 mod zones;
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

@@ -40,6 +40,8 @@ mod names;
 pub mod options;
 mod owners;
 pub mod pod;
+#[cfg(test)]
+mod released;
 pub mod secrets;
 pub mod stop;
 pub mod topology;

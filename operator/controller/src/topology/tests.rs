@@ -4,6 +4,7 @@ mod any_order;
 mod brokers;
 mod mistakes;
 mod ownership;
+mod released;
 mod renames;
 mod revocation;
 mod run;
