@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::api;
 use super::content::{create_consumer, create_stream, holds, publish};
 use super::lanes::consume;
+use crate::until;
 
 pub const STREAM: &str = "SHIPMENTS";
 /// Orders by subject, and shares deliveries among the tenants.
@@ -35,15 +36,25 @@ pub async fn write(client: &Client, replicas: usize) {
         consume(client, CONSUMER, key, "", "+ACK").await;
     }
     api(client, "STREAM.PURGE.SHIPMENTS", json!({"seq": FIRST_KEPT})).await;
+    // The lanes of the purged messages close over several turns.
+    until("the ack floor has passed the purged messages", async || {
+        let info = api(client, &format!("CONSUMER.INFO.{CONSUMER}"), Value::Null).await;
+        (info["ack_floor"]["stream_seq"] == FIRST_KEPT - 1)
+            .then_some(())
+            .ok_or(info)
+    })
+    .await;
+    // The confirmation of this ack shows that all earlier progress is committed.
+    consume(client, CONSUMER, &key(FIRST_KEPT), "", "+ACK").await;
 }
 
 /// The messages of the lanes and of the backlog are delivered once, in their order.
 pub async fn resume(client: &Client) {
     let info = api(client, &format!("CONSUMER.INFO.{CONSUMER}"), Value::Null).await;
-    assert_eq!(info["num_pending"], LAST - FIRST_KEPT + 1, "{info}");
+    assert_eq!(info["num_pending"], LAST - FIRST_KEPT, "{info}");
     let new = key(LAST + 1);
     publish(client, &new, &[], "").await;
-    for key in (FIRST_KEPT..=LAST).map(key).chain([new]) {
+    for key in (FIRST_KEPT + 1..=LAST).map(key).chain([new]) {
         consume(client, CONSUMER, &key, "", "+ACK").await;
     }
 }
