@@ -147,9 +147,10 @@ impl Kubernetes {
             Method::PATCH => match state.objects.get_mut(&path) {
                 Some(found) if is_outdated(found, &body) => conflict(),
                 Some(found) if part == "status" => {
-                    match is_applied(&parts.headers) {
-                        true => found["status"] = body["status"].clone(),
-                        false => merge(&mut found["status"], &body["status"]),
+                    if is_applied(&parts.headers) {
+                        found["status"] = body["status"].clone();
+                    } else if let Some(status) = body.get("status") {
+                        merge(&mut found["status"], status);
                     }
                     respond(StatusCode::OK, found)
                 }

@@ -176,7 +176,7 @@ fn has_lost_access(error: &watcher::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::core::v1::Pod;
+    use k8s_openapi::api::core::v1::Service;
 
     use super::*;
     use crate::kubernetes::Kubernetes;
@@ -203,12 +203,12 @@ mod tests {
         );
         let context = Arc::new(kubernetes.context());
         for namespace in ["closed", "gone"] {
-            // The fake API server refuses to list pods.
-            let api = Api::<Pod>::namespaced(kubernetes.client(), namespace);
-            tokio::spawn(coverage.watch(&context, api, "Pod").count());
+            // The fake API server refuses to list Services.
+            let api = Api::<Service>::namespaced(kubernetes.client(), namespace);
+            tokio::spawn(coverage.watch(&context, api, "Service").count());
         }
         coverage.settled().await;
-        assert!(!coverage.covers("closed", "Pod") && coverage.covers("gone", "Pod"));
+        assert!(!coverage.covers("closed", "Service") && coverage.covers("gone", "Service"));
         let metrics = String::from_utf8(context.metrics.render().unwrap()).unwrap();
         assert!(metrics.contains(r#"{cause="unreadable",watched_namespace="closed"} 1"#));
     }

@@ -20,10 +20,6 @@ fn keys(ids: [&str; 2]) -> ServiceAccountKeys {
     ServiceAccountKeys::new(DISCOVERY, &json!({"keys": keys}).to_string()).expect("keys")
 }
 
-fn read(config: &Config) -> settings::Map {
-    settings::parse(Path::new("a"), &source(&|_| Ok(config.statement.clone()))).expect("it parses")
-}
-
 fn source<'a>(read_file: &'a dyn Fn(&Path) -> std::io::Result<String>) -> settings::Source<'a> {
     settings::Source {
         read_file,
@@ -40,7 +36,7 @@ fn oidc(name: &str, more: Value) -> Value {
 }
 
 #[test]
-fn brokers_read_the_usable_issuers_and_older_brokers_skip_the_option() {
+fn brokers_read_the_usable_issuers() {
     let ca = rcgen::generate_simple_self_signed(["id.example".to_owned()]).expect("a certificate");
     let spec = json!({"serviceAccounts": {}, "oidc": [
         oidc("a", json!({"caBundle": ca.cert.pem(), "maxSessionAge": "1d", "audience": "\"$a\\"})),
@@ -54,7 +50,6 @@ fn brokers_read_the_usable_issuers_and_older_brokers_skip_the_option() {
     ]});
     let config = issuers(spec).config(Some(&keys(["1", "2"])), Some("/data"));
     assert_eq!(config.problems.len(), 7, "{:?}", config.problems);
-    assert!(read(&config).entries.iter().all(|it| it.used_as_variable));
 
     let text = |_: &Path| Ok(config.statement.clone());
     let options = settings::Options::read(Path::new("a"), &source(&text)).expect("it is valid");

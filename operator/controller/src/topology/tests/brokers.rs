@@ -13,11 +13,19 @@ use reconcile::{Broker, Caller, RequestError};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-/// Kills the operator at one of its requests.
-#[derive(Default)]
+/// Kills the operator at one of its requests, once `requests_left` is set.
 pub struct Fuse {
     pub requests_left: AtomicI64,
     pub blown: Notify,
+}
+
+impl Default for Fuse {
+    fn default() -> Fuse {
+        Fuse {
+            requests_left: AtomicI64::new(i64::MAX),
+            blown: Notify::new(),
+        }
+    }
 }
 
 impl Fuse {
