@@ -361,7 +361,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The broker holds back messages of consumer {{ $labels.consumer }} of stream {{ $labels.stream }}
-          description: The memory budget, a limit or the feature level is the cause. The Consumer's status.scheduling.error says which.
+          description: The memory budget or a limit is the cause. The Consumer's status.scheduling.error says which.
           runbook_url: docs/on-call/troubleshooting.md#weirdeliveryheldback
   - name: weir-bridges
     rules:

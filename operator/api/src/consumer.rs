@@ -185,7 +185,7 @@ pub struct ConsumerSpec {
     /// nats-server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
-    /// Order by key, fairness between tenants, and priorities of messages. Needs feature level 3. With a server that
+    /// Order by key, fairness between tenants, and priorities of messages. With a server that
     /// ignores it, such as nats-server, the Consumer is not `Ready`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduling: Option<Scheduling>,

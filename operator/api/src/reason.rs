@@ -350,13 +350,13 @@ reasons! {
         RevocationPending: "A revocation has not reached the brokers."
             => "If it lasts, check the Cluster.";
         SchedulingNotActive: "The server delivers without the requested order, fairness or rate."
-            => "Stop the workers until the server runs Weir at the feature level in the message." in "operate/upgrades.md#feature-levels";
+            => "Stop the workers until the server runs a current release of Weir." in "develop/ordering.md#pitfalls";
         SecretNotReadable: "A Secret cannot be read."
             => "Check the API server and RBAC.";
         SecretNotWritten: "The User's Secret cannot be written."
             => "Check the API server, RBAC and resource quotas.";
         SecretShared: "A User's Secret also holds an account's seed."
-            => "Set `secretTemplate.name`, and keep the old Secret." in "operate/upgrades.md#older-releases";
+            => "Set `secretTemplate.name`, and keep the old Secret." in "secure/authentication.md#secret-ownership";
         StillUsed: "A deletion waits for resources that refer to the stream or account, or 10 s for the rest of a rename."
             => "To keep the data, set `deletionPolicy: Retain`. Otherwise correct or delete those resources." in "develop/resources.md#deleting-and-renaming";
         StorageFull: "The account has no file storage left for MQTT sessions."

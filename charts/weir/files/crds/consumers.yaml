@@ -1235,7 +1235,7 @@ spec:
                 type: integer
               scheduling:
                 description: |-
-                  Order by key, fairness between tenants, and priorities of messages. Needs feature level 3. With a server that
+                  Order by key, fairness between tenants, and priorities of messages. With a server that
                   ignores it, such as nats-server, the Consumer is not `Ready`.
                 properties:
                   deliveryBurst:
@@ -1594,7 +1594,7 @@ spec:
                     minimum: 0.0
                     type: integer
                   error:
-                    description: 'Why delivery is held back: the memory budget, a limit, or the feature level.'
+                    description: 'Why delivery is held back: the memory budget or a limit.'
                     type: string
                   oldestBlocked:
                     description: The keys that have been blocked longest, at most 10.

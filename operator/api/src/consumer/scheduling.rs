@@ -160,7 +160,7 @@ pub struct SchedulingStatus {
     /// The keys that have been blocked longest, at most 10.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub oldest_blocked: Vec<BlockedKey>,
-    /// Why delivery is held back: the memory budget, a limit, or the feature level.
+    /// Why delivery is held back: the memory budget or a limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

@@ -13,9 +13,9 @@ use super::{ConditionState, Verdict};
 use crate::config::Config;
 
 const IGNORED: &str = "the server ignores spec.scheduling and delivers without order, fairness or priorities; it needs \
-                       Weir 0.2.0 or later at feature level 3";
+                       a current release of Weir";
 const RATE_IGNORED: &str =
-    "the server ignores the delivery rate in spec.scheduling; it needs Weir 0.3.0 or later";
+    "the server ignores the delivery rate in spec.scheduling; it needs a current release of Weir";
 
 /// Extracts the scheduling status from a consumer's info.
 pub(crate) fn status(info: &ConsumerInfo) -> Option<SchedulingStatus> {
@@ -59,11 +59,8 @@ pub(crate) fn require_active(desired: &Config, info: &ConsumerInfo, verdict: Ver
     if others.is_empty() || !is_ready {
         return verdict;
     }
-    match status(info).map(|status| status.error) {
+    match info.scheduling {
         None => Verdict::stalled(Reason::SchedulingNotActive, &IGNORED),
-        Some(Some(error)) if error.contains("feature level") => {
-            Verdict::retrying(Reason::SchedulingNotActive, &error)
-        }
         Some(_) => verdict,
     }
 }

@@ -28,12 +28,6 @@ fn a_consumer_is_ready_only_while_the_server_shows_its_scheduling() {
         assert!(!ignored.sync().is_true(READY));
     }
 
-    let error = "weir.dev/order-by requires feature level 3";
-    world.broker.show_scheduling(json!({"error": error}));
-    let held = consumer(&world, &set);
-    assert_eq!(held.error.as_deref(), Some(error));
-    assert!(!held.sync().is_true(READY));
-
     world.broker.show_scheduling(json!({"order_by": "subject"}));
     let active = consumer(&world, &set);
     assert!(active.sync().is_true(READY) && !active.sync().is_true(DELIVERY_BLOCKED));
