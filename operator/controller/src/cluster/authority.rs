@@ -16,6 +16,8 @@ use rcgen::{
 use super::certificates::{TlsSecret, text};
 use super::x509;
 
+/// Every client supports it, and its handshakes cost far less than those of P-384, which is rcgen's default.
+const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 const LEAF_LIFETIME: Duration = Duration::from_hours(365 * 24);
 /// A CA is replaced after two thirds of this lifetime, so no leaf certificate outlives it.
 const CA_LIFETIME: Duration = Duration::from_hours(5 * 365 * 24);
@@ -69,7 +71,7 @@ impl Authority {
                 return Ok(ca);
             }
         }
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(KEY_ALGORITHM)?;
         ca.leaf.authority = ca_params(purpose, &key, now).self_signed(&key)?.pem();
         ca.key = reconcile::Secret::new(key.serialize_pem());
         ca.request = request.unwrap_or_default().to_owned();
@@ -108,7 +110,7 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(KEY_ALGORITHM)?;
         self.leaf.certificate = params.signed_by(&key, &issuer)?.pem();
         self.leaf.key = reconcile::Secret::new(key.serialize_pem());
         Ok(())

@@ -36,7 +36,10 @@ impl TestCa {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap());
+        let issuer = CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         TestCa {
             issuer: issuer.unwrap(),
             is_delegate: false,
@@ -54,7 +57,7 @@ impl TestCa {
             true => vec![ExtendedKeyUsagePurpose::OcspSigning],
             false => vec![ExtendedKeyUsagePurpose::ServerAuth],
         };
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         TestCa {
             issuer: CertifiedIssuer::signed_by(params, key, &self.issuer).unwrap(),
             is_delegate: true,
@@ -90,7 +93,7 @@ impl TestCa {
             let extension = CustomExtension::from_oid_content(&oid, features);
             params.custom_extensions.push(extension);
         }
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         IssuedCertificate {
             der: certificate.der().to_vec(),

@@ -22,7 +22,10 @@ pub struct Certificate {
 impl Certificate {
     /// Makes a certificate and writes it and its key into the directory.
     pub fn make(dir: &Path) -> Outcome<Certificate> {
-        let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])?;
+        let signing_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let cert =
+            rcgen::CertificateParams::new(["localhost".to_owned()])?.self_signed(&signing_key)?;
+        let made = rcgen::CertifiedKey { cert, signing_key };
         let (cert, key) = (dir.join("cert.pem"), dir.join("key.pem"));
         std::fs::write(&cert, made.cert.pem())?;
         std::fs::write(&key, made.signing_key.serialize_pem())?;
