@@ -97,6 +97,8 @@ fn google(options: &Options, bucket: &str) -> io::Result<Arc<dyn ObjectStore>> {
     let google = google
         .with_bucket_name(bucket)
         .with_http_connector(connector)
+        // Objects are deleted one at a time, and not every proxy or emulator has the batch endpoint.
+        .with_disable_bulk_delete(true)
         .with_retry(retries(options));
     Ok(Arc::new(google.build().map_err(invalid)?))
 }

@@ -113,10 +113,7 @@ impl Store {
             self.objects.put(&path, content.into()).await.map(drop)
         })
         .await
-        .map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => outage(error),
-            _ => error,
-        })
+        .map_err(absence_as_outage)
     }
 
     /// A missing object is [`io::ErrorKind::NotFound`], but only if the store itself is there.
@@ -191,7 +188,7 @@ impl Store {
 
     /// Deleting a missing object succeeds, but only if the store itself is there.
     pub async fn delete(&self, name: &str) -> io::Result<()> {
-        for root in in_time(self.roots()).await? {
+        for root in in_time(self.roots()).await.map_err(absence_as_outage)? {
             match in_time(self.objects.delete(&below(root, name))).await {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     self.check_presence(name).await.map_err(outage)?;
@@ -205,9 +202,12 @@ impl Store {
     /// All objects below a folder, at any depth, sorted by name. `""` lists the whole store.
     pub async fn list(&self, folder: &str) -> io::Result<Vec<Object>> {
         let mut sizes = BTreeMap::new();
-        for root in in_time(self.roots()).await? {
+        for root in in_time(self.roots()).await.map_err(absence_as_outage)? {
             let mut listed = self.objects.list(Some(&below(root, folder)));
-            while let Some(object) = in_time(listed.try_next()).await? {
+            while let Some(object) = in_time(listed.try_next())
+                .await
+                .map_err(absence_as_outage)?
+            {
                 if let Some(name) = name_below(root, &object.location) {
                     sizes.entry(name).or_insert(object.size);
                 }
@@ -230,6 +230,15 @@ impl Store {
             Ok(names.into_iter().collect())
         })
         .await
+        .map_err(absence_as_outage)
+    }
+}
+
+/// For a request that needs no existing object, so that only the store itself can be missing.
+fn absence_as_outage(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::NotFound => outage(error),
+        _ => error,
     }
 }
 
