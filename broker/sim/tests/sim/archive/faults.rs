@@ -529,6 +529,22 @@ async fn exhaust_during_outage(cluster: &Cluster, streams: usize, fault: Fault) 
     }
 }
 
+/// A leader with a full disk sends no heartbeats, so its followers may be about to replace it when the disk works again.
+async fn until_confirmed_leader(cluster: &Cluster, stream: &str) {
+    let is_confirmed = async || {
+        let engine = cluster.brokers[&cluster.leader_of(stream)?].engine()?;
+        let local = engine.replica(ACCOUNT, stream)?;
+        let group = local.replica.group()?;
+        group.confirm_leader().await.then_some(())
+    };
+    let confirmed = timeout(Duration::from_secs(15), async {
+        while is_confirmed().await.is_none() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    });
+    confirmed.await.expect("a quorum confirms a leader");
+}
+
 const VOLUME_BYTES: u64 = 12 << 20;
 
 fn limit_volumes(cluster: &Cluster, bytes: u64) {
@@ -648,6 +664,7 @@ fn play_with_full_volumes(
         .await;
         for name in names {
             if brokers > 1 {
+                until_confirmed_leader(cluster, &name).await;
                 until_serving(cluster, &name).await;
             }
             store(&mut publisher, Outgoing::new(format!("{name}.0"), "x")).await;

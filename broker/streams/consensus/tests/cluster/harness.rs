@@ -226,6 +226,15 @@ pub struct Cluster {
 }
 
 impl Cluster {
+    /// A leader waives its lease until it first asks for it, and only appends that are sent later count.
+    pub async fn acquire_lease(&self, leader: u64) {
+        let group = self.server(leader).group();
+        group.lease();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        assert!(group.renew_lease().await);
+        assert!(group.lease().holds());
+    }
+
     /// Starts servers 1 to `count`; the group is founded by all of them.
     pub async fn start(count: u64, seed: u64) -> Self {
         Self::start_with(count, seed, Blocking::Inline).await

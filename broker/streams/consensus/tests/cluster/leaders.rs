@@ -76,7 +76,7 @@ async fn nobody_leads_before_the_lease_of_the_last_leader_has_ended() {
         cluster.commit(old, 5).await;
         let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
         let group = |cluster: &Cluster, id: u64| cluster.server(id).group().clone();
-        until("it has a lease", || group(&cluster, old).lease().holds()).await;
+        cluster.acquire_lease(old).await;
         assert_eq!(
             group(&cluster, others[0]).lease(),
             Lease::Over,
@@ -100,8 +100,7 @@ async fn nobody_leads_before_the_lease_of_the_last_leader_has_ended() {
         })
         .await;
         let new = cluster.leader_among(&others).await;
-        assert!(group(&cluster, new).renew_lease().await);
-        assert!(group(&cluster, new).lease().holds());
+        cluster.acquire_lease(new).await;
         cluster.end().await;
     }
 }

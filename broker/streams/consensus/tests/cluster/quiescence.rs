@@ -86,6 +86,8 @@ async fn the_first_writes_are_all_applied_in_order() {
 async fn followers_are_current_but_grant_no_lease() {
     let (cluster, leader) = at_rest(3).await;
     let group = cluster.server(leader).group();
+    cluster.acquire_lease(leader).await;
+    sleep(REST).await;
     assert!(group.replicas().iter().all(|it| it.current));
     assert_eq!(group.hears_majority(), Some(true));
     assert!(matches!(group.lease(), Lease::Until(end) if end < Instant::now()));
