@@ -41,6 +41,7 @@ fn play(scenario: impl AsyncFnOnce(&mut Cluster, NodeId)) {
         };
         until("the others have their records", has_both).await;
         assert_eq!(voters(cluster), Some(nodes.into_iter().collect()));
+        until_ready(cluster).await;
         scenario(cluster, lost).await;
     });
 }
@@ -54,7 +55,6 @@ async fn until_only_the_running_vote(cluster: &Cluster) {
     let running = cluster.running().into_iter().collect();
     let is_so = || (voters(cluster)? == running).then_some(());
     until("only the running brokers vote", is_so).await;
-    // This includes the feature level, which a silent voter holds back.
     until_ready(cluster).await;
 }
 

@@ -72,7 +72,7 @@ pub struct MetaGroup {
     stored_level: Mutex<Level>,
     changes: mpsc::UnboundedSender<Change>,
     role: watch::Sender<Role>,
-    /// Notified when a command raises the feature level.
+    /// Notified when a command or a snapshot may have raised the feature level.
     pub level_raised: Notify,
     fresh_reads: fresh_reads::Watchers,
     elected: Mutex<Option<Instant>>,
@@ -547,6 +547,7 @@ impl SnapshotWriter for Writer {
         self.group.has_failed.store(false, Ordering::Release);
         self.group.read(|meta| self.group.fresh_reads.update(meta));
         self.group.changes.send(Change::Replaced).ok();
+        self.group.level_raised.notify_one();
         Ok(())
     }
 }

@@ -271,7 +271,9 @@ impl Driver {
         }
         let facts = self.engine.facts();
         let known = meta.read(|meta| meta.servers().get(&here) == Some(&facts));
-        if known {
+        // A server with a record is given streams, and would miss their creation before it is ready.
+        let is_too_early = !is_recorded && !*self.engine.cluster.member.ready.borrow();
+        if known || is_too_early {
             return;
         }
         if self.engine.meta().is_leader() {
