@@ -94,7 +94,7 @@ impl JetStream {
                 && !is_importing
         };
         if let Some(identity) = engine::read_identity(&*fs, &store_dir)?.filter(is_ordinary)
-            && let Some(store) = OldStore::of(&identity, meta)
+            && let Some(store) = OldStore::inspect(&fs, &store_dir.join(LOG_DIR), &identity, meta)?
             && !store.may_open(&hub.routes.peers())
         {
             return Ok(Started::Waiting(store));

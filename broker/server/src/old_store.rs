@@ -1,23 +1,27 @@
 //! Keeps a cluster member's store untouched while it is below the floor, until a quorum of its cluster has been upgraded.
 //!
 //! Such a store cannot work beside the release that wrote it. If this server is the only one to be upgraded, it must be
-//! able to go back, so it opens not even its WAL. It announces that it waits, and counts the peers that do the same.
+//! able to go back, so it only reads. It announces that it waits, and counts the peers that do the same.
 //! Opening the store proves nothing yet: the engine opens streams only once a quorum has committed the raise.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use consensus::NodeId;
 use consensus::formation::{ClusterId, Identity};
 use engine::StoredMeta;
 use engine::level::Level;
+use engine::meta::META_GROUP;
 use engine::peer::Hello;
 use serde::Deserialize;
 use serde_json::json;
 use settings::Options;
 use sockets::{Hub, RouteEvent};
+use storage::fs::FileSystem;
+use storage::wal::Peek;
 
 /// The key of a waiting store's cluster ID in the route INFO. Older releases take the server for one without JetStream.
 const WAITING_KEY: &str = "weir_awaits_upgrade";
@@ -52,24 +56,33 @@ fn waiting_cluster(peer: &RouteEvent) -> Option<String> {
 pub struct OldStore {
     cluster: ClusterId,
     level: Level,
-    /// This store, and the meta group's voters at its last checkpoint.
+    /// This store, and the last voters of the meta group that it knows.
     voters: BTreeSet<NodeId>,
 }
 
 impl OldStore {
-    /// `None` if the store has reached the floor, or belongs to no cluster.
-    pub fn of(identity: &Identity, meta: Option<StoredMeta>) -> Option<OldStore> {
-        let membership = identity.cluster.as_ref()?;
-        let StoredMeta { level, mut voters } = meta.unwrap_or_else(|| StoredMeta {
-            level: Level::BASE,
-            voters: membership.founders.clone(),
-        });
+    /// `None` if the store has reached the floor, or belongs to no cluster. Changes nothing.
+    pub fn inspect(
+        fs: &Arc<dyn FileSystem>,
+        log_dir: &Path,
+        identity: &Identity,
+        meta: Option<StoredMeta>,
+    ) -> anyhow::Result<Option<OldStore>> {
+        let level = meta.as_ref().map_or(Level::BASE, |meta| meta.level);
+        let Some(membership) = identity.cluster.as_ref().filter(|_| level < Level::FLOOR) else {
+            return Ok(None);
+        };
+        // The checkpoint alone will not do, because it can be much older than the last change of the voters.
+        let log = Peek::open(fs.clone(), log_dir, META_GROUP)
+            .with_context(|| format!("cannot read the WAL in {}", log_dir.display()))?;
+        let mut voters = consensus::stored_voters(&log, meta.map(|meta| meta.seal))
+            .unwrap_or_else(|| membership.founders.clone());
         voters.insert(identity.node);
-        (level < Level::FLOOR).then_some(OldStore {
+        Ok(Some(OldStore {
             cluster: membership.cluster,
             level,
             voters,
-        })
+        }))
     }
 
     pub fn announce(&self, hub: &Arc<Hub>) {

@@ -34,6 +34,7 @@ mod lending;
 mod moving;
 mod open;
 mod options;
+mod peek;
 mod provisional;
 mod queue;
 mod read;
@@ -55,6 +56,7 @@ pub use error::Error;
 pub use lending::Loan;
 pub use open::LOCK_NAME;
 pub use options::{OnFatal, Options, SyncPolicy, monotonic_clock};
+pub use peek::Peek;
 pub use stats::{BUCKETS, Histogram, Stats};
 
 /// The most bytes that the log's owner and encryption add to an entry.

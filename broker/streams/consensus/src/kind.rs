@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use storage::format::{Format, NewerFormat};
-use storage::wal::Log;
+use storage::wal::{Log, Peek};
 
 use crate::{GroupId, StorageError};
 
@@ -26,6 +26,11 @@ impl Kind {
 
     /// Whether the log of a group is of this kind.
     pub(crate) fn is_of(self, log: &Log) -> bool {
+        log.state(KEY) == Some(self.mark())
+    }
+
+    /// The same for a log that is not open.
+    pub(crate) fn is_marked_in(self, log: &Peek) -> bool {
         log.state(KEY) == Some(self.mark())
     }
 

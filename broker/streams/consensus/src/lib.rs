@@ -63,7 +63,7 @@ pub use machine::{
 };
 pub use node::NodeId;
 pub use options::{Blocking, Limits, Options, Timing};
-pub use raft::{reencode_frame, sealed_voters};
+pub use raft::{reencode_frame, stored_voters};
 pub use reachable::DiskFault;
 pub use start::{Release, Start};
 pub use status::{Members, Progress, ReplicaStatus, Support};

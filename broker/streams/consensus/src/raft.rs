@@ -24,6 +24,7 @@ mod runtime;
 mod sole_voter;
 mod split_vote;
 mod state;
+mod stored_voters;
 mod to_local;
 mod to_replicated;
 pub(crate) mod tombstone;
@@ -34,8 +35,8 @@ mod suite;
 
 pub use frame::reencode_frame;
 pub(crate) use frame::{IDLE_GROUPS_MAX, IdleGroup, Request, idle_answer, read_idle_answer};
-pub use record::sealed_voters;
 pub(crate) use replica::{Replica, refuse_unknown, request_group};
 pub(crate) use resources::Resources;
+pub use stored_voters::stored_voters;
 pub(crate) use to_local::convert_to_local;
 pub(crate) use to_replicated::convert_to_replicated;

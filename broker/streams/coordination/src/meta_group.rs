@@ -44,12 +44,12 @@ pub enum Change {
     Refused(Bytes),
 }
 
-/// What a checkpoint says about its cluster. The log may have later changes.
+/// What a checkpoint holds besides the streams and servers.
 #[derive(Debug, Clone)]
 pub struct StoredMeta {
     pub level: Level,
-    /// Empty on a standalone server.
-    pub voters: BTreeSet<NodeId>,
+    /// The consensus seal.
+    pub seal: Bytes,
 }
 
 pub struct MetaGroup {
@@ -135,7 +135,7 @@ impl MetaGroup {
         consensus::check_seal(&checkpoint.seal)?;
         Ok(Some(StoredMeta {
             level: checkpoint.held.state.level(),
-            voters: consensus::sealed_voters(&checkpoint.seal),
+            seal: checkpoint.seal.into(),
         }))
     }
 

@@ -11,6 +11,7 @@ use super::group::{Group, MAX_SEGMENT, Place, Releases, Value};
 use super::record::{Ending, Header, Kind, MOVED, Seed};
 use super::scan::{Item, Known, Scan, scan};
 use super::segment::{CONFIRMED, FIRST_RECORD, Segment, SegmentHeader, Segments, Store, io};
+use super::sync_mark::Note;
 use super::window::Window;
 use super::{Damage, Error, GroupId, provisional, record, sync_mark};
 use crate::encryption::Keys;
@@ -54,6 +55,28 @@ pub(super) fn recover(store: &mut Store) -> Result<Recovered, Error> {
     adopt_store_id(store, &found)?;
     let note = sync_mark::read(store).unwrap_or_default();
     provisional::settle(store, &mut found, note)?;
+    let recovered = read_segments(store, &found, note)?;
+    for damage in &recovered.damage {
+        let Damage {
+            segment,
+            offset,
+            len,
+            groups,
+            ..
+        } = damage;
+        tracing::warn!(segment, offset, len, ?groups, "WAL corruption detected");
+    }
+    Ok(recovered)
+}
+
+/// As [`recover`], but writes nothing, and therefore leaves out the provisional segments.
+pub(super) fn read_confirmed(store: &mut Store) -> Result<Recovered, Error> {
+    let found = find(store)?;
+    adopt_store_id(store, &found)?;
+    read_segments(store, &found, Note::default())
+}
+
+fn read_segments(store: &Store, found: &[Found], note: Note) -> Result<Recovered, Error> {
     let mut recovered = Recovered::default();
     for (i, segment) in found.iter().enumerate() {
         recovered.note_gap(segment.number);
@@ -77,16 +100,6 @@ pub(super) fn recover(store: &mut Store) -> Result<Recovered, Error> {
         recovered.note_missing_last();
     }
     recovered.note_lost_beginnings();
-    for damage in &recovered.damage {
-        let Damage {
-            segment,
-            offset,
-            len,
-            groups,
-            ..
-        } = damage;
-        tracing::warn!(segment, offset, len, ?groups, "WAL corruption detected");
-    }
     Ok(recovered)
 }
 

@@ -232,12 +232,6 @@ impl Seal {
     }
 }
 
-/// The voters at the time of the checkpoint with this seal. There are none for a local group, or if the seal is malformed.
-pub fn sealed_voters(seal: &[u8]) -> BTreeSet<NodeId> {
-    let seal = Seal::decode(Bytes::copy_from_slice(seal)).unwrap_or_default();
-    seal.membership.voter_ids().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -196,9 +196,12 @@ fn the_records_of_an_interrupted_roll_never_come_back() {
     append(&wal.log(GroupId(1)), 2, 2, 5000);
     fs.fail_next(SimOp::SyncDir);
     commit_all(&wal);
-    // As if the records had reached the disk, but neither rename.
-    fs.rename(&wal.core.store.path(2), &dir().join("spare.tmp"))
-        .unwrap();
+    // As if the records had reached the disk, but not the rename.
+    fs.rename(
+        &wal.core.store.provisional_path(2),
+        &dir().join("spare.tmp"),
+    )
+    .unwrap();
     fs.sync_dir(&dir()).unwrap();
     for _ in 0..2 {
         fs.crash();
@@ -208,6 +211,23 @@ fn the_records_of_an_interrupted_roll_never_come_back() {
             (2, vec![])
         );
     }
+}
+
+#[test]
+fn a_peek_reads_a_group_from_several_segments_and_writes_nothing() {
+    let fs = SimFs::new(1);
+    let wal = open(&fs);
+    for first in [0, 2, 4] {
+        append(&wal.log(GroupId(1)), first, 2, 5000);
+        append(&wal.log(GroupId(2)), first, 2, 100);
+        commit_all(&wal);
+    }
+    let stored = wal.log(GroupId(1)).read(0..6, u64::MAX).unwrap();
+    wal.close().unwrap();
+    let before = fs.counters().writes;
+    let peek = crate::wal::Peek::open(Arc::new(fs.clone()), &dir(), GroupId(1)).unwrap();
+    assert!(peek.entries().eq(stored.into_iter().rev()));
+    assert_eq!(fs.counters().writes, before);
 }
 
 #[test]

@@ -1,0 +1,63 @@
+//! Reads one group's log from the files of a closed WAL, without changing them.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::group::Group;
+use super::record::record_len;
+use super::recovery::{entry_body, read_confirmed};
+use super::segment::{Segments, Store, io};
+use super::{Error, GroupId};
+use crate::fs::{FileSystem, read_exact_at};
+
+/// A group's log as the confirmed segments have it. After a crash it may lack the last moments' entries.
+pub struct Peek {
+    store: Store,
+    segments: Segments,
+    id: GroupId,
+    group: Group,
+}
+
+impl Peek {
+    /// Scans every segment in `dir`, as opening the WAL would.
+    pub fn open(fs: Arc<dyn FileSystem>, dir: &Path, id: GroupId) -> Result<Peek, Error> {
+        let mut store = Store {
+            dir_sync: fs.open_dir(dir).map_err(io("open", dir))?,
+            fs,
+            dir: dir.to_owned(),
+            // The segments name their store, and no new one is made.
+            store_id: 0,
+            segment_size: 0,
+        };
+        let mut recovered = read_confirmed(&mut store)?;
+        Ok(Peek {
+            store,
+            group: recovered.groups.remove(&id).unwrap_or_default(),
+            segments: recovered.segments,
+            id,
+        })
+    }
+
+    /// As [`Log::state`](super::Log::state).
+    pub fn state(&self, key: u8) -> Option<Bytes> {
+        self.group.values.get(&key)?.bytes.clone()
+    }
+
+    /// The entries that can be read, the newest first.
+    pub fn entries(&self) -> impl Iterator<Item = Bytes> {
+        let indexes = self.group.first()..self.group.next();
+        indexes.rev().filter_map(|index| self.entry(index))
+    }
+
+    fn entry(&self, index: u64) -> Option<Bytes> {
+        let place = self.group.place(index)?;
+        let segment = place.segment()?;
+        let file = self.segments.file(segment)?;
+        let mut record = vec![0; record_len(place.body_len())];
+        read_exact_at(&*file, &mut record, place.offset().into()).ok()?;
+        let seed = self.store.seed(segment);
+        entry_body(record.into(), seed, self.store.fs.keys(), self.id, index)
+    }
+}
