@@ -228,6 +228,8 @@ impl Reloader {
         if self.switch_jetstream(&mut options) {
             self.readmit_accounts(&options);
         }
+        let Parts { hub, sources, .. } = &self.parts;
+        sources.set_facts(monitoring::reloaded_facts(sources, hub, &options));
         configured.jetstream.enabled = options.jetstream.enabled;
     }
 

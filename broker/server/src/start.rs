@@ -53,7 +53,11 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;
     let jetstream = Arc::new(Switch::new(&hub, trust.jetstream.clone()));
-    let import = start_jetstream(&jetstream, &options, import).await?;
+    start_jetstream(&jetstream, &options, import.as_ref()).await?;
+    let (import, finished_import) = match import {
+        Some(import) if import.is_done() => (None, Some(import)),
+        unfinished => (unfinished, None),
+    };
     let claims = Claims::watch(&options, &hub, jetstream.running(), &trust.resolver);
 
     let endpoint = monitoring::bind(&options).await?;
@@ -113,18 +117,17 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     tokio::spawn(crate::resident::charge_excess(hub.clone(), limit_bytes));
     tracing::info!("Server is ready");
 
-    handle_signals(&mut signals, &system, &reloader).await;
+    let outcome = handle_signals(&mut signals, &system, &reloader, finished_import.as_ref()).await;
     shut_down(&system, reloader.parts()).await;
-    Ok(())
+    outcome
 }
 
-/// Returns the import if it still has to run.
 async fn start_jetstream(
     jetstream: &Switch,
     options: &Options,
-    import: Option<Import>,
-) -> anyhow::Result<Option<Import>> {
-    let is_importing = import.as_ref().is_some_and(|import| !import.is_done());
+    import: Option<&Import>,
+) -> anyhow::Result<()> {
+    let is_importing = import.is_some_and(|import| !import.is_done());
     jetstream.set_import_status(is_importing.then_some("starting"));
     if options.jetstream.enabled {
         jetstream.turn_on(options).await.context("JetStream")?;
@@ -132,10 +135,15 @@ async fn start_jetstream(
         jetstream.disable().await;
     }
     jetstream.announce_domain(options);
-    if let (Some(import), Some(engine)) = (&import, jetstream.running().get()) {
-        import.publish(&engine)?;
+    publish_import(jetstream, import)
+}
+
+/// Lets peers that are still importing know how far this server is.
+fn publish_import(jetstream: &Switch, import: Option<&Import>) -> anyhow::Result<()> {
+    match (import, jetstream.running().get()) {
+        (Some(import), Some(engine)) => import.publish(&engine),
+        _ => Ok(()),
     }
-    Ok(import.filter(|_| is_importing))
 }
 
 async fn run_import(import: Import, parts: &Parts) -> anyhow::Result<Outcome> {
@@ -256,7 +264,8 @@ async fn handle_signals(
     signals: &mut Signals,
     system: &OnceLock<SystemServices>,
     reloader: &Arc<Reloader>,
-) {
+    finished_import: Option<&Import>,
+) -> anyhow::Result<()> {
     let parts = reloader.parts();
     let mut superseded = parts.jetstream.superseded().subscribe();
     // A peer may have reported fencing since the routes were opened.
@@ -274,8 +283,13 @@ async fn handle_signals(
                 restart_jetstream(reloader).await;
                 continue;
             }
+            // This completes the start, so a failure ends the process, as it does there.
             () = parts.jetstream.quorum_is_upgraded() => {
                 restart_jetstream(reloader).await;
+                if parts.jetstream.has_failed() && parts.jetstream.awaited_upgrade().is_none() {
+                    bail!("JetStream cannot start");
+                }
+                publish_import(&parts.jetstream, finished_import)?;
                 continue;
             }
         };
@@ -283,7 +297,7 @@ async fn handle_signals(
             Action::Stop if is_lame_duck => {}
             Action::Stop | Action::Quit => {
                 tracing::info!("Initiating Shutdown...");
-                return;
+                return Ok(());
             }
             Action::Reopen => match parts.log.reopen() {
                 Ok(()) => tracing::info!("File log re-opened"),

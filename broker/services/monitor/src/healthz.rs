@@ -1,6 +1,7 @@
 //! `healthz`: whether the server, the meta group and the streams are healthy.
 
 use engine::disk::DiskFault;
+use engine::level::Level;
 use engine::{APPLY_LAG_MAX, Engine, ReplicaProblem};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
@@ -223,6 +224,19 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
     let kind = ProblemKind::Jetstream;
     if let Some(exclusion) = engine.exclusion() {
         return found.add_plain(UNAVAILABLE, kind, exclusion.to_string());
+    }
+    // A new cluster is below the floor too, but only until its first election.
+    let has_streams = || {
+        engine
+            .meta()
+            .read(|meta| meta.streams().iter().next().is_some())
+    };
+    if engine.env().level.get() < Level::FLOOR && has_streams() {
+        let error = format!(
+            "JetStream is waiting for feature level {}: that needs a quorum, and no running server with a lower max_feature_level",
+            Level::FLOOR
+        );
+        return found.add_plain(UNAVAILABLE, kind, error);
     }
     if !engine.is_ready() {
         return found.add_plain(UNAVAILABLE, kind, "JetStream is still recovering streams");
