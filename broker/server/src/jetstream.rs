@@ -15,15 +15,15 @@ use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOption
 use engine::level::{ActiveLevel, Level};
 use engine::peer::Lineage;
 use engine::random::Random;
-use engine::{Engine, Founding, StoredMeta};
+use engine::{Engine, Founding};
 use parking_lot::RwLock;
 use peers::Peers;
 use settings::Options;
 use settings::options::{self, SyncInterval};
 use sockets::Hub;
-use storage::encryption::Cipher;
+use storage::encryption::{Cipher, Keys};
 use storage::fs::{DiskFs, DiskWatch, EncryptedFs, FileSystem, WatchedFs};
-use storage::key_file::{STRETCHING_ROUNDS, Secrets};
+use storage::key_file::{self, STRETCHING_ROUNDS, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 
 use crate::archive;
@@ -85,21 +85,19 @@ impl JetStream {
         let step = |identity: &Identity| {
             Step::of(options, superseded, identity.node, &Lineage::of(identity))
         };
-        let (mut fs, meta) = inspect_store(options, &store_dir)?;
         // A forced recovery has no quorum to wait for, and an unfinished import can be repeated.
-        let is_ordinary = |identity: &Identity| {
+        let needs_quorum = |identity: &Identity| {
             cluster.is_some()
                 && step(identity) == Step::None
                 && !identity.is_recovering
                 && !is_importing
         };
-        if let Some(identity) = engine::read_identity(&*fs, &store_dir)?.filter(is_ordinary)
-            && let Some(store) = OldStore::inspect(&fs, &store_dir.join(LOG_DIR), &identity, meta)?
+        if let Some(store) = inspect_store(options, &store_dir, needs_quorum)?
             && !store.may_open(&hub.routes.peers())
         {
             return Ok(Started::Waiting(store));
         }
-        let mut identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
+        let (mut fs, mut identity) = open_store(options, &store_dir)?;
         if step(&identity) == Step::Fence {
             // The lock keeps a store in place that another process uses.
             let log_dir = store_dir.join(LOG_DIR);
@@ -108,8 +106,7 @@ impl JetStream {
                 .and_then(|()| DiskFs.lock(&log_dir.join(wal::LOCK_NAME)));
             let _lock = lock.context("cannot lock the fenced store")?;
             recovery::set_aside(&store_dir, &identity)?;
-            (fs, _) = inspect_store(options, &store_dir)?;
-            identity = engine::load_identity(&*fs, &store_dir, rand::random())?;
+            (fs, identity) = open_store(options, &store_dir)?;
         }
         let step = step(&identity);
         if step == Step::Refuse {
@@ -224,18 +221,45 @@ impl JetStream {
     }
 }
 
-/// Refuses a store that this release must not open. Returns its file system, and what its meta checkpoint says.
+/// Refuses a store that this release must not open. Returns one that is below the floor, if `needs_quorum` holds for it.
+/// Changes no file.
 fn inspect_store(
     options: &Options,
     store_dir: &Path,
-) -> anyhow::Result<(Arc<dyn FileSystem>, Option<StoredMeta>)> {
+    needs_quorum: impl Fn(&Identity) -> bool,
+) -> anyhow::Result<Option<OldStore>> {
     DiskFs
         .create_dir_all(store_dir)
         .with_context(|| format!("could not create storage directory {}", store_dir.display()))?;
     incomplete::refuse(&DiskFs, store_dir)?;
-    let fs = disk(&options.jetstream, store_dir)?;
+    let secrets = secrets(&options.jetstream);
+    let fs = disk(key_file::read(
+        &DiskFs,
+        store_dir,
+        secrets.as_ref(),
+        rand::random(),
+    )?);
     let meta = engine::check_store(&*fs, store_dir)?;
-    Ok((fs, meta))
+    match engine::read_identity(&*fs, store_dir)?.filter(needs_quorum) {
+        Some(identity) => OldStore::inspect(&fs, &store_dir.join(LOG_DIR), &identity, meta),
+        None => Ok(None),
+    }
+}
+
+/// Creates or rotates the keys of a store that has passed [`inspect_store`], and loads or creates its identity.
+fn open_store(
+    options: &Options,
+    store_dir: &Path,
+) -> anyhow::Result<(Arc<dyn FileSystem>, Identity)> {
+    let secrets = secrets(&options.jetstream);
+    let fs = disk(engine::open_keys(
+        &DiskFs,
+        store_dir,
+        secrets.as_ref(),
+        rand::random(),
+    )?);
+    let identity = engine::load_identity(&*fs, store_dir, rand::random())?;
+    Ok((fs, identity))
 }
 
 /// Also finishes a recovery that a crash interrupted, whatever the configuration says now.
@@ -292,9 +316,8 @@ impl Drop for OpenLog {
     }
 }
 
-/// The file system of the store, encrypted if a key is configured.
-fn disk(options: &options::JetStream, store_dir: &Path) -> anyhow::Result<Arc<dyn FileSystem>> {
-    let secrets = options.encryption_key.as_ref().map(|key| Secrets {
+fn secrets(options: &options::JetStream) -> Option<Secrets> {
+    options.encryption_key.as_ref().map(|key| Secrets {
         key: key.clone(),
         previous: options.previous_encryption_key.clone(),
         cipher: match options.cipher {
@@ -302,12 +325,15 @@ fn disk(options: &options::JetStream, store_dir: &Path) -> anyhow::Result<Arc<dy
             Some(options::Cipher::Aes) => Cipher::Aes256Gcm,
         },
         rounds: STRETCHING_ROUNDS,
-    });
-    let keys = engine::open_keys(&DiskFs, store_dir, secrets.as_ref(), rand::random())?;
-    Ok(match keys {
+    })
+}
+
+/// The file system of a store with these keys.
+fn disk(keys: Option<Keys>) -> Arc<dyn FileSystem> {
+    match keys {
         Some(keys) => Arc::new(EncryptedFs::new(Arc::new(DiskFs), keys)),
         None => Arc::new(DiskFs),
-    })
+    }
 }
 
 fn open_wal(

@@ -16,14 +16,13 @@ use engine::StoredMeta;
 use engine::level::Level;
 use engine::meta::META_GROUP;
 use engine::peer::Hello;
-use serde::Deserialize;
 use serde_json::json;
 use settings::Options;
 use sockets::{Hub, RouteEvent};
 use storage::fs::FileSystem;
 use storage::wal::Peek;
 
-/// The key of a waiting store's cluster ID in the route INFO. Older releases take the server for one without JetStream.
+/// The key of a waiting store's node ID in the route INFO. Older releases take the server for one without JetStream.
 const WAITING_KEY: &str = "weir_awaits_upgrade";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The first release that supports [`Level::FLOOR`].
@@ -43,20 +42,21 @@ pub fn refuse_pin(options: &Options) -> anyhow::Result<()> {
 
 /// Whether a peer belongs to a cluster that is below the floor, whichever release it runs.
 pub fn is_announced_by(peer: &RouteEvent) -> bool {
-    waiting_cluster(peer).is_some()
-        || Hello::decode(&peer.extra).is_some_and(|it| it.is_below_floor())
+    waiting_node(peer).is_some() || Hello::decode(&peer.extra).is_some_and(|it| it.is_below_floor())
 }
 
-fn waiting_cluster(peer: &RouteEvent) -> Option<String> {
-    String::deserialize(&peer.extra[WAITING_KEY]).ok()
+fn waiting_node(peer: &RouteEvent) -> Option<NodeId> {
+    let digits = peer.extra[WAITING_KEY].as_str()?;
+    u64::from_str_radix(digits, 16).ok().map(NodeId)
 }
 
 /// A cluster member's store that has not recorded the floor.
 #[derive(Debug, Clone)]
 pub struct OldStore {
+    node: NodeId,
     cluster: ClusterId,
     level: Level,
-    /// This store, and the last voters of the meta group that it knows.
+    /// The last voters of the meta group that it knows.
     voters: BTreeSet<NodeId>,
 }
 
@@ -75,10 +75,14 @@ impl OldStore {
         // The checkpoint alone will not do, because it can be much older than the last change of the voters.
         let log = Peek::open(fs.clone(), log_dir, META_GROUP)
             .with_context(|| format!("cannot read the WAL in {}", log_dir.display()))?;
-        let mut voters = consensus::stored_voters(&log, meta.map(|meta| meta.seal))
-            .unwrap_or_else(|| membership.founders.clone());
-        voters.insert(identity.node);
+        let voters = match consensus::stored_voters(&log, meta.map(|meta| meta.seal)) {
+            None => membership.founders.clone(),
+            // It has continued as a standalone server.
+            Some(voters) if voters.is_empty() => [identity.node].into(),
+            Some(voters) => voters,
+        };
         Ok(Some(OldStore {
+            node: identity.node,
             cluster: membership.cluster,
             level,
             voters,
@@ -86,12 +90,13 @@ impl OldStore {
     }
 
     pub fn announce(&self, hub: &Arc<Hub>) {
-        let cluster = self.cluster.to_string();
-        hub.routes.set_info_extra(json!({ WAITING_KEY: cluster }));
+        let node = self.node.to_string();
+        hub.routes.set_info_extra(json!({ WAITING_KEY: node }));
     }
 
     /// Whether a quorum has been upgraded, or a peer has already opened its store. That peer may know of later changes
-    /// of the voters, or of a forced recovery that replaces this store.
+    /// of the voters, or of a forced recovery that replaces this store. It may also be of a cluster that was founded
+    /// while this server was away, and that must learn of this store.
     pub fn may_open(&self, peers: &[RouteEvent]) -> bool {
         let has_opened = |hello: Hello| hello.lineage.cluster.is_some() && !hello.is_below_floor();
         self.upgraded(peers) >= self.quorum()
@@ -143,16 +148,17 @@ impl OldStore {
         self.voters.len() / 2 + 1
     }
 
-    /// Counts this server, the peers that wait with a store of the same cluster, and the voters that run this release.
-    /// A founder may be among the last without knowing yet that its cluster exists.
+    /// Counts the voters that run this release. A founder may do so without knowing yet that its cluster exists.
     fn upgraded(&self, peers: &[RouteEvent]) -> usize {
-        let is_voter =
-            |hello: Hello| self.voters.contains(&hello.node) && hello.levels.min >= Level::FLOOR;
-        let is_upgraded = |peer: &&RouteEvent| {
-            waiting_cluster(peer) == Some(self.cluster.to_string())
-                || Hello::decode(&peer.extra).is_some_and(is_voter)
+        let running = |peer: &RouteEvent| {
+            let hello = Hello::decode(&peer.extra)?;
+            (hello.levels.min >= Level::FLOOR).then_some(hello.node)
         };
-        1 + peers.iter().filter(is_upgraded).count()
+        let others = peers
+            .iter()
+            .filter_map(|peer| waiting_node(peer).or_else(|| running(peer)));
+        let nodes = BTreeSet::from_iter(others.chain([self.node]));
+        self.voters.intersection(&nodes).count()
     }
 }
 
@@ -186,7 +192,10 @@ mod tests {
         /// The last release, pinned below the floor.
         Pinned,
         Waiting,
-        WaitingInOtherCluster,
+        /// A waiting store that is no voter, such as that of a removed server.
+        Removed,
+        /// A waiting copy of this server's store.
+        Copied,
         /// This release with an empty store, under a node ID that is no voter.
         Empty,
         /// This release, before it has learned that it is a founder.
@@ -206,8 +215,9 @@ mod tests {
             Peer::Down => return None,
             Peer::Older => hello(node, below, below, member),
             Peer::Pinned => hello(node, below, floor, member),
-            Peer::Waiting => json!({ WAITING_KEY: CLUSTER.to_string() }),
-            Peer::WaitingInOtherCluster => json!({ WAITING_KEY: ClusterId(2).to_string() }),
+            Peer::Waiting => json!({ WAITING_KEY: NodeId(node).to_string() }),
+            Peer::Removed => json!({ WAITING_KEY: NodeId(node + 100).to_string() }),
+            Peer::Copied => json!({ WAITING_KEY: NodeId(0).to_string() }),
             Peer::Empty => hello(node + 100, floor, floor, json!([])),
             Peer::Founder => hello(node, floor, floor, json!([])),
             Peer::Opened => hello(node, floor, floor, member),
@@ -224,18 +234,12 @@ mod tests {
     #[test]
     fn a_store_opens_only_with_an_upgraded_majority_or_after_a_peer() {
         use Peer::*;
-        const ALL: [Peer; 8] = [
-            Down,
-            Older,
-            Pinned,
-            Waiting,
-            WaitingInOtherCluster,
-            Empty,
-            Founder,
-            Opened,
+        const ALL: [Peer; 9] = [
+            Down, Older, Pinned, Waiting, Removed, Copied, Empty, Founder, Opened,
         ];
         for size in 1..=5 {
             let store = OldStore {
+                node: NodeId(0),
                 cluster: CLUSTER,
                 level: Level::BASE,
                 voters: (0..size).map(NodeId).collect(),
@@ -258,6 +262,7 @@ mod tests {
     #[test]
     fn the_explanation_names_the_older_servers_and_both_remedies() {
         let store = OldStore {
+            node: NodeId(0),
             cluster: CLUSTER,
             level: Level(3),
             voters: (0..5).map(NodeId).collect(),

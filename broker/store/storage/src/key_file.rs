@@ -87,6 +87,24 @@ enum Found {
     Whole(Vec<u8>),
 }
 
+/// Reads the keys of the store in `dir` without creating or rotating any. Returns `None` if the store is unencrypted.
+/// `entropy` is as for [`open`].
+pub fn read(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    secrets: Option<&Secrets>,
+    entropy: [u8; 32],
+) -> Result<Option<Keys>, Error> {
+    let found = find_both(fs, dir)?;
+    if found.iter().all(|found| *found == Found::Absent) {
+        return Ok(None);
+    }
+    let secrets = secrets.ok_or_else(|| Error::NoKey(dir.to_owned()))?;
+    let (file, _) = unlock(dir, &found, secrets)?;
+    let salt = first_bytes(&random(&entropy, "start"));
+    Ok(Some(Keys::new(file.store, file.data, salt)))
+}
+
 /// Opens the keys of the store in `dir`. Creates them if there are none, and rotates them if the configured key is new.
 /// Returns `None` if the store is unencrypted and no key is configured. `entropy` must be random, and different for
 /// each call.
@@ -97,8 +115,7 @@ pub fn open(
     entropy: [u8; 32],
 ) -> Result<Option<Keys>, Error> {
     let io = |error| Error::Io(dir.to_owned(), error);
-    let [first, second] = NAMES.map(|name| find(fs, &dir.join(name)));
-    let found = [first.map_err(io)?, second.map_err(io)?];
+    let found = find_both(fs, dir)?;
     let is_new = found.iter().all(|found| *found == Found::Absent);
     let Some(secrets) = secrets else {
         return match is_new {
@@ -127,6 +144,12 @@ pub fn open(
     }
     let salt = first_bytes(&random("start"));
     Ok(Some(Keys::new(file.store, file.data, salt)))
+}
+
+fn find_both(fs: &dyn FileSystem, dir: &Path) -> Result<[Found; 2], Error> {
+    let io = |error| Error::Io(dir.to_owned(), error);
+    let [first, second] = NAMES.map(|name| find(fs, &dir.join(name)));
+    Ok([first.map_err(io)?, second.map_err(io)?])
 }
 
 fn find(fs: &dyn FileSystem, path: &Path) -> io::Result<Found> {

@@ -46,7 +46,10 @@ async fn assert_whole(cluster: &Cluster, dir: &TempDir) {
 async fn a_broker_without_an_upgraded_quorum_changes_nothing_and_says_so() {
     for (_, dir) in below_floor("clustered") {
         let before = checksums(dir.path());
-        for setup in fixture::setups("clustered", dir.path()) {
+        for mut setup in fixture::setups("clustered", dir.path()) {
+            if setup.name == "n1" {
+                setup.set_jetstream_options("key: 'set together with the upgrade'");
+            }
             let broker = Broker::start(setup).await;
             broker.logs(WAITS).await;
             let health = broker.setup.json("/healthz").await;
@@ -105,6 +108,10 @@ async fn a_missing_member_blocks_nothing_and_catches_up_later() {
             expected["EVENTS"]["state"]["last_seq"]
         );
         cluster.grow(late).await;
+        for broker in cluster.brokers.iter().flatten() {
+            let config = broker.setup.json("/jsz").await["config"].take();
+            assert!(config["store_dir"].is_string(), "{config}");
+        }
         assert_whole(&cluster, &dir).await;
     }
 }

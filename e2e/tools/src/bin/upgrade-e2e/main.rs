@@ -27,7 +27,9 @@ async fn main() -> ExitCode {
             regions::run(&server).await;
         }
         [command, programs] if command == "skip" => {
-            skip::run(&Path::new(programs).join("weir-server")).await
+            let server = Path::new(programs).join("weir-server");
+            skip::run(&server).await;
+            skip::run_after_replacements(&server).await;
         }
         [command, programs, source, out, parts @ ..] if command == "record" => {
             record::run(programs.as_ref(), source.as_ref(), out.as_ref(), parts).await

@@ -14,11 +14,7 @@ const PIN: &str = "max_feature_level: 4";
 pub async fn run(released: &Path) {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let upgraded = Cluster::setups(BROKERS, dir.path());
-    let mut pinned = upgraded.clone();
-    for setup in &mut pinned {
-        setup.set_jetstream_options(PIN);
-    }
-    let mut cluster = crate::released::start_at_once(released, pinned).await;
+    let mut cluster = start_pinned(released, &upgraded).await;
     content::write(&cluster.client().await, BROKERS).await;
     let expected = inventory::take(&cluster.client().await).await;
 
@@ -61,6 +57,36 @@ pub async fn run(released: &Path) {
         assert_leads_everything(&cluster, number, &expected).await;
     }
     content::resume(&cluster.client().await).await;
+}
+
+/// Two of three brokers are a quorum, although their meta checkpoints still list the stores that they have replaced.
+pub async fn run_after_replacements(released: &Path) {
+    println!("two brokers with replaced stores are upgraded without the third");
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let upgraded = Cluster::setups(BROKERS, dir.path());
+    let mut cluster = start_pinned(released, &upgraded).await;
+    content::write(&cluster.client().await, BROKERS).await;
+    let expected = inventory::take(&cluster.client().await).await;
+    for (number, setup) in upgraded[..2].iter().enumerate() {
+        cluster.stop(number).await;
+        std::fs::remove_dir_all(&setup.store_dir).expect("the store can be removed");
+        cluster.restart(number).await;
+        let replaced = [("safe", json!(true)), ("current", json!(true))];
+        cluster.wait_for_safez(number, &setup.name, &replaced).await;
+        assert_leads_everything(&cluster, number, &expected).await;
+    }
+    crate::released::stop(cluster).await;
+    let cluster = Cluster::start_with(upgraded[..2].to_vec()).await;
+    level_is_raised(&cluster).await;
+    content::publish(&cluster.client().await, "events.1", &[], "more").await;
+}
+
+async fn start_pinned(released: &Path, setups: &[Setup]) -> Cluster {
+    let mut pinned = setups.to_vec();
+    for setup in &mut pinned {
+        setup.set_jetstream_options(PIN);
+    }
+    crate::released::start_at_once(released, pinned).await
 }
 
 async fn assert_leads_everything(cluster: &Cluster, number: usize, expected: &Value) {
