@@ -160,13 +160,13 @@ impl Formation {
         if let Some(membership) = self.membership() {
             return format!("member of cluster {}", membership.cluster);
         }
+        if let Some(status) = self.join_only {
+            return status.to_owned();
+        }
         if self.meets_cluster() {
             return "waiting to be admitted to the cluster; if that has lost its quorum for good, it needs a \
                     forced recovery"
 .to_owned();
-        }
-        if let Some(status) = self.join_only {
-            return status.to_owned();
         }
         if let Some(grant) = &self.identity.grant {
             return format!(
