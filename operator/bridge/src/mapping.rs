@@ -1,5 +1,6 @@
 //! Gives each message its ID, and its subject, key and headers at the sink.
 
+use core::fmt::NumBuffer;
 use std::sync::Arc;
 
 use bridge_spec::template::{SAME_SUBJECT, Template};
@@ -193,7 +194,7 @@ impl Mapping {
                     .headers
                     .extend(message.key.clone().map(|key| header(KEY_HEADER, key)));
                 if let Some(time) = outgoing.timestamp.filter(|_| self.has_timestamp_header) {
-                    let value = copy(itoa::Buffer::new().format(time));
+                    let value = copy(time.format_into(&mut NumBuffer::new()));
                     outgoing.headers.push(header(TIMESTAMP_HEADER, value));
                 }
                 if message.payload.is_none() {
@@ -265,7 +266,7 @@ fn add_provenance(headers: &mut Headers, message: &Message) {
         headers.push(header(stream, copy(position.stream())));
         headers.push(header(
             sequence,
-            copy(itoa::Buffer::new().format(position.offset)),
+            copy(position.offset.format_into(&mut NumBuffer::new())),
         ));
     }
 }

@@ -1,5 +1,6 @@
 //! How far a bridge has come in sources that number their messages.
 
+use core::fmt::NumBuffer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -108,12 +109,11 @@ impl Position {
 
     /// The message ID of a bridge for the message at this position.
     pub fn id(&self, bridge: &str) -> String {
-        let (mut offset, mut time) = (itoa::Buffer::new(), itoa::Buffer::new());
         [
             bridge,
             &self.log,
-            offset.format(self.offset),
-            time.format(self.time),
+            self.offset.format_into(&mut NumBuffer::new()),
+            self.time.format_into(&mut NumBuffer::new()),
         ]
         .join(":")
     }

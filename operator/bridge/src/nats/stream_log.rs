@@ -167,7 +167,7 @@ impl StreamLog {
     /// Records that the consumer was moved back.
     pub fn went_back(&mut self, sequence: u64) {
         self.needed = sequence;
-        self.expected = Some(sequence).filter(|_| !self.is_filtered);
+        self.expected = (!self.is_filtered).then_some(sequence);
     }
 
     /// Reports what was passed over at the start of the stream. A message that was deleted from its middle is no gap.

@@ -4,6 +4,7 @@
 //! it. With a lease each also expects its exact sequence, which fences an instance that wakes up with an old window.
 //! Where IDs cannot be expected, each message waits for the acknowledgement of the one before it.
 
+use core::fmt::NumBuffer;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -267,7 +268,7 @@ impl StreamSink {
                 return Ok(index);
             };
             let subject = message.outgoing.target.to_string();
-            let reply = [&self.inbox, itoa::Buffer::new().format(index)].join(".");
+            let reply = [&self.inbox, index.format_into(&mut NumBuffer::new())].join(".");
             // This yields regularly, so the server works while the rest is prepared.
             self.connection
                 .client
