@@ -231,7 +231,7 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
             .meta()
             .read(|meta| meta.streams().iter().next().is_some())
     };
-    if engine.env().level.get() < Level::FLOOR && has_streams() {
+    if !engine.is_ready() && engine.env().level.get() < Level::FLOOR && has_streams() {
         let error = format!(
             "JetStream is waiting for feature level {}: that needs a quorum, and no running server with a lower max_feature_level",
             Level::FLOOR

@@ -226,7 +226,7 @@ impl Engine {
         }
     }
 
-    /// Opens the assigned replicas, and starts the controllers. The store must have recorded the floor.
+    /// Opens the assigned replicas, and starts the controllers. The store must have reached the floor.
     pub(crate) async fn run_meta(&self, changes: mpsc::UnboundedReceiver<Change>) {
         let (cluster, api, tasks) = (&*self.cluster, &self.api, &self.cluster.tasks);
         let (quotas, changed) = (|| self.quotas.clone(), || self.streams_changed.clone());

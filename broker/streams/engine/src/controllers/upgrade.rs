@@ -48,21 +48,26 @@ pub(crate) fn activate(env: &StorageEnv, meta: &MetaGroup) {
 }
 
 /// Raises a standalone store to the highest level that this server accepts.
+///
+/// The command in its log is enough for the streams to open, because an older release stops there. On a full volume the
+/// checkpoint may have to wait until a stream has been deleted, and [`run`] then writes it.
 pub(crate) async fn raise_alone(env: &StorageEnv, meta: &MetaGroup) -> Result<(), StorageError> {
     let level = accepted(env);
-    if meta.stored_level() >= level {
-        return Ok(());
-    }
     let failure = |cause: &dyn Display| StorageError::Machine {
         group: META_GROUP,
-        reason: format!("cannot record feature level {level}, so no stream is opened: {cause}"),
+        reason: format!(
+            "cannot raise the feature level to {level}, so no stream is opened: {cause}"
+        ),
     };
-    let commit = meta.plan().commit(&MetaCommand::RaiseLevel { level });
-    if !commit.map_err(|error| failure(&error))?.applied().await {
-        return Err(failure(&"the log was not written in time"));
+    if meta.read(MetaState::level) < level {
+        let commit = meta.plan().commit(&MetaCommand::RaiseLevel { level });
+        if !commit.map_err(|error| failure(&error))?.applied().await {
+            return Err(failure(&"the log was not written in time"));
+        }
     }
-    record(env, meta).await.map_err(|error| failure(&error))?;
-    activate(env, meta);
+    if meta.stored_level() < level && record(env, meta).await.is_ok() {
+        activate(env, meta);
+    }
     Ok(())
 }
 
@@ -146,7 +151,7 @@ async fn try_raise(env: &Env, meta: &MetaGroup, servers: &Servers, current: Leve
 async fn record(env: &StorageEnv, meta: &MetaGroup) -> Result<(), ChangeError> {
     let group = meta.group().ok_or(ChangeError::Closed)?;
     let mut written = group.checkpoint().await;
-    // On a full volume, no stream can be deleted before this has succeeded.
+    // On a full volume, a cluster can delete no stream before this has succeeded.
     if meta.lacks_space.swap(false, Ordering::Relaxed) && env.release_log_spare().await {
         written = group.checkpoint().await;
     }
