@@ -98,8 +98,10 @@ impl Reader<'_> {
             let url = text.get(start + "URL(".len()..)?.split_once(')')?.0;
             Some(url.trim().trim_matches('"').to_owned())
         });
+        // Unlike a server's URL, this one has a path, which may hold an `@`.
+        let without_path = |url: &str| Vec::from_iter(url.split('/').take(3)).join("/");
         match url {
-            Some(url) if is_url(&url) && !url.is_empty() => Some(Resolver::Url(url)),
+            Some(url) if is_url(&without_path(&url)) => Some(Resolver::Url(url)),
             Some(url) => {
                 let reason = format!(
                     "error parsing account resolver url [{:?}]",
