@@ -26,6 +26,7 @@ pub struct HttpClient {
     /// Follows no redirect, which would turn a POST into a GET.
     for_post: Client,
     timeout: Duration,
+    proxies: Option<Proxies>,
 }
 
 /// The body of a POST request.
@@ -44,16 +45,18 @@ impl HttpClient {
             for_get: build(following),
             for_post: build(http_client::builder(tls)),
             timeout,
+            proxies: None,
         }
     }
 
     /// Connects through `proxies`, and treats a redirect as a failure, since it could lead to plain HTTP.
     pub fn for_issuer(tls: ClientConfig, timeout: Duration, proxies: Proxies) -> HttpClient {
-        let client = build(http_client::builder(tls).proxy(proxies.into()));
+        let client = build(http_client::builder(tls).proxy(proxies.clone().into()));
         HttpClient {
             for_get: client.clone(),
             for_post: client,
             timeout,
+            proxies: Some(proxies),
         }
     }
 
@@ -83,7 +86,13 @@ impl HttpClient {
         let url = Url::parse(url).context("could not fetch an invalid URL")?;
         let result = tokio::time::timeout(self.timeout, fetch(request(url.clone()))).await;
         let result = result.context("request timed out").flatten();
-        result.with_context(|| format!("could not fetch <{:?}>", redacted(url)))
+        let route = match &self.proxies {
+            Some(proxies) if proxies.applies_to(&url) => {
+                " through the proxy (add the host to NO_PROXY to connect directly)"
+            }
+            _ => "",
+        };
+        result.with_context(|| format!("could not fetch <{:?}>{route}", redacted(url)))
     }
 }
 

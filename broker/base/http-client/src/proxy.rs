@@ -40,6 +40,11 @@ impl Proxies {
         }
     }
 
+    /// Whether requests for `target` go through a proxy.
+    pub fn applies_to(&self, target: &Url) -> bool {
+        self.for_target(target).is_some()
+    }
+
     fn for_target(&self, target: &Url) -> Option<&Url> {
         let proxy = match target.scheme() {
             "https" => self.https.as_ref()?,
