@@ -296,6 +296,10 @@ fn resolvers_are_named_or_blocks() {
         resolver("URL(http://a/b)"),
         Resolver::Url("http://a/b".into())
     );
+    assert_eq!(
+        resolver("'URL(http://a:1/@b:c/)'"),
+        Resolver::Url("http://a:1/@b:c/".into())
+    );
     let full = resolver("{type: full, dir: d, allow_delete: true, interval: 2m30s, limit: 0}");
     let Resolver::Directory {
         kind,
