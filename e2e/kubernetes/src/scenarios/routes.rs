@@ -43,10 +43,9 @@ pub async fn open_brokers(brokers: &[Pod]) -> anyhow::Result<usize> {
     Ok(open)
 }
 
+/// Sends first, because a broker that requires TLS sends nothing before the handshake.
 async fn is_open(address: &str) -> anyhow::Result<bool> {
     let mut route = Connection::open((address, ROUTE_PORT)).await?;
-    let greeting = route.skip_to("").await.unwrap_or_default();
-    ensure!(greeting.starts_with("INFO "), "{address} says {greeting:?}");
     route
         .try_send(b"CONNECT {\"name\":\"outsider\"}\r\nPING\r\n")
         .await?;
