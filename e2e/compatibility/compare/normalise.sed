@@ -37,6 +37,8 @@ s/(Replica: nX),.*/\1/
 s/^( *"(current|offline)":).*/\1 BOOLEAN,/
 # What a machine happens to do and to have done before.
 s/(Client ID: )[0-9]+/\1NUMBER/
+# nats-server reports the Go toolchain that happened to build it.
+s/\bgo1\.[0-9]+\.[0-9]+\b/GO_VERSION/
 s/(CPU Cores: [0-9]+) .*/\1 PERCENT/
 s/^( *(Memory|Connections|Subscriptions|Messages|Bytes|API Requests|API Errors): +)[0-9.]+.* (in .* out|[KMG]iB)$/\1NUMBERS/
 s/^( *(API Requests|API Errors|Subscriptions): +)[0-9]+$/\1NUMBER/
