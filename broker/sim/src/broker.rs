@@ -452,6 +452,7 @@ impl Broker {
             has_scoped_acks: false,
             files: self.files,
             start_id: self.dice("start").draw(),
+            volume_id: None,
         }
     }
 

@@ -93,6 +93,9 @@ pub struct QuorumReport {
     /// A description of each server whose store belongs to another cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<String>,
+    /// Whether the store may serve. Absent before 0.5.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<StoreVerdict>,
     /// This server leads the meta group and is in contact with a majority.
     pub leads: bool,
     /// The index of the last entry in its meta log.
@@ -117,6 +120,31 @@ pub struct QuorumReport {
     /// Only the meta leader knows this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_quorum: Option<LostQuorum>,
+}
+
+/// What a server does with its store, and why.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreVerdict {
+    pub action: StoreAction,
+    /// Empty while the store serves.
+    pub reason: String,
+    /// What an administrator can do. Empty while the store serves.
+    pub remedy: String,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StoreAction {
+    #[default]
+    Serve,
+    /// The store takes no part in its cluster until other servers have answered, or an administrator has acted.
+    Wait,
+    /// The store was rolled back, and is catching up with its peers.
+    Rebuild,
+    /// The store is moved aside with its data, and the server joins with an empty one.
+    SetAside,
+    /// The store is left as it is, and JetStream stays off.
+    Refuse,
 }
 
 /// The streams that have permanently lost their quorum, and what fencing their lost stores would do.

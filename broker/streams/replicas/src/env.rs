@@ -49,6 +49,8 @@ pub struct Options {
     pub files: messages::FileOptions,
     /// Distinguishes this start of the server from earlier ones.
     pub start_id: u64,
+    /// Identifies the volume that holds the store, if the platform does. Restoring a snapshot changes it.
+    pub volume_id: Option<String>,
 }
 
 /// The share of memory and free space that is offered if no limit is configured.

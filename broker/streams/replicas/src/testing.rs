@@ -92,6 +92,7 @@ pub fn custom_env(bus: Arc<dyn Bus>, disk: SimFs, archive: Option<Arc<Archive>>)
                 has_scoped_acks: false,
                 files: messages::FileOptions::default(),
                 start_id: 1,
+                volume_id: None,
             },
             offer: RwLock::new(Offer {
                 max_file_bytes: OFFERED_BYTES,

@@ -180,6 +180,7 @@ async fn start_engine(hub: &Arc<Hub>, fs: Arc<SimFs>, wal: Wal) -> Engine {
                 has_scoped_acks: false,
                 files: Default::default(),
                 start_id: 1,
+                volume_id: None,
             },
             offer: RwLock::new(engine::env::Offer {
                 max_file_bytes: 1 << 30,
