@@ -15,7 +15,7 @@ impl Level {
     /// The lowest level at which this build serves. A store below it is raised before its streams open.
     pub const FLOOR: Level = Level(5);
     /// The highest level that this build supports.
-    pub const NEWEST: Level = Level(5);
+    pub const NEWEST: Level = Level(6);
 
     pub fn has(self, feature: Feature) -> bool {
         self >= feature.level()
