@@ -306,6 +306,24 @@ impl Wal {
         self.core.give_up_spare()
     }
 
+    /// The number of appends to any group since the log was opened.
+    pub fn appends(&self) -> u64 {
+        self.core.shared.lock().appends
+    }
+
+    /// Whether a power failure can lose entries that were reported as durable.
+    pub fn has_sync_interval(&self) -> bool {
+        self.core.options.sync != SyncPolicy::Always
+    }
+
+    /// Starts a commit if any record waits for one.
+    pub fn commit_soon(&self) {
+        let shared = self.core.shared.lock();
+        if !shared.queue.is_empty() {
+            self.core.wake_writer(shared);
+        }
+    }
+
     /// The log's statistics.
     pub fn stats(&self) -> Stats {
         self.core.shared.lock().stats()
@@ -441,6 +459,21 @@ impl Log {
         shared.set_value(self.group, key, value, None)?;
         let asked = shared.queue.hurry_if_long();
         self.core.signal(shared, asked);
+        Ok(())
+    }
+
+    /// As [`Log::set_state_lazy`], and `done` fires when the value is as durable as the [`SyncPolicy`] makes entries.
+    pub fn set_state_with_next(
+        &self,
+        key: u8,
+        value: Bytes,
+        done: impl FnOnce(Result<(), Error>) + Send + 'static,
+    ) -> Result<(), Error> {
+        let mut shared = self.core.shared.lock();
+        shared.set_value(self.group, key, value, Some(Box::new(done)))?;
+        if let Some(last) = shared.queue.last_mut() {
+            last.is_synced = false;
+        }
         Ok(())
     }
 

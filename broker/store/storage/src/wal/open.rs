@@ -178,6 +178,7 @@ fn assemble(
     let shared = Shared {
         options: options.clone(),
         reviewed_bytes: recovered.segments.size(),
+        appends: 0,
         is_encrypted: store.fs.keys().is_some(),
         groups: recovered.groups,
         segments: recovered.segments,

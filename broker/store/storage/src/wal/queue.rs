@@ -34,7 +34,7 @@ pub(super) struct Pending {
     /// Where the entry was copied from, if it was.
     pub from: Option<Place>,
     pub done: Option<Done>,
-    /// Whether this entry is fsynced under every sync policy.
+    /// Whether its batch is fsynced under every sync policy.
     pub is_synced: bool,
 }
 
@@ -99,11 +99,6 @@ impl Pending {
             body_crc: 0,
             synced_to,
         }
-    }
-
-    /// Whether its batch is fsynced regardless of the sync policy: a value whose caller waits for it.
-    pub(super) fn forces_sync(&self) -> bool {
-        self.is_synced || self.kind == Kind::Value && self.done.is_some()
     }
 
     pub(super) fn encoded_len(&self) -> u64 {

@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub free_bytes: u64,
     /// Size of the log when its owner last finished the checkpoints that were due.
     pub reviewed_bytes: u64,
+    /// The number of appends since the log was opened.
+    pub appends: u64,
     pub closed: bool,
     pub failed: Option<Error>,
 }
@@ -112,6 +114,7 @@ impl Shared {
             });
         }
         self.queue_entries(id, first_index, entries, done);
+        self.appends += 1;
         Ok(())
     }
 
@@ -364,6 +367,7 @@ impl Shared {
             stored_len,
             ticket,
             releases,
+            is_synced: done.is_some(),
             done,
             ..record
         });

@@ -144,7 +144,7 @@ impl Core {
     fn write_batch(&self, writer: &mut Writer, batch: Batch) -> Result<(), Error> {
         let (Batch { bytes, since }, records) = (batch, &mut writer.records);
         let needs_sync =
-            self.options.sync == SyncPolicy::Always || records.iter().any(Pending::forces_sync);
+            self.options.sync == SyncPolicy::Always || records.iter().any(|it| it.is_synced);
         let callbacks = records.iter_mut().filter_map(|record| record.done.take());
         let earlier = writer.callbacks.len();
         writer.callbacks.extend(callbacks);
