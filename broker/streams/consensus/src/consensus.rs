@@ -1,5 +1,6 @@
 //! All groups of one server.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -11,8 +12,8 @@ use crate::local::Local;
 use crate::raft::{self, Replica, Request};
 use crate::registry::{Driver, Shared};
 use crate::{
-    BoxFuture, DiskFault, Group, GroupId, Limits, Machine, MachineError, NodeId, OpenError,
-    Options, Start, StorageError, blocking, pacer,
+    BoxFuture, DiskFault, Floor, Gate, Group, GroupId, Limits, LogReport, Machine, MachineError,
+    NodeId, OpenError, Options, Start, StorageError, blocking, pacer,
 };
 
 /// The groups of one server: cheap to clone. Must be used inside a tokio runtime.
@@ -167,10 +168,47 @@ impl Consensus {
     pub fn set_reachable(&self, node: NodeId, is_reachable: bool) {
         self.shared.resources.reachable.set(node, is_reachable);
         if is_reachable {
-            for replica in self.shared.led_by(self.node()) {
-                replica.stop().spawn(replica.clone().retry_now(node));
-            }
+            self.retry_now(node);
         }
+    }
+
+    fn retry_now(&self, node: NodeId) {
+        for replica in self.shared.led_by(self.node()) {
+            replica.stop().spawn(replica.clone().retry_now(node));
+        }
+    }
+
+    /// Decides which replicas take part in their groups.
+    pub fn gate(&self) -> &Gate {
+        &self.shared.resources.gate
+    }
+
+    /// Exchanges Raft traffic with these peers only.
+    pub fn allow_peers(&self, peers: BTreeSet<NodeId>) {
+        for node in self.gate().allow(peers) {
+            self.retry_now(node);
+        }
+    }
+
+    /// Describes up to `count` of this server's logs, from the group `first` on. It may wait for the disk.
+    pub fn log_reports(&self, first: GroupId, count: usize) -> Vec<(u64, LogReport)> {
+        let wal = &self.shared.options.wal;
+        let report = |group: GroupId| {
+            let running = self.shared.replica(group);
+            let report = match running.filter(|replica| !replica.stop().is_raised()) {
+                Some(replica) => replica.log_report(),
+                None => raft::tombstone::report(&wal.log(group))?,
+            };
+            Some((group.0, report))
+        };
+        let groups = wal.groups().into_iter().filter(|group| *group >= first);
+        groups.filter_map(report).take(count).collect()
+    }
+
+    /// Makes a floor outlast this process and the group's log, for a group that this server has left.
+    pub fn keep_floor(&self, group: GroupId, floor: Floor) -> Result<(), StorageError> {
+        let raised = raft::tombstone::raise(&self.shared.options.wal.log(group), floor);
+        raised.map_err(|error| StorageError::log(group, error))
     }
 
     /// Records that a server's process seems to have exited, so that little is sent to it until it is reachable again.
@@ -220,9 +258,10 @@ impl Consensus {
     ///
     /// The request is in the group's queue when this returns, and the future only waits for the response. Call it in
     /// the order in which a connection's requests arrived, or pipelined entries are reordered and must be resent.
-    pub fn handle(&self, _from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
+    pub fn handle(&self, from: NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let size = request.len();
         let answer = match raft::request_group(request) {
+            _ if !self.gate().allows(from) => raft::refuse_unknown(),
             Err(answer) => answer,
             Ok((_, Request::Idle(groups))) => pacer::answer(&self.shared, &groups),
             Ok((group, request)) => match self.shared.replica(group) {

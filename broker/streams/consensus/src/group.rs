@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::registry::{Driver, Shared};
 use crate::stop::Stop;
 use crate::{
-    BoxFuture, ChangeError, GroupId, Lease, Members, NodeId, Progress, ProposeError, Release,
-    ReplicaStatus, Role, Support,
+    BoxFuture, ChangeError, Floor, GroupId, Lease, Members, NodeId, Progress, ProposeError,
+    Release, ReplicaStatus, Role, Support,
 };
 
 /// A pending change. Futures that run openraft are boxed, or every crate that awaits one would compile its own copy of
@@ -288,6 +288,25 @@ impl Group {
             Driver::Local(_) => Box::pin(ready(Err(lives_alone()))),
             Driver::Replicated(replica) => Box::pin(replica.release(node)),
         }
+    }
+
+    /// On the leader: commits an entry, and returns a floor for a replica that the [gate](crate::Gate) has muted. That
+    /// replica took no part in the commit, so no election or entry that it has forgotten can still succeed.
+    pub fn confirm_floor(&self) -> Changing<'_, Floor> {
+        match &self.driver {
+            Driver::Local(_) => Box::pin(ready(Err(lives_alone()))),
+            Driver::Replicated(replica) => Box::pin(replica.confirm_floor()),
+        }
+    }
+
+    /// Whether the [gate](crate::Gate) keeps this replica out of its group.
+    pub fn is_muted(&self) -> bool {
+        matches!(&self.driver, Driver::Replicated(replica) if replica.is_muted())
+    }
+
+    /// Whether this replica is muted, or lacks entries that it may have acknowledged before a rollback.
+    pub fn is_below_floor(&self) -> bool {
+        matches!(&self.driver, Driver::Replicated(replica) if replica.is_below_floor())
     }
 
     /// Whether other servers may have replicas of it.

@@ -35,11 +35,13 @@ mod codec;
 mod consensus;
 mod error;
 pub mod formation;
+mod gate;
 mod group;
 mod in_flight;
 mod kind;
 mod lease;
 mod local;
+mod log_report;
 mod machine;
 mod node;
 mod options;
@@ -54,9 +56,11 @@ mod transport;
 
 pub use consensus::Consensus;
 pub use error::{ChangeError, OpenError, ProposeError, StorageError};
+pub use gate::Gate;
 pub use group::{Changing, Group};
 pub use kind::check_seal;
 pub use lease::Lease;
+pub use log_report::{Floor, LogReport, Position, ReplicaReport};
 pub use machine::{
     DIVERGED, Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
     SnapshotWriter, WriteCheckpoint,

@@ -6,10 +6,11 @@ use std::sync::{Arc, Once};
 use parking_lot::RwLock;
 use storage::wal::Loss;
 
+use crate::gate::GatedTransport;
 use crate::local::Local;
 use crate::raft::{Replica, Resources};
 use crate::stop::Stop;
-use crate::{GroupId, NodeId, OpenError, Options, StorageError};
+use crate::{Gate, GroupId, NodeId, OpenError, Options, StorageError};
 
 pub(crate) struct Shared {
     pub(crate) options: Options,
@@ -48,9 +49,14 @@ impl Slot {
 }
 
 impl Shared {
-    pub(crate) fn new(options: Options) -> Self {
+    pub(crate) fn new(mut options: Options) -> Self {
+        let gate = Gate::default();
+        options.transport = Arc::new(GatedTransport {
+            gate: gate.clone(),
+            inner: options.transport,
+        });
         Self {
-            resources: Resources::new(&options.limits),
+            resources: Resources::new(&options.limits, gate),
             options,
             groups: RwLock::default(),
             pacer: Once::new(),

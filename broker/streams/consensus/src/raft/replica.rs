@@ -34,7 +34,7 @@ use crate::machine::DIVERGED;
 use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
-    Blocking, BoxFuture, ChangeError, DiskFault, GroupId, Machine, Members, NodeId, Options,
+    Blocking, BoxFuture, ChangeError, DiskFault, Gate, GroupId, Machine, Members, NodeId, Options,
     Progress, ProposeError, Release, ReplicaStatus, Role, StorageError, Support,
 };
 
@@ -43,6 +43,7 @@ mod change;
 mod config;
 mod disks;
 mod divergence;
+mod floor;
 mod lease;
 mod open;
 mod pacing;
@@ -65,6 +66,9 @@ pub(crate) struct Replica {
     requests: Arc<InFlight>,
     log: Log,
     reachable: Reachable,
+    gate: Gate,
+    /// Set until the gate has released this replica; see [`floor`].
+    is_muted: AtomicBool,
     diverged: Arc<parking_lot::Mutex<BTreeSet<GroupId>>>,
     follower_lease: FollowerLease,
     lease_claim: Arc<LeaseClaim>,
@@ -223,11 +227,13 @@ impl Replica {
             self.resume_election_timer();
         }
         match request {
-            Request::Append(rpc) => self.append(rpc, true).await,
-            Request::LeaselessAppend(rpc) => self.append(rpc, false).await,
-            Request::Vote(rpc) | Request::PreVote(rpc) if rpc.last_log_id < self.former_end => {
+            // A pre-vote changes nothing, and shows a candidate whose log is the newest.
+            _ if self.is_muted() && !matches!(request, Request::PreVote(_)) => {
                 refuse(Refused::Busy)
             }
+            Request::Append(rpc) => self.append(rpc, true).await,
+            Request::LeaselessAppend(rpc) => self.append(rpc, false).await,
+            Request::Vote(rpc) if !self.may_support(rpc.last_log_id) => refuse(Refused::Busy),
             Request::Vote(rpc) => match Box::pin(self.vote_for(rpc.clone())).await {
                 Ok(response) => {
                     let own = (self.options.node, response.vote, response.last_log_id);
@@ -239,9 +245,10 @@ impl Replica {
             },
             Request::PreVote(rpc) => {
                 self.show_leadership();
+                let may_support = self.may_support(rpc.last_log_id);
                 match Box::pin(raft.pre_vote(rpc)).await {
                     Ok(mut response) => {
-                        response.vote_granted &= !self.has_idle_leader();
+                        response.vote_granted &= may_support && !self.has_idle_leader();
                         vote_answer(&response)
                     }
                     Err(_) => stopped(),
@@ -522,7 +529,7 @@ impl Replica {
             first_index: self.log.first_index(),
             last_index: index(metrics.last_log),
             last_term: metrics.last_log.map_or(0, |log_id| log_id.leader_id.term),
-            former_end: (self.former_end).map_or((0, 0), |end| (end.leader_id.term, end.index)),
+            former_end: self.floor().map_or((0, 0), |end| (end.term, end.index)),
             log_bytes: self.log.size_bytes(),
             voted_for: Some(vote.leader_id.voted_for),
             proposed: self.in_flight.count(),

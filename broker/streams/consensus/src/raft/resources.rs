@@ -8,13 +8,14 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::reachable::Reachable;
-use crate::{GroupId, Limits};
+use crate::{Gate, GroupId, Limits};
 
 /// Elections that a server runs at once after a start or a failover.
 const ELECTIONS_MAX: usize = 32;
 
 pub(crate) struct Resources {
     pub(crate) reachable: Reachable,
+    pub(crate) gate: Gate,
     pub(crate) log_reversions: Arc<AtomicU64>,
     /// The groups whose replicas stay closed until their logs are deleted, because they have diverged.
     pub(crate) diverged: Arc<Mutex<BTreeSet<GroupId>>>,
@@ -23,9 +24,10 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    pub(crate) fn new(limits: &Limits) -> Self {
+    pub(crate) fn new(limits: &Limits, gate: Gate) -> Self {
         Self {
             reachable: Reachable::default(),
+            gate,
             log_reversions: Arc::default(),
             diverged: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),

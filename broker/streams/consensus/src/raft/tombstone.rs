@@ -8,9 +8,12 @@
 use storage::wal::{self, Log, Wal};
 
 use super::log_store::key;
-use super::record::{decode_log_id, decode_log_id_option, encode_log_id_option};
-use super::types::LogId;
-use crate::GroupId;
+use super::record::{
+    decode_log_id, decode_log_id_option, decode_vote, encode_log_id_option, encode_vote,
+};
+use super::types::{LogId, abstention, log_id_at, position_of};
+use crate::kind::Kind;
+use crate::{Floor, GroupId, LogReport};
 
 /// Replaces the log of a closed group with its tombstone.
 pub(crate) fn write(wal: &Wal, group: GroupId) -> Result<(), wal::Error> {
@@ -23,6 +26,30 @@ pub(crate) fn write(wal: &Wal, group: GroupId) -> Result<(), wal::Error> {
     let end = ends.into_iter().fold(last_entry(&log), Ord::max);
     let end = encode_log_id_option(end.as_ref());
     log.replace_with_state([(key::VOTE, vote), (key::FORMER_END, end)], drop)
+}
+
+/// Records that a former replica's log may have reached a floor, whether or not its log is still here.
+pub(crate) fn raise(log: &Log, floor: Floor) -> Result<(), wal::Error> {
+    if log.state(key::VOTE).is_none() {
+        log.set_state_lazy(key::VOTE, encode_vote(&abstention(floor.term)))?;
+    }
+    let end = former_end(log).max(floor.end.map(log_id_at));
+    log.set_state_lazy(key::FORMER_END, encode_log_id_option(end.as_ref()))
+}
+
+/// Describes a closed replica or a tombstone. `None` for any other log.
+pub(crate) fn report(log: &Log) -> Option<LogReport> {
+    if !Kind::Replicated.is_of(log) && !exists(log) {
+        return None;
+    }
+    let vote = log.state(key::VOTE).and_then(|it| decode_vote(it).ok());
+    let end = last_entry(log).max(position(log, key::PURGED));
+    Some(LogReport {
+        term: vote.map_or(0, |vote| vote.leader_id.term),
+        end: end.map(position_of),
+        committed: position(log, key::COMMITTED).map(position_of),
+        replica: None,
+    })
 }
 
 pub(crate) fn exists(log: &Log) -> bool {

@@ -14,7 +14,7 @@ use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
 use super::continuity::Proposal;
 use super::runtime::MeasuredTokio;
-use crate::NodeId;
+use crate::{NodeId, Position};
 
 /// The types of all our groups. The random generator is task-local and seeded, so a group draws
 /// the same election timeouts in every run of a simulation.
@@ -162,6 +162,22 @@ impl<T: OptionalSend + 'static> Responder<Types, T> for Ticket<T> {
             _ => {}
         }
     }
+}
+
+pub(super) fn position_of(log_id: LogId) -> Position {
+    Position {
+        term: log_id.leader_id.term,
+        index: log_id.index,
+    }
+}
+
+pub(super) fn log_id_at(position: Position) -> LogId {
+    LogId::new_term_index(position.term, position.index)
+}
+
+/// A vote that supports no candidate of this term. It still yields to the term's leader.
+pub(super) fn abstention(term: u64) -> Vote {
+    Vote::new(term, NodeId::default())
 }
 
 impl From<u64> for NodeId {

@@ -152,7 +152,7 @@ impl Replica {
     }
 
     /// Commits the members again, unchanged. A joint membership stays joint.
-    async fn commit_members(&self) -> Result<(), ChangeError> {
+    pub(super) async fn commit_members(&self) -> Result<(), ChangeError> {
         let unchanged = ChangeMembers::RemoveNodes(BTreeSet::new());
         self.commit(self.raft.change_membership(unchanged, false))
             .await
@@ -372,7 +372,7 @@ impl Replica {
         slowest.map(|slowest| slowest.min(index))
     }
 
-    fn ensure_leader(&self) -> Result<(), ChangeError> {
+    pub(super) fn ensure_leader(&self) -> Result<(), ChangeError> {
         if self.stop.is_raised() {
             return Err(ChangeError::Closed);
         }

@@ -13,7 +13,7 @@ use super::super::types::Runtime;
 use super::*;
 use crate::kind::Kind;
 use crate::raft::Resources;
-use crate::{OpenError, Start};
+use crate::{Floor, OpenError, Start};
 
 impl Replica {
     /// Opens the stored state and starts the replica.
@@ -40,6 +40,7 @@ impl Replica {
         let mut store = open_log(options, &log, invariants, &applied)?;
         store.is_always_synced = machine.is_always_synced();
         if let Start::Alone(voter_sets) = &start {
+            resources.gate.forget_end(group);
             tombstone::forget(&log).map_err(|error| StorageError::log(group, error))?;
             let continued =
                 sole_voter::force_membership(voter_sets, options.node, &mut store, &mut state);
@@ -96,6 +97,8 @@ impl Replica {
             end_at_open,
             log,
             reachable: resources.reachable.clone(),
+            gate: resources.gate.clone(),
+            is_muted: AtomicBool::new(true),
             election_slots: resources.election_slots.clone(),
             diverged: resources.diverged.clone(),
             follower_lease,
@@ -124,20 +127,37 @@ impl Replica {
             stop,
             receiver: Receiver::default(),
         });
-        replica.take_part(is_new).await;
+        replica.start(is_new).await;
         Ok(replica)
     }
 
-    async fn take_part(self: &Arc<Self>, is_new: bool) {
+    async fn start(self: &Arc<Self>, is_new: bool) {
         self.stop.spawn(self.clone().watch_roles());
         self.stop.spawn(self.clone().resolve_split_votes());
-        if !self.may_campaign() {
+        if let Some(floor) = self.gate.release_of(self.group) {
+            return self.take_part(floor, is_new).await;
+        }
+        let replica = self.clone();
+        self.stop.spawn(async move {
+            tokio::select! {
+                biased;
+                () = replica.stop.stopped() => {}
+                floor = replica.gate.released(replica.group) => replica.take_part(floor, is_new).await,
+            }
+        });
+    }
+
+    async fn take_part(self: &Arc<Self>, floor: Floor, is_new: bool) {
+        self.unmute(floor).await;
+        if !self.has_reached_floor() {
             return;
         }
         let voters = self.members().voters;
         if voters == BTreeSet::from([self.options.node]) {
             // No other replica could be elected, so campaign at once.
-            let _ = self.raft.trigger().elect(false).await;
+            if self.may_campaign() {
+                let _ = self.raft.trigger().elect(false).await;
+            }
         } else if !is_new {
             self.stop.spawn(self.clone().wake());
         } else if voters.len() > 1 {

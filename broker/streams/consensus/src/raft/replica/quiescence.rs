@@ -81,7 +81,7 @@ impl Replica {
 
     /// Whether this replica follows the heartbeat's leader, and has applied as many entries.
     pub(crate) fn confirm(&self, idle: &IdleGroup) -> bool {
-        if self.stop.is_raised() || self.applied.index() < Some(idle.applied) {
+        if self.stop.is_raised() || self.is_muted() || self.applied.index() < Some(idle.applied) {
             return false;
         }
         let mut contact = self.contact();

@@ -32,7 +32,7 @@ impl Replica {
             () = self.stop.stopped() => return,
             () = self.founding_turn(&members) => {}
         }
-        if !self.may_lead(self.options.node) {
+        if !self.is_eligible() {
             return;
         }
         // Once openraft answers, it has published its vote.
@@ -57,9 +57,7 @@ impl Replica {
 
     /// A replica that is handing over knows no leader either, but must not run against its successor.
     async fn campaign_after_start(&self, with_pre_vote: bool) {
-        if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0
-            && self.may_lead(self.options.node)
-        {
+        if self.handed_over.load(std::sync::atomic::Ordering::Acquire) == 0 && self.is_eligible() {
             self.note_campaign("no leader was found after the start");
             // An error means that the group stops, which is noticed elsewhere.
             self.raft.trigger().elect(with_pre_vote).await.ok();
@@ -172,12 +170,6 @@ impl Replica {
             "no leader was heard within the election timeout",
             |(_, reason)| reason,
         )
-    }
-
-    /// Whether the log is at least as up to date as that of this server's former replica.
-    pub(super) fn may_campaign(&self) -> bool {
-        self.former_end.is_none()
-            || self.raft.data_metrics().borrow_watched().last_log >= self.former_end
     }
 
     pub(super) fn is_eligible(&self) -> bool {
