@@ -13,8 +13,8 @@ use engine::clock::SteadyClock;
 use engine::disk::Disk;
 use engine::env::{Ceilings, Env, OFFERED_PERCENT, Offer, Options as EngineOptions, StorageEnv};
 use engine::level::{ActiveLevel, Level};
-use engine::peer::Lineage;
 use engine::random::Random;
+use engine::verdict::Verdict;
 use engine::{Engine, Founding};
 use parking_lot::RwLock;
 use peers::Peers;
@@ -28,21 +28,18 @@ use storage::wal::{self, SyncPolicy, Wal};
 
 use crate::archive;
 use crate::bus::HubBus;
-use crate::fencing::Superseded;
-use crate::links::{Links, PeerServices, RpcClient};
+use crate::links::{Links, PeerServices, RpcClient, Superseded};
 use crate::old_store::OldStore;
 use crate::sizing::Sizing;
 use crate::{memory, routes, system_account};
 
 mod default_store;
-mod duplicate;
 mod federation;
 mod incomplete;
-mod recovery;
+mod verdict;
 
 pub use default_store::DefaultStore;
 pub use federation::federate;
-use recovery::Step;
 
 /// How long bootstrap waits for the remaining servers once a majority is connected.
 const BOOTSTRAP_SETTLE: Duration = Duration::from_secs(1);
@@ -82,13 +79,14 @@ impl JetStream {
             (Some(_), Some(name)) => Some(name.clone()),
             (Some(_), None) => bail!("jetstream cluster requires `server_name` to be set"),
         };
-        let step = |identity: &Identity| {
-            Step::of(options, superseded, identity.node, &Lineage::of(identity))
+        let decide = |identity: &Identity| {
+            let cluster = identity.cluster.as_ref().map(|it| it.cluster);
+            verdict::of(options, superseded, &store_dir, identity.node, cluster)
         };
         // A forced recovery has no quorum to wait for, and an unfinished import can be repeated.
         let needs_quorum = |identity: &Identity| {
             cluster.is_some()
-                && step(identity) == Step::None
+                && decide(identity) == Verdict::Serve
                 && !identity.is_recovering
                 && !is_importing
         };
@@ -98,21 +96,18 @@ impl JetStream {
             return Ok(Started::Waiting(store));
         }
         let (mut fs, mut identity) = open_store(options, &store_dir)?;
-        if step(&identity) == Step::Fence {
+        if decide(&identity) == Verdict::Fenced {
             // The lock keeps a store in place that another process uses.
             let log_dir = store_dir.join(LOG_DIR);
             let lock = DiskFs
                 .create_dir_all(&log_dir)
                 .and_then(|()| DiskFs.lock(&log_dir.join(wal::LOCK_NAME)));
             let _lock = lock.context("cannot lock the fenced store")?;
-            recovery::set_aside(&store_dir, &identity)?;
+            verdict::set_aside(&store_dir, &identity)?;
             (fs, identity) = open_store(options, &store_dir)?;
         }
-        let step = step(&identity);
-        if step == Step::Refuse {
-            duplicate::mark(&store_dir)?;
-        }
-        duplicate::refuse(&store_dir)?;
+        let verdict = decide(&identity);
+        verdict::refuse(&store_dir, &verdict)?;
         let watch = DiskWatch::new(wal::monotonic_clock());
         let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(fs, watch.clone()));
         let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
@@ -132,7 +127,7 @@ impl JetStream {
             identity.node,
             level.clone(),
             max_rtt,
-            recovery::fenced(options),
+            verdict::fenced(options),
             superseded.clone(),
         );
         let peers = Peers::new(Arc::new(links.clone()), sizing.peer_queue_bytes(), max_rtt);
@@ -176,7 +171,7 @@ impl JetStream {
             archive: archive.transpose().context("jetstream archive")?,
         };
         let (engine, start) = Engine::new(env)?;
-        if let Err(error) = recover(&engine, &mut identity, options, step).await {
+        if let Err(error) = recover(&engine, &mut identity, options, &verdict).await {
             drop(engine);
             log.close().await;
             bail!("forced recovery failed: {error}");
@@ -185,7 +180,7 @@ impl JetStream {
             engine: engine.clone(),
             log,
             peer_services: None,
-            is_join_only: step == Step::Join,
+            is_join_only: verdict == Verdict::AwaitsCluster,
         };
         if let Some(name) = cluster {
             let expected = routes::expected_servers(options);
@@ -201,13 +196,20 @@ impl JetStream {
         Ok(Started::Running(jetstream))
     }
 
-    /// Whether a forced recovery or a duplicate store requires JetStream to restart on this server.
+    /// Whether the verdict on the store has changed so that JetStream must restart on this server.
     pub fn needs_restart(&self, options: &Options, superseded: &Superseded) -> bool {
-        let lineage = self.engine.lineage().borrow().clone();
-        match Step::of(options, superseded, self.engine.env().node(), &lineage) {
-            Step::Rebuild | Step::Fence | Step::Refuse => true,
-            Step::Join => !self.is_join_only,
-            Step::None => self.is_join_only && lineage.cluster.is_none(),
+        let env = self.engine.env();
+        let cluster = self.engine.lineage().borrow().cluster;
+        match verdict::of(
+            options,
+            superseded,
+            &env.options.store_dir,
+            env.node(),
+            cluster,
+        ) {
+            Verdict::AwaitsCluster => !self.is_join_only,
+            Verdict::Serve => self.is_join_only && cluster.is_none(),
+            _ => true,
         }
     }
 
@@ -231,7 +233,7 @@ fn inspect_store(
     DiskFs
         .create_dir_all(store_dir)
         .with_context(|| format!("could not create storage directory {}", store_dir.display()))?;
-    incomplete::refuse(&DiskFs, store_dir)?;
+    verdict::refuse_incomplete(store_dir)?;
     let secrets = secrets(&options.jetstream);
     let fs = disk(key_file::read(
         &DiskFs,
@@ -267,11 +269,11 @@ async fn recover(
     engine: &Engine,
     identity: &mut Identity,
     options: &Options,
-    step: Step,
+    verdict: &Verdict,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    if step == Step::Rebuild {
+    if *verdict == Verdict::Survivor {
         let id = ClusterId(rand::random());
-        engine.begin_recovery(identity, id, recovery::fenced(options))?;
+        engine.begin_recovery(identity, id, verdict::fenced(options))?;
     }
     if identity.is_recovering && options.cluster.port.is_none() {
         return Err("it was interrupted; start the server with its cluster configuration".into());

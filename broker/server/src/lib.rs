@@ -16,7 +16,6 @@ mod claims;
 mod client_port;
 mod descriptors;
 mod domain;
-mod fencing;
 mod files;
 mod gateways;
 mod https;

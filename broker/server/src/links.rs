@@ -2,6 +2,7 @@
 
 mod duplicates;
 mod foreign;
+mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,6 +16,7 @@ use engine::Engine;
 use engine::foreign::{ForeignStore, StoreState};
 use engine::level::{ActiveLevel, Level, LevelRange};
 use engine::peer::{Hello, Lineage, PeerCalls, UnsupportedRpc};
+use engine::witness::{Fenced, Twin};
 use parking_lot::RwLock;
 use peers::failure_detector::FailureDetector;
 use peers::{self, Channel, Dialer, PeerStream, Peers, Reply, Service};
@@ -24,13 +26,16 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
-use crate::fencing::{Fenced, Superseded};
 use crate::{bootstrap, old_store};
 
 /// Connection attempts to the address of a disconnected server, to detect that its process has exited.
 const EXIT_PROBES: usize = 5;
 const EXIT_PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 const EXIT_PROBE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The clusters and stores that were found to be fenced since this process started. It outlasts a restart of JetStream,
+/// which acts on it.
+pub type Superseded = Arc<watch::Sender<BTreeSet<Fenced>>>;
 
 /// The peers that this server has a route to.
 #[derive(Clone)]
@@ -59,6 +64,10 @@ struct PeerTable {
     /// The processes whose node id another one has, by server id, until [`duplicates`] has decided.
     waiting: BTreeMap<String, (NodeId, PeerEntry)>,
     departed: foreign::Departed,
+    /// The processes that have this server's own node id, by server id.
+    twins: BTreeMap<String, Twin>,
+    /// Set once enough peers have taken this process for a duplicate.
+    is_duplicate: bool,
 }
 
 #[derive(Clone)]
@@ -115,6 +124,10 @@ impl PeerTable {
         (self.connected.get(&node)).is_some_and(|known| known.server_id != server_id)
     }
 
+    fn is_starting(&self, node: NodeId) -> bool {
+        (self.connected.get(&node)).is_some_and(|known| known.store.waits_at.is_some())
+    }
+
     /// The address and the server id of a peer.
     fn location(&self, node: NodeId) -> Option<(String, String)> {
         let entry = self.connected.get(&node)?;
@@ -125,6 +138,7 @@ impl PeerTable {
     /// routes of a machine that lost power time out long after it is back.
     fn remove_process(&mut self, server_id: &str) -> Option<NodeId> {
         self.waiting.remove(server_id);
+        self.twins.remove(server_id);
         let mut known = self.connected.iter();
         let (node, _) = known.find(|(_, entry)| entry.server_id == server_id)?;
         let node = *node;
@@ -324,14 +338,10 @@ impl Links {
             Some(hello) if event.up => {
                 let node = hello.node;
                 if node == self.local_node {
-                    if self.shares_lineage(node, &hello.lineage) {
-                        tracing::error!(
-                            server = event.server_name,
-                            "another server runs with a copy of the same store"
-                        );
-                    }
-                    return;
+                    return self.meet_twin(event, &hello);
                 }
+                // A twin may have set its store aside.
+                self.table.write().twins.remove(&event.server_id);
                 let own_id = &self.hub.shared.options().server.server_id;
                 let entry = PeerEntry {
                     server_id: event.server_id.clone(),
@@ -344,10 +354,8 @@ impl Links {
                 };
                 self.connect(node, entry, engine, peers);
                 let voters = engine.meta().group().map(|meta| meta.members().voters);
-                if self.table.read().is_refused(&voters.unwrap_or_default()) {
-                    let fenced = Fenced::Duplicate(self.local_node);
-                    self.superseded.send_if_modified(|all| all.insert(fenced));
-                }
+                let mut table = self.table.write();
+                table.is_duplicate |= table.is_refused(&voters.unwrap_or_default());
             }
             _ => {
                 (self.refused).send_if_modified(|all| all.remove(&event.server_id));
@@ -363,6 +371,28 @@ impl Links {
                     tokio::spawn(links.notify_if_exited(node, address, engine.clone()));
                 }
             }
+        }
+    }
+
+    fn meet_twin(&self, event: &RouteEvent, hello: &Hello) {
+        let is_of_cluster = hello.lineage.cluster == self.lineage.read().cluster;
+        if !self.shares_lineage(hello.node, &hello.lineage) || !is_of_cluster {
+            return;
+        }
+        let twin = Twin {
+            name: event.server_name.clone(),
+            waits_at: hello.store.waits_at,
+        };
+        let known = self
+            .table
+            .write()
+            .twins
+            .insert(event.server_id.clone(), twin);
+        if known.is_none() {
+            tracing::error!(
+                server = event.server_name,
+                "another server runs with a copy of the same store"
+            );
         }
     }
 
@@ -408,6 +438,7 @@ impl PeerServices {
     pub fn start(links: Links, peers: Peers, engine: Engine) -> PeerServices {
         let (hub, max_rtt) = (links.hub.clone(), links.max_rtt);
         *links.lineage.write() = engine.lineage().borrow().clone();
+        links.store.send_replace(engine.store_state());
         let service = Arc::new(RpcService(engine.clone(), links.clone()));
         hub.routes
             .on_peer_stream(Arc::new(move |hello: PeerHello, stream| {
@@ -430,7 +461,7 @@ impl PeerServices {
         ));
         tasks.spawn(task_cpu::measure(
             "peer",
-            foreign::run(links.clone(), engine.clone()),
+            verdict::run(links.clone(), engine.clone()),
         ));
         tasks.spawn(task_cpu::measure(
             "peer",
@@ -543,6 +574,18 @@ impl PeerCalls for RpcClient {
 
     fn foreign_stores(&self) -> Vec<ForeignStore> {
         self.links.foreign_stores()
+    }
+
+    fn fenced(&self) -> BTreeSet<Fenced> {
+        let mut fenced = self.links.superseded.borrow().clone();
+        if self.links.table.read().is_duplicate {
+            fenced.insert(Fenced::Duplicate(self.links.local_node));
+        }
+        fenced
+    }
+
+    fn twins(&self) -> Vec<Twin> {
+        self.links.table.read().twins.values().cloned().collect()
     }
 }
 

@@ -12,8 +12,8 @@ use settings::options::Cipher;
 use sockets::{Hub, JetStreamInfo};
 use tokio::sync::{Mutex, watch};
 
-use crate::fencing::Superseded;
 use crate::jetstream::{DefaultStore, JetStream, Started, federate};
+use crate::links::Superseded;
 use crate::old_store::OldStore;
 use crate::store_location::StoreLocation;
 use crate::{accounts, bootstrap};
@@ -173,7 +173,7 @@ impl Switch {
         &self.superseded
     }
 
-    /// Whether JetStream must be turned off and on: for a forced recovery, or because its store has been waiting.
+    /// Whether JetStream must be turned off and on: for a new verdict on its store, or because its store has been waiting.
     pub async fn needs_restart(&self, options: &Options) -> bool {
         let state = self.state.lock().await;
         let jetstream = state.jetstream.as_ref();

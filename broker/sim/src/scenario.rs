@@ -5,7 +5,10 @@
 
 use std::time::Duration;
 
+use consensus::NodeId;
 use engine::bus::Outgoing;
+use engine::level::Level;
+use engine::verdict::witnesses::MAJORITY_WAIT;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -77,10 +80,15 @@ pub async fn until_ready(cluster: &Cluster) {
                     && meta.directory().members().len() + 1 == sites.len()
             });
             let env = engine.env();
+            // A member that is missing holds the level back.
+            let level = match engine.meta().members().iter().all(|it| nodes.contains(it)) {
+                true => env.offer().ceilings.max_feature_level,
+                false => Level::FLOOR,
+            };
             engine.is_ready()
                 && engine.meta_leader().is_some()
                 && engine.meta_leader() == cluster.meta_leader(*site)
-                && env.level.get() >= env.offer().ceilings.max_feature_level
+                && env.level.get() >= level
                 && knows_all
         })
     };
@@ -88,6 +96,12 @@ pub async fn until_ready(cluster: &Cluster) {
         sites.iter().all(is_ready).then_some(())
     })
     .await;
+}
+
+/// Starts a majority of the brokers, and lets it wait for the others as long as it does.
+pub async fn start_majority(cluster: &mut Cluster, nodes: &[NodeId]) {
+    nodes.iter().for_each(|node| cluster.start(*node));
+    tokio::time::sleep(MAJORITY_WAIT).await;
 }
 
 /// Waits until a broker that hears its quorum leads the stream, and all have heard that it listens.
@@ -150,7 +164,7 @@ pub async fn publish(client: &mut Client) -> u64 {
 pub async fn until_newest_level(cluster: &Cluster) {
     for engine in cluster.brokers.values().filter_map(|it| it.engine()) {
         let mut levels = engine.env().level.changes();
-        let raised = levels.wait_for(|level| *level == engine::level::Level::NEWEST);
+        let raised = levels.wait_for(|level| *level == Level::NEWEST);
         assert!(
             tokio::time::timeout(Duration::from_secs(2), raised)
                 .await

@@ -1,11 +1,11 @@
-//! Refuses a store that has data but has lost its identity or its WAL.
+//! Finds out whether a store has data but has lost its identity or its WAL.
 //!
 //! Under a new identity the server would delete its replicas as orphans. With a new WAL it would vote as if it had
 //! never acknowledged anything.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 
-use anyhow::ensure;
 use storage::fs::FileSystem;
 
 use super::LOG_DIR;
@@ -13,10 +13,10 @@ use super::LOG_DIR;
 /// A first start writes the identity and opens the WAL before it puts anything into these.
 const DATA_DIRS: [&str; 2] = ["meta", "streams"];
 
-pub(super) fn refuse(fs: &dyn FileSystem, store_dir: &Path) -> anyhow::Result<()> {
+pub(super) fn missing_part(fs: &dyn FileSystem, store_dir: &Path) -> io::Result<Option<PathBuf>> {
     let has_entries = |name: &str| {
         let dir = store_dir.join(name);
-        anyhow::Ok(fs.exists(&dir)? && !fs.read_dir(&dir)?.is_empty())
+        io::Result::Ok(fs.exists(&dir)? && !fs.read_dir(&dir)?.is_empty())
     };
     let has_log = has_entries(LOG_DIR)?;
     let mut has_data = false;
@@ -24,22 +24,17 @@ pub(super) fn refuse(fs: &dyn FileSystem, store_dir: &Path) -> anyhow::Result<()
         has_data |= has_entries(dir)?;
     }
     let has_identity = fs.exists(&store_dir.join("identity"))?;
-    for (name, is_lost) in [
+    let parts = [
         ("identity", !has_identity && (has_log || has_data)),
         (LOG_DIR, !has_log && has_data),
-    ] {
-        ensure!(
-            !is_lost,
-            "the store {} has data, but its {name:?} is missing. Put it back. In a cluster, you can move the \
-             whole directory away instead: the server then rejoins and its replicas are rebuilt from its peers",
-            store_dir.display()
-        );
-    }
-    Ok(())
+    ];
+    let missing = parts.into_iter().find(|(_, is_lost)| *is_lost);
+    Ok(missing.map(|(name, _)| store_dir.join(name)))
 }
 
 #[cfg(test)]
 mod tests {
+    use engine::verdict::Verdict;
     use storage::fs::{SimFs, write_file};
 
     use super::*;
@@ -50,7 +45,8 @@ mod tests {
             fs.create_dir_all(file.parent().unwrap()).unwrap();
             write_file(&fs, &file, b"x").unwrap();
         }
-        refuse(&fs, dir).err().map(|error| error.to_string())
+        let missing = missing_part(&fs, dir).unwrap();
+        missing.map(|part| Verdict::Incomplete(part).to_string())
     }
 
     #[test]

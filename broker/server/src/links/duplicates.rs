@@ -3,6 +3,8 @@
 //! A peer keeps the process that it has while that one responds. Once it has responded after the other arrived, both
 //! are known to have run at the same time, and the peer announces that it refuses the other. The refusal lasts as
 //! long as the route, also after the chosen process has stopped: the two stores have different histories.
+//!
+//! A process that has not entered its cluster has no such claim. It may be the lesser copy, and then yields by itself.
 
 use std::time::Duration;
 
@@ -22,6 +24,9 @@ pub(super) async fn run(links: Links, engine: Engine, peers: Peers) {
             continue;
         }
         for (server_id, (node, entry)) in waiting {
+            if links.table.read().is_starting(node) && !links.detector.is_suspected(node) {
+                continue;
+            }
             let current = || links.table.read().location(node);
             let pinged = current().filter(|_| !links.detector.is_suspected(node));
             let timeout = PING_TIMEOUT + links.max_rtt;

@@ -2,6 +2,7 @@
 
 use engine::disk::DiskFault;
 use engine::level::Level;
+use engine::verdict::Verdict;
 use engine::{APPLY_LAG_MAX, Engine, ReplicaProblem};
 use jetstream::timestamp::Timestamp;
 use serde::Serialize;
@@ -222,8 +223,9 @@ fn look_at_disk(engine: &Engine, is_readiness: bool, found: &mut Found) {
 
 fn look_at_meta(engine: &Engine, found: &mut Found) {
     let kind = ProblemKind::Jetstream;
-    if let Some(exclusion) = engine.exclusion() {
-        return found.add_plain(UNAVAILABLE, kind, exclusion.to_string());
+    let verdict = engine.verdict();
+    if verdict != Verdict::Serve {
+        return found.add_plain(UNAVAILABLE, kind, verdict.to_string());
     }
     // A new cluster is below the floor too, but only until its first election.
     let has_streams = || {
@@ -240,9 +242,6 @@ fn look_at_meta(engine: &Engine, found: &mut Found) {
     }
     if !engine.is_ready() {
         return found.add_plain(UNAVAILABLE, kind, "JetStream is still recovering streams");
-    }
-    if let Some(reason) = engine.suspension() {
-        return found.add_plain(UNAVAILABLE, kind, reason);
     }
     let Some(meta) = jsz::meta_cluster(engine) else {
         return;

@@ -15,6 +15,7 @@ mod mqtt;
 mod process;
 mod scheduling;
 mod sheet;
+mod store;
 mod tasks;
 mod wal;
 
@@ -69,6 +70,7 @@ impl Collector for ServerCollector {
             jetstream::fill(&engine, &mut sheet);
             mqtt::fill(engine.mqtt_stats(), &mut sheet);
             disk::fill(engine.env(), &mut sheet);
+            store::fill(&engine, &mut sheet);
             wal::fill(&engine.env().wal, &mut sheet);
         }
         connections::fill_account_names(sources, &mut sheet);

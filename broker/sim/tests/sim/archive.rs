@@ -376,7 +376,7 @@ fn a_rescued_server_copies_the_objects_and_leaves_those_of_its_former_cluster() 
             .await;
         }
         cluster.crash(nodes[0]).await;
-        nodes[1..].iter().for_each(|node| cluster.start(*node));
+        sim::scenario::start_majority(cluster, &nodes[1..]).await;
         until_serving(cluster, "S").await;
         assert_readable(cluster, 1..=MESSAGES).await;
     });

@@ -117,11 +117,9 @@ impl Site<'_> {
         self.cluster.crash(node).await;
         self.set_clock(node, offset_ns);
         self.cluster.start(node);
-        let engine = || self.cluster.brokers[&node].engine();
-        until("it is ready", || {
-            engine().filter(|it| it.is_ready()).map(drop)
-        })
-        .await;
+        let engine = self.cluster.brokers[&node].engine().expect("it runs");
+        let opened = tokio::time::timeout(PATIENCE, engine.ready()).await;
+        assert!(opened.is_ok(), "its replicas are not open");
     }
 
     async fn api(&mut self, subject: &str, body: Value) -> Value {
@@ -475,8 +473,8 @@ fn a_broker_that_starts_with_its_clock_ahead_removes_nothing() {
                 site.cluster.crash(node).await;
             }
             site.restart_one(holder, offset_ns).await;
-            site.until_led().await;
             others().for_each(|node| site.cluster.start(node));
+            site.until_led().await;
             site.expect_expiry(sent, MAX_AGE, SETTLE).await;
         });
     }

@@ -72,7 +72,7 @@ fn a_minority_does_not_reach_the_floor() {
 }
 
 #[test]
-fn a_store_that_has_recorded_the_floor_serves_without_its_peers() {
+fn a_store_that_has_recorded_the_floor_opens_without_its_peers() {
     play_below_floor(1, async |cluster| {
         let nodes = cluster.nodes();
         pin(cluster, nodes[0], Level::NEWEST);
@@ -82,7 +82,9 @@ fn a_store_that_has_recorded_the_floor_serves_without_its_peers() {
             cluster.crash(*node).await;
         }
         cluster.start(nodes[0]);
-        until("it is ready", || serving(cluster).pop()).await;
+        let engine = cluster.brokers[&nodes[0]].engine().expect("it runs");
+        let opened = tokio::time::timeout(SETTLE, engine.ready()).await;
+        assert!(opened.is_ok());
     });
 }
 

@@ -7,13 +7,15 @@
 
 use consensus::formation::ClusterId;
 
-/// The state that a server announces about its store. Older releases announce neither field.
+/// The state that a server announces about its store. Older releases announce none of it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreState {
     /// The server's metadata is loaded and has no streams.
     pub is_empty: bool,
     /// The server's cluster came from a forced recovery, and has a meta leader.
     pub is_recovered: bool,
+    /// See [`crate::witness::Twin::waits_at`].
+    pub waits_at: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,6 +80,7 @@ mod tests {
         let states = flags.map(|(is_empty, is_recovered)| StoreState {
             is_empty,
             is_recovered,
+            waits_at: None,
         });
         let store = |state| ForeignStore {
             server: "n3".to_owned(),

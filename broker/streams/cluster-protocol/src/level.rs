@@ -47,6 +47,13 @@ features! {
         /// Assignments count their updates.
         AssignmentVersions,
     }
+    6 => {
+        /// Peers witness the progress of each other's stores. It needs no active level, because older releases ignore
+        /// the records.
+        Witnesses,
+        /// Group IDs have gaps that depend on their streams.
+        SparseGroupIds,
+    }
 }
 
 impl Default for Level {

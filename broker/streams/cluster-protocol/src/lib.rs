@@ -7,5 +7,6 @@ pub mod level;
 pub mod meta;
 pub mod peer;
 mod request_id;
+pub mod witness;
 
 pub use request_id::RequestId;

@@ -26,6 +26,8 @@ pub use streams::{Load, Promised, Promises, Streams};
 
 /// The meta group's own id. Streams get ids from `FIRST_STREAM_GROUP` on and never share one.
 pub const META_GROUP: GroupId = GroupId(1);
+/// The WAL group that holds the [records of the stores](crate::witness). It has no entries.
+pub const WITNESS_GROUP: GroupId = GroupId(2);
 const FIRST_STREAM_GROUP: u64 = 16;
 
 /// The cluster's record of a server.

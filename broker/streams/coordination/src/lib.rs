@@ -19,11 +19,12 @@ pub mod placement;
 pub mod read_index;
 mod registry;
 mod servers;
+pub mod verdict;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use member::LocalMember;
+pub use member::{LocalMember, Witnessed};
 use meta_group::MetaGroup;
 pub use registry::Registry;
 use replicas::env::Env;

@@ -1,19 +1,20 @@
 //! This server's membership of its cluster: which cluster its store belongs to, and whether it may serve.
 
-mod foreign;
 mod leaderless;
+mod verdict;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::NodeId;
 use consensus::formation::Event;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use replicas::peer::{Exclusion, Lineage};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::Servers;
+pub use verdict::Witnessed;
 
 pub struct LocalMember {
     pub(super) servers: Arc<Servers>,
@@ -21,6 +22,8 @@ pub struct LocalMember {
     pub ready: watch::Sender<bool>,
     /// Set while the server is no longer a member.
     pub exclusion: watch::Sender<Option<Exclusion>>,
+    /// What the peers have witnessed of this store.
+    witnessed: RwLock<Witnessed>,
     /// The time since which no meta leader has been known.
     leaderless_since: Mutex<Option<Instant>>,
     /// The queue of the bootstrap and join task.
@@ -37,6 +40,7 @@ impl LocalMember {
             servers,
             ready: watch::Sender::new(false),
             exclusion: watch::Sender::new(None),
+            witnessed: RwLock::default(),
             leaderless_since: Mutex::default(),
             formation: Mutex::default(),
             founders: Mutex::default(),
@@ -78,6 +82,11 @@ impl LocalMember {
     }
 
     pub fn is_ready(&self) -> bool {
+        self.has_started() && self.is_in_meta_group()
+    }
+
+    /// Whether the replicas of a member are open. They may still be muted.
+    fn has_started(&self) -> bool {
         *self.ready.borrow() && self.exclusion().is_none()
     }
 

@@ -40,7 +40,9 @@ use crate::controllers::{
     relocation, repacking, upgrade, uplinks, usage,
 };
 use crate::recovery::replica::ReplicaRecovery;
+use crate::recovery::rollback::Rebuild;
 use crate::recovery::streams::QuorumRecovery;
+use crate::recovery::witness::Witness;
 use crate::recovery::{forced, rescue, standalone};
 use crate::router::waiting_pulls;
 
@@ -66,6 +68,7 @@ pub struct Engine {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) api: Arc<Api>,
     pub(crate) quotas: Arc<usage::Quotas>,
+    witness: Arc<Witness>,
     uplinks: Arc<uplinks::Uplinks>,
     mqtt_capture: Arc<Capture>,
     import: Arc<import::ImportDocuments>,
@@ -87,6 +90,7 @@ impl Engine {
         let engine = Engine {
             mqtt_capture: Arc::new(Capture::new(&cluster)),
             quotas: usage::Quotas::new(&api),
+            witness: Witness::new(&env, &cluster),
             env,
             cluster,
             api,
@@ -124,6 +128,8 @@ impl Engine {
         let Cluster { member, tasks, .. } = &*self.cluster;
         member.lineage.send_replace(Lineage::of(&identity));
         *member.formation.lock() = Some(founding.events.clone());
+        self.witness.start(founding.expected());
+        tasks.spawn(Rebuild::new(&self.cluster, self.witness.clone()).run());
         let formation = formation::run(self.clone(), founding, identity, start.changes);
         tasks.spawn(formation);
     }
@@ -177,6 +183,7 @@ impl Engine {
         self.env().consensus.set_reachable(node, is_up);
         let Cluster { member, tasks, .. } = &*self.cluster;
         if is_up {
+            self.witness.connected(node);
             member.notify_formation(Event::Connected(node));
             if let Some(meta) = self.meta().group() {
                 let (env, servers) = (self.env.clone(), self.cluster.servers.clone());

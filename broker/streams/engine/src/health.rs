@@ -39,7 +39,7 @@ pub enum ReplicaProblem {
     Failed(String),
     #[error("has no leader")]
     NoLeader,
-    /// The replica does not vote yet.
+    /// The replica does not vote yet, or was rolled back.
     #[error("is not current: its replica is catching up")]
     CatchingUp,
     /// The replica lags by this many entries.
@@ -71,7 +71,7 @@ pub(crate) fn problem(cluster: &Cluster, key: &StreamKey) -> Option<ReplicaProbl
         let is_leaving = !local.replica.assignment().replicas.contains(&here);
         if !cluster.servers.has_leader(group) {
             return Some(ReplicaProblem::NoLeader);
-        } else if !group.members().voters.contains(&here) && !is_leaving {
+        } else if group.is_below_floor() || !group.members().voters.contains(&here) && !is_leaving {
             return Some(ReplicaProblem::CatchingUp);
         } else if lag > APPLY_LAG_MAX {
             return Some(ReplicaProblem::Lagging(lag));

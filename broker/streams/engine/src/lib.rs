@@ -23,6 +23,7 @@ pub mod testing;
 pub use coordination::info::MetaCluster;
 pub use coordination::meta_group::{MetaGroup, StoredMeta};
 pub use coordination::offline::OfflineReplica;
+pub use coordination::verdict;
 pub use diagnostics::health::{QuorumReport, StopSafety};
 pub use engine::{
     ConsumerNumbers, Engine, Founding, ImportReadError, Queue, RaftGroup, Running, ShutdownGuard,
@@ -41,5 +42,5 @@ pub use replicas::replica::archive::{
 };
 pub use replicas::{
     archive, batches, bus, clock, disk, env, foreign, level, listening, memory, meta, peer, random,
-    turns,
+    turns, witness,
 };

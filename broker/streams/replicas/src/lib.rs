@@ -30,4 +30,4 @@ pub mod tasks;
 pub mod testing;
 pub mod turns;
 
-pub use cluster_protocol::{foreign, level, meta, peer};
+pub use cluster_protocol::{foreign, level, meta, peer, witness};

@@ -356,6 +356,10 @@ definitions! {
         "Free space of the store's volume.";
     DISK_SIZE: GAUGE "weir_disk_size_bytes" []
         "Size of the store's volume.";
+    STORE_VERDICT: GAUGE "weir_store_verdict" ["action"]
+        "1 for what this broker does with its store: serve, wait, rebuild, set_aside or refuse. /healthz gives the reason.";
+    STORE_ROLLBACK: GAUGE "weir_store_rollback_timestamp_seconds" []
+        "When this store last found that it was restored or had lost writes; 0 if it never has.";
     LOG_REVERSIONS: COUNTER "weir_raft_log_reversions_total" []
         "Followers found to have lost acknowledged entries. Without a sync interval, a disk does not honour fsync.";
 }

@@ -1,5 +1,6 @@
 //! How RPCs reach other servers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use consensus::{BoxFuture, NodeId};
 
 use crate::foreign::ForeignStore;
 use crate::level::Level;
+use crate::witness::{Fenced, Twin};
 
 /// The transport of peer RPCs.
 pub trait PeerCalls: Send + Sync {
@@ -45,6 +47,16 @@ pub trait PeerCalls: Send + Sync {
 
     /// The servers with a store of another cluster that are connected, or were a moment ago.
     fn foreign_stores(&self) -> Vec<ForeignStore> {
+        Vec::new()
+    }
+
+    /// What peers have reported as fenced since this process started.
+    fn fenced(&self) -> BTreeSet<Fenced> {
+        BTreeSet::new()
+    }
+
+    /// The connected processes whose stores are copies of this one.
+    fn twins(&self) -> Vec<Twin> {
         Vec::new()
     }
 }

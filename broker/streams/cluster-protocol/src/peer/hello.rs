@@ -22,6 +22,8 @@ const FENCED_STORES_KEY: &str = "weir_fenced_stores";
 /// The keys of the store's state flags. Each is omitted unless it is true.
 const EMPTY_KEY: &str = "weir_empty";
 const RECOVERED_KEY: &str = "weir_recovered";
+/// The key of the store's newest mark. It is omitted once the store has entered its cluster.
+const WAITS_AT_KEY: &str = "weir_waits_at";
 /// The key of the refused duplicates. It is omitted if there are none.
 const DUPLICATES_KEY: &str = "weir_duplicates";
 
@@ -93,6 +95,9 @@ impl Hello {
         if self.store.is_recovered {
             hello[RECOVERED_KEY] = true.into();
         }
+        if let Some(number) = self.store.waits_at {
+            hello[WAITS_AT_KEY] = number.into();
+        }
         if !self.duplicates.is_empty() {
             hello[DUPLICATES_KEY] = json!(self.duplicates);
         }
@@ -115,6 +120,7 @@ impl Hello {
             store: StoreState {
                 is_empty: hello[EMPTY_KEY] == true,
                 is_recovered: hello[RECOVERED_KEY] == true,
+                waits_at: hello[WAITS_AT_KEY].as_u64(),
             },
             duplicates: Deserialize::deserialize(&hello[DUPLICATES_KEY]).unwrap_or_default(),
         })

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::formation::ClusterId;
-use consensus::{DiskFault, NodeId, Release};
+use consensus::{DiskFault, Floor, LogReport, NodeId, Release};
 use jetstream::codec::{Damaged, Reader, Writer};
 use jetstream::command::{DeadLetterBatch, MAX_BATCH_MESSAGES};
 use jetstream::{ApiError, Publish, config};
@@ -25,6 +25,7 @@ use crate::archive_record::{History, PeerClaim};
 use crate::level::Level;
 use crate::meta::ServerFacts;
 use crate::meta::allowance::TierUsage;
+use crate::witness::{Record, Statement};
 
 /// Longest reason in an [`UnsupportedRpc`], in characters; a reason may quote the request.
 const REASON_CHARS_MAX: usize = 120;
@@ -247,6 +248,27 @@ rpcs! {
     "log_ends": LogEnds { groups: Vec<u64>, fenced: BTreeSet<NodeId> } -> Vec<(u64, LogEnd)>;
     /// Makes the callee the only voter of each group that still has these voter sets.
     "continue_alone": ForceSingleVoter { groups: Vec<(u64, Vec<BTreeSet<NodeId>>)> } -> ();
+
+    /// Reports the caller's state. Only its first report to a process has its records of the other stores. False if the
+    /// callee lacks those.
+    "testify" since 6: Testify {
+        serial: u64,
+        statement: Statement,
+        witnessed: Option<Vec<(NodeId, Record)>>,
+    } -> bool;
+    /// Describes up to `count` of the callee's logs, from the group `first` on. `None` if it cannot read them now.
+    "log_reports" since 6: ReportLogs { first: u64, count: usize } -> Option<Vec<(u64, LogReport)>>;
+    /// A floor for the caller's muted replica; `None` unless the callee leads the group.
+    "floor" since 6: ConfirmFloor { group: u64 } -> Option<Floor>;
+    /// Asks the meta leader to give a stream back to servers that it has left, until its group has let them go again.
+    "readmit" since 6: ReadmitHolders {
+        account: String,
+        name: String,
+        group: u64,
+        nodes: BTreeSet<NodeId>,
+    } -> ();
+    /// Asks the meta leader to create a stream anew, because no server has any of its log.
+    "recreate" since 6: RecreateStream { account: String, name: String, group: u64 } -> ();
 }
 
 impl Request {

@@ -16,8 +16,8 @@ const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 impl LocalMember {
     /// Checks for a meta leader. A clustered server calls it periodically.
     pub fn look_for_leader(&self, is_member: bool) {
-        let is_led = match self.is_ready() {
-            true => self.has_meta_leader(),
+        let is_led = match self.has_started() {
+            true => self.is_in_meta_group() && self.has_meta_leader(),
             // This server's meta replica is not open yet. Assume that there is a leader if it is connected to other members.
             false => is_member && !self.servers.connected().is_empty(),
         };
@@ -40,6 +40,6 @@ impl LocalMember {
         let has_lasted = since.is_some_and(|since| since.elapsed() >= LEADERLESS_AFTER);
         // A leader may have been elected since the last periodic check, and health reports would already show it.
         // So check again.
-        has_lasted && !(self.is_ready() && self.has_meta_leader()) || self.suspension().is_some()
+        has_lasted && !(self.is_ready() && self.has_meta_leader()) || self.is_suspended()
     }
 }

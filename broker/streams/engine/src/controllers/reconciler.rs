@@ -440,18 +440,22 @@ impl Reconciler {
             Finished::ReadIndex(confirmed) => {
                 self.is_confirming = false;
                 let Some(departed) = confirmed else { return };
-                for key in departed {
-                    self.reconcile(&key, Meta::Current).await;
-                }
-                // The files of a running operation can look like orphans.
-                if self.operations.is_idle()
-                    && !std::mem::replace(&mut self.has_deleted_orphans, true)
-                {
-                    orphans::delete_all(&self.env, &self.cluster.meta, &self.cluster.registry)
-                        .await;
+                if !self.cluster.member.keeps_former_replicas() {
+                    self.delete_former_replicas(departed).await;
                 }
                 ReplicaRecovery::new(&self.env, &self.cluster).clear_wal_corruption();
             }
+        }
+    }
+
+    /// The meta state must be current.
+    async fn delete_former_replicas(&mut self, departed: BTreeSet<StreamKey>) {
+        for key in departed {
+            self.reconcile(&key, Meta::Current).await;
+        }
+        // The files of a running operation can look like orphans.
+        if self.operations.is_idle() && !std::mem::replace(&mut self.has_deleted_orphans, true) {
+            orphans::delete_all(&self.env, &self.cluster.meta, &self.cluster.registry).await;
         }
     }
 

@@ -57,6 +57,10 @@ impl Founding {
             waiting,
         }
     }
+
+    pub(super) fn expected(&self) -> usize {
+        self.settings.expected
+    }
 }
 
 /// Bootstraps or joins the cluster, and then handles other servers' requests to join.

@@ -48,6 +48,7 @@ impl Engine {
             .before_stop()
             .await;
         self.cluster.env.consensus.shutdown().await;
+        self.witness.close();
     }
 
     /// Ends all tasks, at a moment when none has a blocking write in progress.

@@ -11,6 +11,7 @@ use super::Engine;
 use crate::controllers::{archiving, dead_letters, upgrade, usage};
 use crate::health::stop_safety;
 use crate::recovery::replica::ReplicaRecovery;
+use crate::recovery::{log_reports, rollback};
 use crate::router::{publishes, pulls, waiting_pulls};
 use crate::{api, recovery};
 
@@ -31,6 +32,9 @@ impl Engine {
         let (meta, member, registry) = (&cluster.meta, &cluster.member, &cluster.registry);
         let local = |group| cluster.registry.of_group(group);
         Ok(match &Request::decode(request)? {
+            Request::Testify(rpc) => rpc.reply(self.witness.receive(from, rpc)),
+            // The store of a rival has other streams, and may have the same names and group IDs for them.
+            _ if member.is_rival(from) => Bytes::new(),
             Request::Formation(rpc) => {
                 if let Some(message) = Message::decode(&rpc.message) {
                     member.notify_formation(Event::Received(from, message));
@@ -169,6 +173,21 @@ impl Engine {
             Request::LogEnds(rpc) => rpc.reply(recovery::streams::log_ends(member, registry, rpc)),
             Request::ForceSingleVoter(rpc) => {
                 recovery::streams::force_single_voter(registry, rpc.groups.clone());
+                rpc.reply(())
+            }
+            Request::ReportLogs(rpc) => rpc.reply(log_reports::read(env, rpc).await),
+            Request::ConfirmFloor(rpc) => {
+                rpc.reply(match env.consensus.group(GroupId(rpc.group)) {
+                    Some(group) => group.confirm_floor().await.ok(),
+                    None => None,
+                })
+            }
+            Request::ReadmitHolders(rpc) => {
+                rollback::repair::readmit(env, meta, rpc);
+                rpc.reply(())
+            }
+            Request::RecreateStream(rpc) => {
+                rollback::repair::recreate(env, meta, rpc);
                 rpc.reply(())
             }
         })

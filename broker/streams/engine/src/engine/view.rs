@@ -5,6 +5,7 @@ use std::sync::Arc;
 use consensus::{Group, NodeId};
 use coordination::meta_group::MetaGroup;
 use coordination::offline::OfflineReplica;
+use coordination::verdict::Verdict;
 use diagnostics::health::{QuorumReport, StopSafety, ZoneReport};
 use replicas::env::StorageEnv;
 use replicas::foreign::StoreState;
@@ -49,9 +50,14 @@ impl Engine {
         self.cluster.member.cluster_conflicts()
     }
 
-    /// Why JetStream is suspended here, if it is.
-    pub fn suspension(&self) -> Option<String> {
-        self.cluster.member.suspension()
+    /// Whether this server's store serves, and why not.
+    pub fn verdict(&self) -> Verdict {
+        self.cluster.member.verdict()
+    }
+
+    /// When this store last found that it was rolled back, in Unix nanoseconds; 0 if it never has.
+    pub fn rolled_back_ns(&self) -> i64 {
+        self.cluster.member.rolled_back_ns()
     }
 
     pub fn lineage(&self) -> watch::Receiver<Lineage> {

@@ -191,7 +191,10 @@ pub(crate) fn log_ends(
     }
     let end_of = |id: &u64| {
         let local = registry.of_group(*id)?;
-        let group = local.replica.group().filter(|group| !group.is_stopped())?;
+        let group = local
+            .replica
+            .group()
+            .filter(|group| !group.is_stopped() && !group.is_muted())?;
         let progress = group.progress();
         let state = local.replica.read(|it| it.store().state());
         let end = LogEnd {

@@ -54,6 +54,7 @@ async fn run(env: Arc<Env>, stream: Arc<LocalStream>) {
 fn is_current(replica: &Replica, here: consensus::NodeId) -> bool {
     replica.group().is_some_and(|group| {
         group.leader().is_some()
+            && !group.is_below_floor()
             && group.members().voters.contains(&here)
             && group.progress().unapplied() <= NEARLY_ALL
     })

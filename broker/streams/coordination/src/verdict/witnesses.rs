@@ -1,0 +1,257 @@
+//! The part of the verdict that rests on what peers have witnessed. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use consensus::NodeId;
+use replicas::peer::Exclusion;
+use replicas::witness::{Entry, Record, Records, Stage, Statement, Testimony};
+
+use super::{Rollback, Verdict};
+
+/// How long a majority that starts together waits for the other members. They may show that it was restored.
+pub const MAJORITY_WAIT: Duration = Duration::from_secs(30);
+/// How long a start waits for servers that are configured or connected, but that the store does not know as members.
+/// The store may be from before they joined.
+const STRANGER_WAIT: Duration = Duration::from_secs(3);
+
+/// A store's own records, and what its peers have said.
+#[derive(Debug, Clone, Default)]
+pub struct Inquiry {
+    pub node: NodeId,
+    /// What this server says itself.
+    pub own: Statement,
+    pub witnessed: Records,
+    /// A rollback that the store knows of without a witness.
+    pub suspicion: Option<Rollback>,
+    /// The peers of this cluster, and those of none.
+    pub testimonies: BTreeMap<NodeId, Testimony>,
+    pub online: BTreeSet<NodeId>,
+    /// The online peers whose release has no witnesses.
+    pub older: BTreeSet<NodeId>,
+    /// The voters of the meta group, with their names; `None` until its replica is open.
+    pub members: Option<BTreeMap<NodeId, String>>,
+    /// The number of servers that the configuration lists.
+    pub configured: usize,
+    /// The store has joined its cluster in this start.
+    pub is_new: bool,
+    /// While it rebuilds with a current meta state: how many streams remain, and the servers that some wait for.
+    pub remaining: Option<(usize, Vec<String>)>,
+    pub since_start: Duration,
+    /// How long a majority has agreed.
+    pub since_majority: Duration,
+}
+
+/// What follows from an [`Inquiry`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Assessment {
+    pub verdict: Verdict,
+    /// How a starting store enters its cluster, if it may do so now.
+    pub entry: Option<Entry>,
+    /// The peers that share this store's history. No Raft traffic is exchanged with any other.
+    pub agreeing: BTreeSet<NodeId>,
+    /// Whether this store and those of them that were not rolled back are a majority.
+    pub has_majority: bool,
+}
+
+pub fn assess(inquiry: &Inquiry) -> Assessment {
+    let agreeing = inquiry.agreeing();
+    let has_majority = inquiry.has_majority(&agreeing);
+    let (verdict, entry) = match inquiry.objection(&agreeing) {
+        Some(verdict) => (verdict, None),
+        None if inquiry.own.stage == Stage::Serving => (Verdict::Serve, None),
+        None if inquiry.own.stage == Stage::Rebuilding => (inquiry.rebuild(), None),
+        None => inquiry.start(&agreeing, has_majority),
+    };
+    Assessment {
+        verdict,
+        entry,
+        agreeing,
+        has_majority,
+    }
+}
+
+impl Inquiry {
+    /// The newest record of this store that any of these peers has, or else its own.
+    pub fn furthest(&self, peers: &BTreeSet<NodeId>) -> Record {
+        let mut furthest = &self.own.own;
+        for testimony in peers.iter().filter_map(|peer| self.testimonies.get(peer)) {
+            let seen = testimony.witnessed.get(&self.node);
+            furthest = seen
+                .filter(|it| it.supersedes(furthest))
+                .unwrap_or(furthest);
+        }
+        furthest.clone()
+    }
+
+    /// Whether the member's log can no longer count, or be waited for: its server has an empty store now, or the member
+    /// is from another history.
+    pub fn is_lost(&self, member: NodeId, name: &str, agreeing: &BTreeSet<NodeId>) -> bool {
+        let has_forked = self.testimonies.contains_key(&member) && !agreeing.contains(&member);
+        let is_replacement = |(peer, testimony): (&NodeId, &Testimony)| {
+            *peer != member && testimony.statement.name == name && self.online.contains(peer)
+        };
+        has_forked || !self.online.contains(&member) && self.testimonies.iter().any(is_replacement)
+    }
+
+    fn agreeing(&self) -> BTreeSet<NodeId> {
+        let testified = self.testimonies.iter();
+        let agreeing =
+            testified.filter(|(peer, testimony)| !self.conflicts_with(**peer, testimony));
+        agreeing
+            .map(|(peer, _)| *peer)
+            .chain(self.older.iter().copied())
+            .collect()
+    }
+
+    fn conflicts_with(&self, peer: NodeId, testimony: &Testimony) -> bool {
+        testimony.records(peer).any(|(node, theirs)| {
+            if node != self.node {
+                let ours = self.witnessed.get(&node);
+                return ours.is_some_and(|ours| ours.forks_from(theirs));
+            }
+            let own = &self.own.own;
+            match self.own.stage.has_entered() {
+                true => own.forks_from(theirs) || own.is_replaced_by(theirs),
+                false => own.is_abandoned_by(theirs),
+            }
+        })
+    }
+
+    /// The testimonies of the selected peers.
+    fn of(&self, is_selected: impl Fn(&NodeId) -> bool) -> impl Iterator<Item = &Testimony> {
+        let selected = self
+            .testimonies
+            .iter()
+            .filter(move |(peer, _)| is_selected(peer));
+        selected.map(|(_, testimony)| testimony)
+    }
+
+    fn leader(&self, is_selected: impl Fn(&NodeId) -> bool) -> Option<&Statement> {
+        let online = self.of(|peer| self.online.contains(peer) && is_selected(peer));
+        online.map(|it| &it.statement).find(|it| it.leads)
+    }
+
+    /// Of two histories, the one with a meta leader continues.
+    fn objection(&self, agreeing: &BTreeSet<NodeId>) -> Option<Verdict> {
+        let is_led = self.own.leads || self.leader(|peer| agreeing.contains(peer)).is_some();
+        let rival = self.leader(|peer| !agreeing.contains(peer))?;
+        let mut online = self.of(|peer| self.online.contains(peer));
+        match online.any(|peer| peer.statement.name == self.own.name) {
+            _ if is_led => None,
+            // With an empty store, it would replace its namesake when that restarts.
+            true => Some(Verdict::Excluded(Exclusion::Replaced)),
+            false => Some(Verdict::Forked(rival.name.clone())),
+        }
+    }
+
+    fn rebuild(&self) -> Verdict {
+        match self.remaining.clone() {
+            Some((streams, awaited)) => Verdict::CatchingUp(streams, awaited),
+            None => Verdict::RolledBack(Rollback::Unfinished, Vec::new()),
+        }
+    }
+
+    fn has_majority(&self, agreeing: &BTreeSet<NodeId>) -> bool {
+        let is_sound = |member: &&NodeId| {
+            let stage = self.testimonies.get(member).map(|it| it.statement.stage);
+            **member == self.node || agreeing.contains(member) && stage != Some(Stage::RolledBack)
+        };
+        let members = self.members.as_ref();
+        members.is_some_and(|members| members.keys().filter(is_sound).count() * 2 > members.len())
+    }
+
+    fn start(&self, agreeing: &BTreeSet<NodeId>, has_majority: bool) -> (Verdict, Option<Entry>) {
+        let silent = self.silent_members(agreeing);
+        if let Some(rollback) = self.rollback(agreeing) {
+            let verdict = self.copy(agreeing);
+            return (
+                verdict.unwrap_or(Verdict::RolledBack(rollback, silent)),
+                None,
+            );
+        }
+        let has_all = self.members.is_some() && silent.is_empty();
+        let is_contested = self.testimonies.keys().any(|peer| !agreeing.contains(peer));
+        let is_complete = has_all && (has_majority || !is_contested);
+        let needs_no_more = self.is_new || is_complete || !self.older.is_empty();
+        let is_confirmed = self.is_vouched_for(agreeing)
+            || self.leader(|peer| agreeing.contains(peer)).is_some()
+            || needs_no_more && !self.awaits_strangers();
+        if is_confirmed {
+            return (Verdict::Serve, Some(Entry::Confirmed));
+        }
+        if has_majority && self.since_majority >= MAJORITY_WAIT {
+            return (Verdict::Serve, Some(Entry::Unconfirmed));
+        }
+        if is_contested && !has_majority {
+            let rivals = self.of(|peer| !agreeing.contains(peer));
+            let names = rivals.map(|it| it.statement.name.clone());
+            return (Verdict::AwaitsMajority(names.collect()), None);
+        }
+        let seconds = (has_majority && !has_all).then_some(MAJORITY_WAIT.as_secs());
+        (Verdict::AwaitsMembers(silent, seconds), None)
+    }
+
+    fn silent_members(&self, agreeing: &BTreeSet<NodeId>) -> Vec<String> {
+        let is_silent = |(member, name): &(&NodeId, &String)| {
+            **member != self.node
+                && !agreeing.contains(member)
+                && !self.is_lost(**member, name, agreeing)
+        };
+        let silent = self.members.iter().flatten().filter(is_silent);
+        silent.map(|(_, name)| name.clone()).collect()
+    }
+
+    /// Whether a server that the store does not know as a member may still answer.
+    pub fn awaits_strangers(&self) -> bool {
+        let has_answered = |peer| self.testimonies.contains_key(peer) || self.older.contains(peer);
+        let answered = self.testimonies.len() + self.older.len();
+        let has_served = self.own.own.number() > 0;
+        let is_short = has_served && answered + 1 < self.configured;
+        self.since_start < STRANGER_WAIT && (is_short || !self.online.iter().all(has_answered))
+    }
+
+    /// Whether a peer that is serving has seen this store to its end.
+    fn is_vouched_for(&self, agreeing: &BTreeSet<NodeId>) -> bool {
+        let unknown = Record::default();
+        let mut peers = self.of(|peer| agreeing.contains(peer) && self.online.contains(peer));
+        peers.any(|peer| {
+            let seen = peer.witnessed.get(&self.node).unwrap_or(&unknown);
+            peer.statement.stage == Stage::Serving && seen.is_close_to(&self.own.own)
+        })
+    }
+
+    fn objectors(&self, agreeing: &BTreeSet<NodeId>) -> impl Iterator<Item = &Testimony> {
+        self.of(|peer| agreeing.contains(peer)).filter(|peer| {
+            let seen = peer.witnessed.get(&self.node);
+            seen.is_some_and(|seen| self.own.own.is_behind(seen))
+        })
+    }
+
+    fn rollback(&self, agreeing: &BTreeSet<NodeId>) -> Option<Rollback> {
+        // A peer of an older release cannot report its logs, so the store could never catch up.
+        if !self.older.is_empty() {
+            return None;
+        }
+        if let Some(objector) = self.objectors(agreeing).next() {
+            return Some(Rollback::Witnessed(objector.statement.name.clone()));
+        }
+        // A peer that kept running has seen the marks that were never synced, too.
+        let is_refuted = |it: &Rollback| *it == Rollback::Unsynced && self.is_vouched_for(agreeing);
+        self.suspicion.clone().filter(|it| !is_refuted(it))
+    }
+
+    /// A store that was rolled back takes its own place again, but not that of a server with another name. If the
+    /// witnesses have new names too, the whole cluster is a copy.
+    fn copy(&self, agreeing: &BTreeSet<NodeId>) -> Option<Verdict> {
+        let original = self.furthest(agreeing).name;
+        let is_known = self.objectors(agreeing).any(|it| !it.statement.is_renamed);
+        if original == self.own.name || !is_known {
+            return None;
+        }
+        Some(match self.leader(|peer| agreeing.contains(peer)) {
+            Some(_) => Verdict::CopyOf(original),
+            None => Verdict::AwaitsOriginal(original),
+        })
+    }
+}

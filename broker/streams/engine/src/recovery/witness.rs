@@ -1,0 +1,411 @@
+//! Exchanges the records of the stores with the peers, and lets this store into its cluster when they allow it.
+//!
+//! The rules are in [`coordination::verdict::witnesses`]. This task gathers their inputs, and opens the consensus
+//! [gate](consensus::Gate). [`super::rollback`] continues with a store that was rolled back.
+
+mod progress;
+mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{GroupId, NodeId};
+use coordination::meta_group::MetaGroup;
+use coordination::verdict::Verdict;
+use coordination::verdict::witnesses::{Assessment, Inquiry, assess};
+use coordination::{Cluster, LocalMember, Servers, Witnessed};
+use diagnostics::health::StoreAction;
+use parking_lot::Mutex;
+use progress::{MARK_INTERVAL, Progress};
+use replicas::env::StorageEnv;
+use replicas::level::Feature;
+use replicas::peer::rpc;
+use replicas::tasks::Tasks;
+use replicas::witness::{Entry, Stage, Statement, Testimony};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::log_reports;
+
+/// How often a store that has not entered its cluster looks again.
+const STARTING_INTERVAL: Duration = Duration::from_millis(50);
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long after its entry a store still takes the logs of arriving peers as [hints](consensus::Gate::hint).
+const HINT_PERIOD: Duration = Duration::from_secs(10);
+/// A wait is logged once it has lasted this long, because every start has a short one.
+const QUIET_WAIT: Duration = Duration::from_secs(3);
+
+pub(crate) struct Witness {
+    env: Arc<StorageEnv>,
+    meta: Arc<MetaGroup>,
+    servers: Arc<Servers>,
+    member: Arc<LocalMember>,
+    tasks: Arc<Tasks>,
+    state: Mutex<State>,
+    /// The peers that have connected since the last step. The links report them while holding locks that a step takes.
+    connected: Mutex<BTreeSet<NodeId>>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    inquiry: Inquiry,
+    /// `None` until the store belongs to a cluster.
+    progress: Option<Progress>,
+    peers: BTreeMap<NodeId, Peer>,
+    serial: u64,
+    started: Option<Instant>,
+    majority_since: Option<Instant>,
+    entered: Option<Instant>,
+    logged: Verdict,
+}
+
+/// The exchange with one process of a peer.
+#[derive(Default)]
+struct Peer {
+    /// Its latest testimony, whichever cluster it belongs to, and the serial number of that.
+    received: Option<(u64, Testimony)>,
+    /// The last statement that it has taken. It then has this store's records of the others too.
+    sent: Option<Statement>,
+    is_sending: bool,
+    hints: Hints,
+}
+
+#[derive(Default, PartialEq)]
+enum Hints {
+    #[default]
+    Missing,
+    Requested,
+    Settled,
+}
+
+impl Witness {
+    pub(crate) fn new(env: &Arc<StorageEnv>, cluster: &Cluster) -> Arc<Witness> {
+        Arc::new(Witness {
+            env: env.clone(),
+            meta: cluster.meta.clone(),
+            servers: cluster.servers.clone(),
+            member: cluster.member.clone(),
+            tasks: cluster.tasks.clone(),
+            state: Mutex::default(),
+            connected: Mutex::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Mutes the replicas of a clustered server, and starts the exchange. Call it before any group is opened.
+    /// `configured` is the number of servers that the configuration lists.
+    pub(crate) fn start(self: &Arc<Self>, configured: usize) {
+        self.env.consensus.gate().close();
+        let mut state = self.state.lock();
+        state.started = Some(Instant::now());
+        state.inquiry = Inquiry {
+            node: self.env.node(),
+            own: Statement {
+                start: self.env.options.start_id,
+                name: self.env.options.server_name.clone(),
+                ..Statement::default()
+            },
+            configured,
+            is_new: self.member.lineage.borrow().cluster.is_none(),
+            ..Inquiry::default()
+        };
+        drop(state);
+        self.step();
+        self.tasks.spawn(self.clone().run());
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut lineages = self.member.lineage();
+        loop {
+            let interval = match self.step().has_entered() {
+                true => MARK_INTERVAL,
+                false => STARTING_INTERVAL,
+            };
+            tokio::select! {
+                biased;
+                () = self.changed.notified() => {}
+                Ok(()) = lineages.changed() => {}
+                () = tokio::time::sleep(interval) => {}
+            }
+        }
+    }
+
+    /// Call it when a peer connects: it may be another process now, which has none of this store's records.
+    pub(crate) fn connected(&self, node: NodeId) {
+        self.connected.lock().insert(node);
+        self.changed.notify_one();
+    }
+
+    /// Handles [`rpc::Testify`].
+    pub(crate) fn receive(&self, from: NodeId, request: &rpc::Testify) -> bool {
+        let mut state = self.state.lock();
+        let peer = state.peers.entry(from).or_default();
+        let statement = request.statement.clone();
+        let known = peer
+            .received
+            .take_if(|(_, it)| it.statement.start == statement.start);
+        let is_news = known.as_ref().is_none_or(|(_, known)| {
+            known.statement.stage != statement.stage || known.statement.leads != statement.leads
+        });
+        if known.is_none() && peer.received.take().is_some() {
+            peer.sent = None;
+        }
+        let witnessed = request.witnessed.clone().map(BTreeMap::from_iter);
+        peer.received = match (known, witnessed) {
+            (Some((serial, known)), _) if serial > request.serial => Some((serial, known)),
+            (_, Some(witnessed)) | (Some((_, Testimony { witnessed, .. })), None) => Some((
+                request.serial,
+                Testimony {
+                    statement,
+                    witnessed,
+                },
+            )),
+            (None, None) => None,
+        };
+        if is_news || request.witnessed.is_some() {
+            self.changed.notify_one();
+        }
+        peer.received.is_some()
+    }
+
+    /// Records an orderly stop. The groups must have stopped.
+    pub(crate) fn close(&self) {
+        let state = &mut *self.state.lock();
+        if let Some(progress) = state.progress.as_mut().filter(|_| state.entered.is_some()) {
+            progress.close(&state.inquiry);
+        }
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        self.state.lock().inquiry.own.stage
+    }
+
+    /// Reads the inquiry with its current assessment.
+    pub(super) fn inspect<T>(&self, read: impl FnOnce(&Inquiry, &Assessment) -> T) -> T {
+        let state = &mut *self.state.lock();
+        let assessment = self.assess(state);
+        read(&state.inquiry, &assessment)
+    }
+
+    /// Lets a store that was rolled back into its cluster. False if the verdict is another one by now.
+    pub(super) fn begin_rebuild(&self) -> bool {
+        let state = &mut *self.state.lock();
+        let assessment = self.assess(state);
+        let Verdict::RolledBack(rollback, _) = &assessment.verdict else {
+            return false;
+        };
+        let has_entered = self.enter(state, Entry::Rebuilt, &assessment.agreeing);
+        if has_entered {
+            tracing::warn!("{rollback}; catching up with the other servers");
+            self.changed.notify_one();
+        }
+        has_entered
+    }
+
+    /// Reports how many streams have yet to catch up, and the servers that some of them wait for.
+    pub(super) fn set_remaining(self: &Arc<Self>, streams: usize, awaited: Vec<String>) {
+        self.state.lock().inquiry.remaining = Some((streams, awaited));
+        self.step();
+    }
+
+    pub(super) fn finish_rebuild(self: &Arc<Self>) {
+        {
+            let state = &mut *self.state.lock();
+            if let Some(progress) = &mut state.progress {
+                progress.finish_rebuild(&mut state.inquiry);
+            }
+        }
+        self.step();
+    }
+
+    /// Brings the inquiry up to date, acts on its assessment, and informs the peers.
+    fn step(self: &Arc<Self>) -> Stage {
+        let state = &mut *self.state.lock();
+        let mut assessment = self.assess(state);
+        self.request_hints(state, &assessment.agreeing);
+        let has_hints = state.peers.values().all(|it| it.hints != Hints::Requested);
+        if let Some(entry) = assessment.entry {
+            if has_hints && self.enter(state, entry, &assessment.agreeing) {
+                self.env.consensus.gate().release_from(GroupId(0));
+            } else {
+                assessment.verdict = Verdict::AwaitsMembers(Vec::new(), None);
+            }
+        }
+        let inquiry = &mut state.inquiry;
+        if !inquiry.own.stage.has_entered() {
+            inquiry.own.stage = match assessment.verdict {
+                Verdict::RolledBack(..) | Verdict::AwaitsOriginal(_) => Stage::RolledBack,
+                _ => Stage::Starting,
+            };
+        } else if let Some(progress) = &mut state.progress {
+            progress.witness(inquiry, &assessment.agreeing);
+            progress.prune(inquiry, |node| {
+                self.meta.is_listed(node) || self.servers.is_online(node)
+            });
+            progress.advance(&self.env, inquiry);
+            self.env.consensus.gate().expire_hints();
+        }
+        self.env.consensus.allow_peers(assessment.agreeing.clone());
+        self.publish(state, assessment);
+        self.testify(state);
+        state.inquiry.own.stage
+    }
+
+    fn assess(&self, state: &mut State) -> Assessment {
+        let cluster = self.member.lineage.borrow().cluster;
+        let inquiry = &mut state.inquiry;
+        if let Some(cluster) = cluster.filter(|_| cluster != inquiry.own.cluster) {
+            state.progress = Some(Progress::open(&self.env, cluster, inquiry));
+        }
+        let peers = &self.env.peers;
+        inquiry.online = peers.online().into_iter().collect();
+        // A server of another cluster is no witness. One without a cluster is, because it may take a member's name.
+        inquiry
+            .online
+            .retain(|peer| peers.cluster_of(*peer).is_none_or(|it| Some(it) == cluster));
+        let is_older = |peer: &NodeId| !peers.supports(*peer, Feature::Witnesses.level());
+        inquiry.older = inquiry.online.iter().copied().filter(is_older).collect();
+        let testimonies = state.peers.iter().filter_map(|(node, peer)| {
+            let (_, testimony) = peer.received.as_ref()?;
+            let theirs = testimony.statement.cluster;
+            let counts = (theirs.is_none() || theirs == cluster) && !inquiry.older.contains(node);
+            counts.then(|| (*node, testimony.clone()))
+        });
+        inquiry.testimonies = testimonies.collect();
+        let group = self.meta.group();
+        inquiry.own.leads = group.is_some_and(|it| it.hears_majority() == Some(true));
+        if !inquiry.own.stage.has_entered() {
+            inquiry.members = self.members();
+            inquiry.configured = peers.expected_servers().unwrap_or(inquiry.configured);
+        }
+        let elapsed = |since: Option<Instant>| since.map(|it| it.elapsed()).unwrap_or_default();
+        inquiry.since_start = elapsed(state.started);
+        inquiry.since_majority = elapsed(state.majority_since);
+        let assessment = assess(inquiry);
+        let since = state.majority_since.unwrap_or_else(Instant::now);
+        state.majority_since = assessment.has_majority.then_some(since);
+        assessment
+    }
+
+    fn members(&self) -> Option<BTreeMap<NodeId, String>> {
+        let mut voters = self.meta.group()?.members().voters;
+        if voters.is_empty() {
+            voters.clone_from(&self.member.founders.lock());
+        }
+        let named = |node| (node, self.servers.server_name(node));
+        Some(voters.into_iter().map(named).collect())
+    }
+
+    fn enter(&self, state: &mut State, entry: Entry, agreeing: &BTreeSet<NodeId>) -> bool {
+        let Some(progress) = &mut state.progress else {
+            return false;
+        };
+        if state.entered.is_some() || self.member.verdict().ends_store() {
+            return false;
+        }
+        if entry == Entry::Unconfirmed {
+            tracing::warn!("starting with a majority, although not all members have answered");
+        }
+        progress.enter(&self.env, entry, &mut state.inquiry, agreeing);
+        state.entered = Some(Instant::now());
+        true
+    }
+
+    fn publish(&self, state: &mut State, assessment: Assessment) {
+        let inquiry = &state.inquiry;
+        let is_present = |node: NodeId| inquiry.online.contains(&node) && self.meta.is_listed(node);
+        let present = inquiry
+            .testimonies
+            .iter()
+            .filter(|(node, _)| is_present(**node));
+        let mut stages = present.map(|(_, it)| it.statement.stage);
+        let is_comparing = |stage| matches!(stage, Stage::RolledBack | Stage::Rebuilding);
+        let testified = inquiry.testimonies.keys().copied();
+        self.member.set_witnessed(Witnessed {
+            verdict: assessment.verdict,
+            waits_at: state.entered.is_none().then(|| inquiry.own.own.number()),
+            former_name: inquiry.own.is_renamed.then(|| inquiry.own.own.name.clone()),
+            rivals: testified
+                .filter(|it| !assessment.agreeing.contains(it))
+                .collect(),
+            is_comparing_logs: inquiry.own.stage != Stage::Serving || stages.any(is_comparing),
+            rolled_back_ns: state.progress.as_ref().map_or(0, Progress::rolled_back_ns),
+        });
+        // The other verdicts are logged where they are acted on.
+        let verdict = self.member.verdict();
+        let is_wait = verdict.action() == StoreAction::Wait
+            && !matches!(verdict, Verdict::Excluded(_) | Verdict::Suspended(_));
+        if is_wait && inquiry.since_start >= QUIET_WAIT && verdict != state.logged {
+            tracing::warn!("{verdict}");
+            state.logged = verdict;
+        }
+    }
+
+    /// Sends this server's statement to the peers that lack it.
+    fn testify(self: &Arc<Self>, state: &mut State) {
+        let statement = match &state.progress {
+            Some(progress) => progress.statement(&state.inquiry),
+            None => state.inquiry.own.clone(),
+        };
+        let connected = std::mem::take(&mut *self.connected.lock());
+        for node in connected {
+            state.peers.entry(node).or_default().sent = None;
+        }
+        for node in self.env.peers.online() {
+            let peer = state.peers.entry(node).or_default();
+            if peer.is_sending || peer.sent.as_ref() == Some(&statement) {
+                continue;
+            }
+            state.serial += 1;
+            peer.is_sending = true;
+            // Assume success, so that a new connection in the meantime is not overlooked.
+            let last = peer.sent.replace(statement.clone());
+            let needs_records = last.is_none_or(|last| last.cluster != statement.cluster);
+            let request = rpc::Testify {
+                serial: state.serial,
+                statement: statement.clone(),
+                witnessed: needs_records.then(|| Vec::from_iter(state.inquiry.witnessed.clone())),
+            };
+            let call = rpc::call(&*self.env.peers, node, &request, RPC_TIMEOUT);
+            let witness = self.clone();
+            self.tasks.spawn(async move {
+                let reply = call.await;
+                let mut state = witness.state.lock();
+                let peer = state.peers.entry(node).or_default();
+                peer.is_sending = false;
+                peer.sent.take_if(|_| reply != Some(true));
+                // A failure is retried at the next interval.
+                if reply.is_some() && peer.sent.is_none() {
+                    witness.changed.notify_one();
+                }
+            });
+        }
+    }
+
+    /// Fetches the logs of the peers that answer around a restart.
+    fn request_hints(self: &Arc<Self>, state: &mut State, agreeing: &BTreeSet<NodeId>) {
+        if state.inquiry.is_new || state.entered.is_some_and(|at| at.elapsed() >= HINT_PERIOD) {
+            return;
+        }
+        for (node, peer) in &mut state.peers {
+            if peer.hints != Hints::Missing || !agreeing.contains(node) {
+                continue;
+            }
+            peer.hints = Hints::Requested;
+            let node = *node;
+            let witness = self.clone();
+            self.tasks.spawn(async move {
+                let reports = log_reports::fetch(&witness.env, node, 0..u64::MAX).await;
+                witness
+                    .env
+                    .consensus
+                    .gate()
+                    .hint(node, &reports.unwrap_or_default());
+                witness.state.lock().peers.entry(node).or_default().hints = Hints::Settled;
+                witness.changed.notify_one();
+            });
+        }
+    }
+}
