@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::NodeId;
 use directory::Directory;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use storage::wal::GroupId;
 
 use crate::level::{Feature, Level};
@@ -47,6 +48,9 @@ pub struct ServerFacts {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct MetaState {
     next_group: u64,
+    /// How many of the IDs below `next_group` no stream has had.
+    #[serde(default, skip_serializing_if = "assignment::is_zero")]
+    skipped_groups: u64,
     servers: BTreeMap<NodeId, ServerFacts>,
     /// Servers that are being evacuated.
     #[serde(default)]
@@ -128,9 +132,15 @@ impl MetaState {
         self.stream_groups().contains(&group) && !held.any(|stream| stream.group == group)
     }
 
-    /// The groups of all streams so far, deleted ones included.
+    /// The range that has the groups of all streams so far, deleted ones included.
     pub fn stream_groups(&self) -> std::ops::Range<u64> {
         FIRST_STREAM_GROUP..self.next_group.max(FIRST_STREAM_GROUP)
+    }
+
+    /// The number of streams so far, deleted ones included.
+    pub fn created_streams(&self) -> u64 {
+        let groups = self.stream_groups();
+        groups.end - groups.start - self.skipped_groups
     }
 
     /// For a forced recovery: leaves one server with the only replicas of the `kept` streams, and drops the other
@@ -255,6 +265,12 @@ impl MetaState {
             };
         }
         stream.group = self.next_group.max(FIRST_STREAM_GROUP);
+        // The level is replicated state, so every server computes the same ID.
+        if self.level.has(Feature::SparseGroupIds) {
+            let gap = gap_before(&stream, reply.as_ref());
+            stream.group += gap;
+            self.skipped_groups += gap;
+        }
         let group = stream.group;
         self.next_group = group + 1;
         self.streams.insert(stream);
@@ -309,6 +325,20 @@ impl MetaState {
     }
 }
 
+/// The number of IDs that are skipped before a new stream's group. A cluster that was restored counts from an earlier
+/// ID again, while files of the streams that it has forgotten may still exist. The gaps keep the two apart.
+fn gap_before(stream: &Assignment, reply: Option<&ReplyTo>) -> u64 {
+    let digest = Sha256::new()
+        .chain_update(&stream.account)
+        .chain_update([0])
+        .chain_update(&stream.config.name)
+        .chain_update([0])
+        .chain_update(reply.map_or("", |reply| &reply.subject))
+        .chain_update(stream.created_ns.to_le_bytes())
+        .finalize();
+    u32::from_le_bytes([digest[0], digest[1], digest[2], digest[3]]).into()
+}
+
 #[cfg(test)]
 mod tests {
     use jetstream::StreamConfig;
@@ -340,6 +370,21 @@ mod tests {
             stream: Box::new(assignment(name)),
             reply: None,
         })
+    }
+
+    #[test]
+    fn a_restored_state_gives_other_ids_to_other_streams() {
+        let mut snapshot = MetaState::default();
+        snapshot.apply(MetaCommand::RaiseLevel {
+            level: Level::NEWEST,
+        });
+        let ids = |prefix: &str| {
+            let mut state = snapshot.clone();
+            (0..1000).for_each(|number| drop(add(&mut state, &format!("{prefix}{number}"))));
+            assert_eq!(state.created_streams(), 1000);
+            BTreeSet::from_iter(state.streams().iter().map(|stream| stream.group))
+        };
+        assert!(ids("payroll").is_disjoint(&ids("orders")));
     }
 
     #[test]

@@ -445,7 +445,7 @@ impl Machine for MetaGroup {
         true
     }
 
-    /// A forgotten creation would give its group ID to a second stream, while files of the first still exist.
+    /// A forgotten creation would leave files that belong to no stream.
     fn is_always_synced(&self) -> bool {
         true
     }

@@ -59,8 +59,8 @@ pub struct Assignment {
     pub ownership: Option<Ownership>,
 }
 
-fn is_zero(version: &u64) -> bool {
-    *version == 0
+pub(super) fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A change of servers that the stream's leader has not finished.

@@ -57,13 +57,13 @@ impl Assignments {
 
 /// Changes whenever a stream is deleted, a server comes or goes, or a removed one loses a replica.
 fn fingerprint(meta: &MetaState) -> (u64, BTreeSet<NodeId>, Vec<usize>) {
-    let (groups, streams) = (meta.stream_groups(), meta.streams());
+    let streams = meta.streams();
     let servers = BTreeSet::from_iter(meta.servers().keys().copied());
     let removed = streams.holders().filter(|node| !servers.contains(node));
     let left = removed
         .map(|node| streams.iter().filter(|it| it.is_held_by(node)).count())
         .collect();
-    let deleted = groups.end - groups.start - streams.iter().count() as u64;
+    let deleted = meta.created_streams() - streams.iter().count() as u64;
     (deleted, servers, left)
 }
 
