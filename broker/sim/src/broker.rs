@@ -119,6 +119,8 @@ pub struct Broker {
     pub namespace: &'static str,
     /// Precedes its server name from its next start.
     pub name_prefix: &'static str,
+    /// The ID that the platform has given to its volume, if any. A restore changes it.
+    pub volume_id: Option<u64>,
     /// The sizes of its files from its next start.
     pub files: FileOptions,
     /// The limit on a group's proposed bytes from its next start.
@@ -162,6 +164,7 @@ impl Broker {
             archive,
             namespace: "production",
             name_prefix: "",
+            volume_id: None,
             files: FILES,
             in_flight_bytes_max: Limits::default().in_flight_bytes_max,
             first_votes: FirstVotes::default(),
@@ -194,6 +197,7 @@ impl Broker {
     /// Replaces the volume of a broker that is down.
     pub fn restore(&mut self, snapshot: Snapshot) {
         (self.fs, self.keys) = (snapshot.fs, snapshot.keys);
+        self.volume_id = self.volume_id.map(|id| id + 1);
     }
 
     pub fn node(&self) -> NodeId {
@@ -452,7 +456,7 @@ impl Broker {
             has_scoped_acks: false,
             files: self.files,
             start_id: self.dice("start").draw(),
-            volume_id: None,
+            volume_id: self.volume_id.map(|id| id.to_string()),
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use consensus::{NodeId, Role};
 use engine::Engine;
+use engine::level::Level;
 use parking_lot::Mutex;
 use storage::fs::FileSystem;
 use tokio::task::JoinSet;
@@ -45,6 +46,9 @@ impl Cluster {
     pub fn new(plan: &Plan) -> Self {
         let trace = Trace::new();
         let network = Network::new(plan.seed, trace.clone());
+        if !plan.has_witnesses {
+            network.announce_level(Level::FLOOR);
+        }
         let bus = Switch::new(network.clone(), trace.clone());
         let world = World {
             network,
@@ -69,7 +73,9 @@ impl Cluster {
                 is_federated: plan.clusters > 1,
                 max_ha_assets: plan.max_ha_assets,
             };
-            (*node, Broker::new(setup, world.clone()))
+            let mut broker = Broker::new(setup, world.clone());
+            broker.max_feature_level = world.network.announced_level();
+            (*node, broker)
         };
         let mut cluster = Cluster {
             brokers: nodes.iter().map(broker).collect(),

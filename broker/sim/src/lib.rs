@@ -10,8 +10,9 @@
 //! ([`nemesis`]), then everything is healed, must make progress, and is compared with what the
 //! clients were promised ([`invariants`]).
 //!
-//! [`administration`] is the other workload: it changes streams and brokers under faults, and checks that all converge.
-//! In some runs of either, [`key_order`] checks a consumer with per-key order.
+//! [`administration`] is another workload: it changes streams and brokers under faults, and checks that all converge.
+//! [`restores`] snapshots, restores and clones volumes.
+//! In some runs of the first two, [`key_order`] checks a consumer with per-key order.
 //! [`mix`] plays ranges of seeds with all plans; `docs/internals/testing.md` has the commands.
 //!
 //! The crate uses no sockets and no wall clock, and a run has one thread. All randomness is drawn from the seed
@@ -40,6 +41,7 @@ pub mod observer;
 pub mod panics;
 pub mod plan;
 pub mod report;
+pub mod restores;
 pub mod rot;
 pub mod run;
 pub mod scenario;

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use consensus::formation::ClusterId;
 use consensus::{BoxFuture, Consensus, Lane, NodeId, Transport, TransportError};
 use engine::Engine;
+use engine::level::Level;
 use engine::peer::PeerCalls;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -48,6 +49,8 @@ struct Wires {
     /// Connections that lose everything without either end being told.
     dropped: BTreeSet<Way>,
     weather: Weather,
+    /// The highest feature level that brokers announce to each other, if that is not their own.
+    level: Option<Level>,
     /// Directions that are slower than the others, by their longest delay.
     slow: BTreeMap<(NodeId, NodeId), Duration>,
     /// Bytes a second that each connection carries, if that is limited.
@@ -150,6 +153,15 @@ impl Network {
         self.0.wires.lock().up.contains_key(&node)
     }
 
+    /// Makes the brokers take each other for a release that supports no higher level.
+    pub fn announce_level(&self, level: Level) {
+        self.0.wires.lock().level = Some(level);
+    }
+
+    pub fn announced_level(&self) -> Level {
+        self.0.wires.lock().level.unwrap_or(Level::NEWEST)
+    }
+
     pub fn set_weather(&self, weather: Weather) {
         self.0.wires.lock().weather = weather;
     }
@@ -214,6 +226,15 @@ impl Network {
             self.cut(node, *other);
             self.cut(*other, node);
         }
+    }
+
+    /// Ends the isolation of a broker, except from those that are still isolated.
+    pub fn reconnect(&self, node: NodeId, isolated: &BTreeSet<NodeId>) {
+        let is_cut = |one, other| one != node || isolated.contains(&other);
+        let mut wires = self.0.wires.lock();
+        wires
+            .cut
+            .retain(|(from, to)| is_cut(*from, *to) && is_cut(*to, *from));
     }
 
     /// Lets everything pass again, quickly.
@@ -439,6 +460,10 @@ impl Transport for Port {
 }
 
 impl PeerCalls for Port {
+    fn supports(&self, _node: NodeId, level: Level) -> bool {
+        level <= self.network.announced_level()
+    }
+
     fn cluster_of(&self, node: NodeId) -> Option<ClusterId> {
         let station = self.network.0.wires.lock().up.get(&node).cloned()?;
         let lineage = station.engine.lineage();

@@ -21,6 +21,8 @@ pub enum Workload {
     Messaging,
     /// Few messages, and many changes to streams and brokers; see [`crate::administration`].
     Administration,
+    /// Volumes are restored and cloned while streams are created and scaled; see [`crate::restores`].
+    Restores,
 }
 
 /// What a run is made of.
@@ -53,6 +55,8 @@ pub struct Plan {
     pub is_ordering: bool,
     /// A bug on purpose: what was voted is forgotten in a crash.
     pub forgets_votes: bool,
+    /// False for brokers that take each other for the release before, which trusts every store and counts group IDs.
+    pub has_witnesses: bool,
 }
 
 impl Plan {
@@ -75,6 +79,7 @@ impl Plan {
             is_copying: seed % COPYING_SHARE == 1,
             is_ordering: ORDERING_REMAINDERS.contains(&(seed % COPYING_SHARE)),
             forgets_votes: false,
+            has_witnesses: true,
         }
     }
 
@@ -107,6 +112,20 @@ impl Plan {
         Plan {
             clusters: Dice::of(seed, "clusters").between(2, 3),
             ..Plan::administration_of(seed, 3)
+        }
+    }
+
+    /// Any subset of three or five volumes is restored or cloned.
+    pub fn restores(seed: u64) -> Self {
+        let brokers = if Dice::of(seed, "plan").percent(40) {
+            5
+        } else {
+            3
+        };
+        Plan {
+            workload: Workload::Restores,
+            is_encrypted: seed.is_multiple_of(5),
+            ..Plan::administration_of(seed, brokers)
         }
     }
 

@@ -17,6 +17,7 @@ use crate::observer::{self, StreamView};
 use crate::panics;
 use crate::plan::{Plan, Workload};
 use crate::report::Report;
+use crate::restores;
 use crate::scenario;
 use crate::workload;
 use crate::workload::ordering::Ordering;
@@ -35,6 +36,7 @@ pub fn run(plan: &Plan) -> std::io::Result<Report> {
     let (report, panics) = panics::collect(|| match plan.workload {
         Workload::Messaging => runtime.block_on(play(plan)),
         Workload::Administration => runtime.block_on(administration::play(plan)),
+        Workload::Restores => runtime.block_on(restores::play(plan)),
     });
     let mut report = report.unwrap_or_default();
     report.seed = plan.seed;

@@ -28,6 +28,7 @@ mod progress;
 mod pull_handover;
 mod readers;
 mod requests;
+mod restores;
 mod scale;
 mod sick_disks;
 mod simulation;
