@@ -394,7 +394,7 @@ fn engine_options(options: &Options, hub: &Hub, store_dir: PathBuf) -> EngineOpt
         has_scoped_acks: options.has_scoped_acks(),
         files: Default::default(),
         start_id: rand::random(),
-        volume_id: None,
+        volume_id: crate::volume_id::get(),
     }
 }
 

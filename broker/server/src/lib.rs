@@ -48,6 +48,7 @@ mod transport;
 mod trust;
 mod uplinks;
 mod varz;
+mod volume_id;
 mod warnings;
 mod websocket;
 

@@ -24,7 +24,7 @@ use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
     NATS_VERSION, accounts, auth_rules, client_port, descriptors, leafnodes, monitoring, old_store,
-    system_account, warnings,
+    system_account, volume_id, warnings,
 };
 
 /// How long shutdown waits for connections to close.
@@ -37,6 +37,12 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let server_key = KeyPair::from_entropy(Kind::Server, rand::random());
     let server_id = server_key.public_key();
     log_banner(&configured, &server_id);
+    if configured.jetstream.enabled {
+        let Some(waited) = signals.unless_stopped(volume_id::wait()).await else {
+            return Ok(());
+        };
+        waited?;
+    }
     client_port::log_protocol(&configured);
     descriptors::raise_limit(configured.limits.max_connections as u64);
 

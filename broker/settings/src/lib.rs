@@ -36,6 +36,7 @@ mod server_url;
 mod syntax;
 pub mod unserved;
 pub mod value;
+pub mod volume_id;
 
 use std::io;
 use std::path::Path;

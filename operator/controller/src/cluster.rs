@@ -269,6 +269,7 @@ async fn reconcile_cluster(
             return Ok(Action::requeue(SETTLED));
         }
     }
+    valid.passes_volume_id = build::passes_volume_id(&valid.image, &found, &observed);
     client_ca::issue(cluster, &found, &mut valid, now).map_err(Error::ClientCertificate)?;
     if let Some(kept) = found.kept_tls.get(&Listener::Client) {
         let is_loaded = client_ca::is_loaded(cluster, Listener::Client, kept);

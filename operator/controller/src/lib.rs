@@ -8,6 +8,7 @@
 //! - `api_client`: deadlines for Kubernetes requests, and the cache of Secrets.
 //! - [`context`]: the clients and settings that all controllers share.
 //! - [`cluster`]: the brokers' pods, configuration and volumes, and changes to them.
+//! - `volume_id`: tells each broker's pod the UID of its volume claim.
 //! - [`backup`]: Backups, ScheduledBackups and Restores, and the program that their Jobs run.
 //! - [`unparsable`]: reports objects that cannot be parsed, and lets them be deleted.
 //! - [`free`]: removes finalizers before the operator is uninstalled.
@@ -46,4 +47,5 @@ pub mod secrets;
 pub mod stop;
 pub mod topology;
 pub mod unparsable;
+mod volume_id;
 mod workers;

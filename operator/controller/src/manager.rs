@@ -93,6 +93,7 @@ async fn unless_stopped(stop: &Stop, task: impl Future<Output = ()>) {
 /// The controllers of all kinds. Each runs until `stop`.
 fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static, ()>> {
     let mut all = cluster::controllers(context, stop);
+    all.extend(crate::volume_id::controllers(context, stop));
     all.extend(crate::backup::controllers(context, stop));
     all.extend(topology::controllers(context, stop));
     all

@@ -33,6 +33,8 @@ pub const CONFIG_REFUSED_ANNOTATION: &str = "weir.dev/config-refused";
 pub const CAUGHT_UP_ANNOTATION: &str = "weir.dev/caught-up";
 /// On pods: the time of the last OOM kill that was reported in an Event.
 pub const OOM_REPORTED_ANNOTATION: &str = "weir.dev/oom-reported";
+/// On pods: the pod's own UID and that of its volume claim.
+pub const VOLUME_ANNOTATION: &str = "weir.dev/volume";
 /// On StatefulSets whose pods are rejected. Changing it makes their controller retry, regardless of its backoff.
 pub const RETRY_ANNOTATION: &str = "weir.dev/retry";
 /// The key of the configuration hash in a server's metadata.

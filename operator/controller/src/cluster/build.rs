@@ -8,6 +8,7 @@ mod network_policy;
 mod service_account;
 mod services;
 mod stateful_set;
+mod volume_id;
 
 #[cfg(test)]
 pub mod tests;
@@ -26,6 +27,7 @@ use crate::names;
 pub use config::sample as sample_config;
 pub use issued::{certificates as issued, hosts};
 pub use stateful_set::check_extensions;
+pub use volume_id::is_passed as passes_volume_id;
 
 /// All objects of a cluster. An object that is `None` must not exist.
 #[derive(Clone, Debug, PartialEq)]

@@ -36,6 +36,8 @@ pub struct ValidCluster {
     pub image: String,
     /// Why `image` is still that of the running brokers, and not the desired one.
     pub postponed_update: Option<String>,
+    /// The pods mount the UID of their volume claim.
+    pub passes_volume_id: bool,
     /// The installation's pod settings, with the pull Secrets that this Cluster's pods get.
     pub pod_defaults: PodDefaults,
     pub extensions: Extensions,
@@ -216,6 +218,7 @@ pub fn validate(
             .clone()
             .unwrap_or_else(|| default_image.to_owned()),
         postponed_update: None,
+        passes_volume_id: true,
         leftover: leftover(&pools, found)?,
         pools,
         bootstrap: found.bootstrap.clone(),

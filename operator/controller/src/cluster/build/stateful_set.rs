@@ -21,7 +21,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use super::super::certificates::Listener;
 use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
-use super::metadata;
+use super::{metadata, volume_id};
 use crate::difference::hash;
 use crate::names;
 use crate::pod::{self, port, probe};
@@ -145,7 +145,7 @@ fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
     let grace = more
         .termination_grace_period_seconds
         .unwrap_or(GRACE_PERIOD_S);
-    PodSpec {
+    let mut pod = PodSpec {
         service_account_name: Some(cluster.name.clone()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
@@ -160,7 +160,11 @@ fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
         containers: vec![container(cluster, pool)],
         volumes: Some(volumes(cluster)),
         ..PodSpec::default()
+    };
+    if cluster.passes_volume_id {
+        volume_id::mount(&mut pod);
     }
+    pod
 }
 
 fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {

@@ -34,6 +34,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         mqtt_waits_by_default: false,
         image: String::new(),
         postponed_update: None,
+        passes_volume_id: true,
         pools: vec![pool],
         bootstrap: reconcile::Bootstrap {
             operator_token: String::new(),

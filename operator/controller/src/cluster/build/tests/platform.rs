@@ -51,9 +51,9 @@ fn the_pod_template_extends_the_pod() {
     );
     for (path, expected) in [
         ("/containers/0/env/0/name", json!("POD_NAME")),
-        ("/containers/0/env/1/name", json!("AWS_CA_BUNDLE")),
+        ("/containers/0/env/2/name", json!("AWS_CA_BUNDLE")),
         ("/containers/0/envFrom/0/secretRef/name", json!("proxy")),
-        ("/containers/0/volumeMounts/2/mountPath", json!("/ca")),
+        ("/containers/0/volumeMounts/3/mountPath", json!("/ca")),
         (
             "/containers/0/securityContext/seccompProfile/type",
             json!("Localhost"),
@@ -64,7 +64,7 @@ fn the_pod_template_extends_the_pod() {
         ),
         ("/containers/1/resources/limits/cpu", json!("1")),
         ("/initContainers/0/name", json!("prepare")),
-        ("/volumes/1/name", json!("ca")),
+        ("/volumes/2/name", json!("ca")),
         ("/securityContext/runAsUser", json!(1000)),
         ("/securityContext/fsGroup", json!(65532)),
         ("/serviceAccountName", json!("archive")),
