@@ -5621,7 +5621,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   lostBrokers:
                     default: []
-                    description: Brokers whose volumes are gone.
+                    description: Brokers whose volumes are gone or given up.
                     items:
                       type: string
                     type: array

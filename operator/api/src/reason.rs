@@ -235,6 +235,14 @@ reasons! {
             => "Repair the pod in the message. After a crash, read `kubectl logs --previous`.";
         SingleZone: "All brokers are in one zone."
             => "Add nodes in other zones." in "on-call/troubleshooting.md#weirstreamdependsonzone";
+        StoreRebuilding: "A broker's store was rolled back, and is catching up with its peers."
+            => "Keep all brokers running." in "on-call/troubleshooting.md#weirstorenotserving";
+        StoreRefused: "A broker does not use its store, and its JetStream stays off."
+            => "Do what the message says. Keep the volume." in "on-call/troubleshooting.md#weirstorenotserving";
+        StoreSetAside: "A broker moves its store aside, and joins with an empty one."
+            => "Keep the volume until you know that you need nothing from it." in "on-call/troubleshooting.md#weirstorenotserving";
+        StoreWaiting: "A broker's store waits for other brokers, as after a restore."
+            => "Start the missing brokers with their volumes." in "on-call/troubleshooting.md#weirstorenotserving";
         StreamQuorumLost: "Most replicas of a stream are gone for good."
             => "Approve a recovery." in "on-call/disaster-recovery.md#a-stream-lost-its-quorum";
         StreamsDependOnZone: "The loss of one zone would stop a stream or the meta group."

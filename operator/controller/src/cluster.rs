@@ -45,6 +45,7 @@ mod scale;
 mod spread;
 mod status;
 mod storage_keys;
+mod stores;
 mod token_login;
 mod trouble;
 mod upkeep;
@@ -359,7 +360,8 @@ impl Pass<'_> {
             now: self.now,
         })?;
         let mut built = build::build(valid, &plan.sizes, &route_tls);
-        if catching_up.is_any() || valid.recovery.is_active() {
+        let is_returning = stores::returning(&observed.quorum).is_some();
+        if catching_up.is_any() || is_returning || valid.recovery.is_active() {
             built.objects.forbid_disruption();
         }
         if self.is_without_quorum(&observed) {

@@ -16,7 +16,7 @@ pub struct RecoveryStatus {
     pub cluster_id: String,
     /// The broker whose volume the cluster is rebuilt from.
     pub survivor: String,
-    /// Brokers whose volumes are gone.
+    /// Brokers whose volumes are gone or given up.
     pub lost_brokers: Vec<String>,
     /// Other brokers that hold streams. Their stores are moved aside, and none of their data is used.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -13,6 +13,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
+use super::fleet::started;
 use super::observe::Observed;
 use crate::names;
 
@@ -47,15 +48,6 @@ impl CatchingUp {
     pub fn is_any(&self) -> bool {
         !self.still.is_empty()
     }
-}
-
-/// When the broker in a pod started, if it runs.
-fn started(pod: &Pod) -> Option<Timestamp> {
-    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
-    let mut containers = containers.iter();
-    let broker = containers.find(|container| container.name == names::CONTAINER)?;
-    let running = broker.state.as_ref()?.running.as_ref()?;
-    Some(running.started_at.as_ref()?.0)
 }
 
 #[cfg(test)]

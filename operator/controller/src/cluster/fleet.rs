@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use diagnostics::health::StoreVerdict;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
@@ -10,6 +11,7 @@ use kube::ResourceExt;
 use super::build::{self, Sizes};
 use super::dereference::Found;
 use super::observe::{Observed, StopSafety};
+use super::stores::Idle;
 use super::trouble::Trouble;
 use super::validate::ValidCluster;
 use crate::names;
@@ -33,6 +35,10 @@ pub struct Server {
     /// The pod was annotated to load the desired configuration.
     pub was_offered: bool,
     pub stop_safety: Option<StopSafety>,
+    /// The broker's verdict on its store.
+    pub store: Option<StoreVerdict>,
+    /// When the broker's process started, if it runs.
+    pub started: Option<Timestamp>,
     pub leads_meta: bool,
     /// The server's ID in the system account.
     pub id: Option<String>,
@@ -75,6 +81,10 @@ impl ConfigState {
 }
 
 impl Server {
+    pub fn idle_store(&self) -> Option<Idle<'_>> {
+        Idle::of(&self.name, self.store.as_ref())
+    }
+
     /// The cause to append to a message that the server is not ready, or an empty string.
     pub fn because(&self) -> String {
         let trouble = self.trouble.as_ref();
@@ -126,6 +136,8 @@ pub fn assess(
                     .zip(hash)
                     .is_some_and(|(pod, hash)| requested_at(pod, hash).is_some()),
                 stop_safety: observed.stop_safety.get(&name).cloned(),
+                store: observed.quorum.get(&name).and_then(|it| it.store.clone()),
+                started: pod.and_then(started),
                 leads_meta: observed.meta_leader.as_ref() == Some(&name),
                 id: report.map(|report| report.id.clone()),
                 name,
@@ -172,6 +184,15 @@ pub fn state(pod: &Pod) -> PodState {
         true => PodState::Starting,
         false => PodState::Down,
     }
+}
+
+/// When the broker in a pod started, if it runs.
+pub fn started(pod: &Pod) -> Option<Timestamp> {
+    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
+    let mut containers = containers.iter();
+    let broker = containers.find(|container| container.name == names::CONTAINER)?;
+    let running = broker.state.as_ref()?.running.as_ref()?;
+    Some(running.started_at.as_ref()?.0)
 }
 
 fn is_outdated(pod: &Pod, set: &StatefulSet) -> bool {

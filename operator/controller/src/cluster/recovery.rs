@@ -12,12 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::APPROVE_ANNOTATION;
 use api::cluster::{Cluster, ClusterStatus, RecoveryPhase, RecoveryStatus, RecoveryStream};
-use diagnostics::health::{QuorumReport, StreamReport};
+use diagnostics::health::{Member, QuorumReport, StreamReport};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
 
 use super::fleet::{ConfigState, Server};
+use super::stores;
 use crate::conditions::whole_seconds;
 use crate::difference::hash;
 
@@ -25,6 +26,9 @@ use crate::difference::hash;
 pub const LISTED_STREAMS_MAX: usize = 100;
 /// The length of the hash that distinguishes the approvals of one Cluster, in hex digits.
 const APPROVAL_DIGITS: usize = 8;
+/// How long the stores of a running majority wait for a member before a recovery is offered. After an ordinary restart
+/// they stop waiting much sooner.
+const ABSENCE_MAX: SignedDuration = SignedDuration::from_mins(2);
 
 /// The reports by broker name.
 pub type Reports = BTreeMap<String, QuorumReport>;
@@ -104,11 +108,12 @@ impl State {
         if self.is_rebuilding() {
             return self.rebuild(servers, reports);
         }
-        self.follow_cluster_id(servers, reports);
+        let offer = |id: &str| offer(id, servers, reports, now);
+        self.follow_cluster_id(servers, reports, offer);
         let Some(id) = &self.cluster_id else {
             return self;
         };
-        if let Some(mut offer) = offer(id, reports) {
+        if let Some(mut offer) = offer(id) {
             if is_approved(cluster, &offer.approval) {
                 offer.phase = RecoveryPhase::Fencing;
             }
@@ -117,10 +122,12 @@ impl State {
         }
         let leader = leader_of(id, reports);
         match &mut self.recovery {
-            // Withdraw the offer only once there is a leader or another cluster, so that it stays while the survivor restarts.
+            // Withdraw the offer only once it is outdated, so that it stays while the survivor restarts.
             Some(offer)
                 if offer.phase == RecoveryPhase::AwaitingApproval
-                    && (leader.is_some() || offer.cluster_id != *id) =>
+                    && (leader.is_some()
+                        || offer.cluster_id != *id
+                        || have_returned(offer, reports)) =>
             {
                 self.recovery = None;
             }
@@ -138,12 +145,17 @@ impl State {
 
     /// Updates the recorded cluster ID. It changes only if no volume of the recorded cluster is left, or if that
     /// cluster has no streams and a survivor of another cluster has some.
-    fn follow_cluster_id(&mut self, servers: &[Server], reports: &Reports) {
+    fn follow_cluster_id(
+        &mut self,
+        servers: &[Server],
+        reports: &Reports,
+        offer: impl Fn(&str) -> Option<RecoveryStatus>,
+    ) {
         let Some(leader) = reports.values().find(|report| report.leads) else {
             // A resource that was recreated without most of its volumes never sees a leader.
             if self.cluster_id.is_none() {
                 let survivors = reports.values().filter(|report| report.held_count > 0);
-                let mut offers = survivors.filter_map(|report| offer(&report.cluster_id, reports));
+                let mut offers = survivors.filter_map(|report| offer(&report.cluster_id));
                 self.cluster_id = offers.next().map(|offer| offer.cluster_id);
             }
             return;
@@ -166,7 +178,7 @@ impl State {
                 !has_streams(leader)
                     && report.held_count > 0
                     && !self.fenced.contains(&report.cluster_id)
-                    && offer(&report.cluster_id, reports).is_some()
+                    && offer(&report.cluster_id).is_some()
             };
             if let Some(survivor) = reports.values().find(is_recoverable) {
                 self.cluster_id = Some(survivor.cluster_id.clone());
@@ -245,9 +257,61 @@ fn is_replicated(leader: &QuorumReport, servers: &[Server]) -> bool {
     leader.under_replicated == 0 && servers.iter().all(has_joined)
 }
 
-/// Offers a recovery only if the quorum could not return even if every unresponsive broker came back.
+fn runs_with_its_store(member: &Member, reports: &Reports) -> bool {
+    let report = reports.get(&member.name);
+    report.is_some_and(|report| report.peer == member.peer)
+}
+
+/// Whether the brokers that an offer would give up all run with their stores again.
+fn have_returned(offer: &RecoveryStatus, reports: &Reports) -> bool {
+    reports.get(&offer.survivor).is_some_and(|survivor| {
+        let has_returned = |name: &String| {
+            let mut members = survivor.members.iter();
+            members.any(|it| it.name == *name && runs_with_its_store(it, reports))
+        };
+        offer.lost_brokers.iter().all(has_returned)
+    })
+}
+
+/// The members whose volumes are lost, if the quorum could not return even if every unresponsive broker came back.
 /// A volume counts as lost when its broker runs with another store.
-fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
+fn lost_majority<'a>(members: &'a [Member], reports: &Reports) -> Option<Vec<&'a Member>> {
+    let lost = Vec::from_iter(members.iter().filter(|member| {
+        let report = reports.get(&member.name);
+        report.is_some_and(|report| has_store(report) && report.peer != member.peer)
+    }));
+    ((members.len() - lost.len()) * 2 <= members.len()).then_some(lost)
+}
+
+/// The members that are away, if a connected majority has run for [`ABSENCE_MAX`] and its stores still wait for them.
+fn awaited<'a>(
+    members: &'a [Member],
+    servers: &[Server],
+    reports: &Reports,
+    now: Timestamp,
+) -> Option<Vec<&'a Member>> {
+    let (present, away): (Vec<_>, Vec<_>) = members
+        .iter()
+        .partition(|member| runs_with_its_store(member, reports));
+    let has_waited = |member: &&Member| {
+        let server = servers.iter().find(|server| server.name == member.name);
+        let started = server.and_then(|server| server.started);
+        member.online && started.is_some_and(|started| now.duration_since(started) >= ABSENCE_MAX)
+    };
+    let is_stuck = stores::returning(reports).is_some()
+        && !away.is_empty()
+        && present.len() * 2 > members.len()
+        && present.iter().all(has_waited);
+    is_stuck.then_some(away)
+}
+
+/// Offers a recovery if most volumes are lost, or if restored stores wait for a member that stays away.
+fn offer(
+    id: &str,
+    servers: &[Server],
+    reports: &Reports,
+    now: Timestamp,
+) -> Option<RecoveryStatus> {
     if leader_of(id, reports).is_some() {
         return None;
     }
@@ -258,14 +322,15 @@ fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
     let (_, newest) = survivors
         .clone()
         .max_by_key(|(_, report)| report.meta_index)?;
-    let lost = newest.members.iter().filter(|member| {
-        let report = reports.get(&member.name);
-        report.is_some_and(|report| has_store(report) && report.peer != member.peer)
-    });
-    let lost = BTreeSet::from_iter(lost.map(|member| (&member.name, &member.peer)));
-    if (newest.members.len() - lost.len()) * 2 > newest.members.len() {
-        return None;
-    }
+    // A member that is away often returns just as the offer is approved. That approval must not cover a later offer.
+    let (lost, occasion) = match lost_majority(&newest.members, reports) {
+        Some(lost) => (lost, None),
+        None => (
+            awaited(&newest.members, servers, reports, now)?,
+            Some(newest.meta_index),
+        ),
+    };
+    let lost = BTreeSet::from_iter(lost.iter().map(|member| member.name.clone()));
     let (name, survivor) = survivors.max_by_key(|(_, report)| {
         let messages = report.held.iter().filter_map(|stream| stream.last_seq);
         let messages: u128 = messages.map(u128::from).sum();
@@ -278,15 +343,16 @@ fn offer(id: &str, reports: &Reports) -> Option<RecoveryStatus> {
     });
     let displaced: Vec<String> = displaced.map(|(other, _)| other.clone()).collect();
     let mut approval = hash(&(id, &survivor.peer, survivor.missing_count, &displaced));
+    if let Some(occasion) = occasion {
+        approval = hash(&(approval, occasion, &lost));
+    }
     approval.truncate(APPROVAL_DIGITS);
-    let mut lost_brokers: Vec<String> = lost.iter().map(|(name, _)| (*name).clone()).collect();
-    lost_brokers.dedup();
     Some(RecoveryStatus {
         phase: RecoveryPhase::AwaitingApproval,
         approval: format!("recover-{approval}"),
         cluster_id: id.to_owned(),
         survivor: name.clone(),
-        lost_brokers,
+        lost_brokers: Vec::from_iter(lost),
         displaced_brokers: displaced,
         kept_stream_count: survivor.held_count,
         kept_streams: survivor.held.iter().map(listed).collect(),

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use diagnostics::health::StoreAction;
+
 use super::fleet::{PodState, Server};
 use super::scale::Next;
 use super::trouble::Trouble;
@@ -61,6 +63,9 @@ pub fn decide(servers: &[Server], config: &BTreeSet<String>, rules: Rules) -> De
             server: server.name.clone(),
         };
     }
+    if let Some(blocked) = returning_store(servers, &waiting) {
+        return blocked;
+    }
     let unready = servers.iter().find(|server| server.pod != PodState::Ready);
     if let Some(server) = unready {
         let is_only_one = servers
@@ -106,6 +111,23 @@ pub fn postponed(server: &Server, next: &Next, is_time: bool) -> Option<Decision
     }
     let server = server.name.clone();
     (!is_time).then_some(Decision::Later { server })
+}
+
+/// A decision to wait for a store that waits or is rebuilt, whatever the rules: it needs its peers.
+fn returning_store(servers: &[Server], waiting: &[&Server]) -> Option<Decision> {
+    servers.iter().find_map(|server| {
+        let store = server.idle_store().filter(|it| it.needs_peers())?;
+        // A broker that waits while all others serve without it may be cut off by the spec that is being replaced.
+        let serves = |other: &Server| other.pod == PodState::Ready && other.idle_store().is_none();
+        let is_restart_the_remedy = store.verdict.action == StoreAction::Wait
+            && server.pod != PodState::Ready
+            && server.stop_safety.as_ref().is_some_and(|it| it.safe)
+            && waiting.iter().any(|it| it.name == server.name)
+            && servers
+                .iter()
+                .all(|it| it.name == server.name || serves(it));
+        (!is_restart_the_remedy).then(|| wait(server, &store.cause()))
+    })
 }
 
 /// A decision to wait for the first server that lags or whose replication status is unknown.

@@ -15,6 +15,7 @@ use super::build::{self, Sizes};
 use super::claim_settings::is_bound;
 use super::dereference::Found;
 use super::observe::Observed;
+use super::stores;
 use super::validate::{ValidCluster, ValidPool};
 use crate::names;
 
@@ -143,6 +144,10 @@ fn leave(cluster: &ValidCluster, server: &str, sizes: &Sizes, observed: &Observe
              brokers, add a pool in that zone, or set scaleDown.allowFewerZones: true"
         );
         return Some(Next::Refused { server, why });
+    }
+    if let Some(store) = stores::returning(&observed.quorum) {
+        let why = store.cause();
+        return Some(Next::Wait { server, why });
     }
     let Some(stop_safety) = observed.stop_safety.get(&server) else {
         let why = "no broker reports which replicas it holds".to_owned();

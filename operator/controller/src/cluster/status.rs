@@ -97,7 +97,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     let recovery = recovery.next(cluster, situation.servers, reports, now);
     let stream_recovery = streams::offer(reports);
     if !valid.spec.hibernated {
-        recovery.correct(&mut states);
+        recovery.correct(reports, &mut states);
     }
     if let Some(offer) = &stream_recovery {
         streams::correct(offer, &mut states);
@@ -318,6 +318,16 @@ fn notable_changes<'a>(
             api::status::READY if is_lost && condition.reason == Reason::ServersNotReady => {
                 EventType::Warning
             }
+            // Every store waits for a moment when its broker starts.
+            api::status::READY if condition.reason == Reason::StoreWaiting && !is_changing => {
+                EventType::Warning
+            }
+            api::status::READY
+                if condition.reason == Reason::StoreRebuilding
+                    || condition.reason == Reason::StoreSetAside =>
+            {
+                EventType::Warning
+            }
             api::status::STALLED if holds => EventType::Warning,
             api::status::RECONCILING if condition.reason == Reason::Failed => EventType::Warning,
             api::cluster::CERTIFICATE_EXPIRING if holds => EventType::Warning,
@@ -531,6 +541,15 @@ mod tests {
         assert_eq!(event(&[], &lost), 0);
         let rolled = conditions("False", Reason::ServersNotReady, true);
         assert_eq!(event(&well, &rolled), 0);
+        for (reason, is_upgrading, warnings) in [
+            (Reason::StoreWaiting, false, 1),
+            (Reason::StoreWaiting, true, 0),
+            (Reason::StoreRebuilding, true, 1),
+            (Reason::StoreSetAside, true, 1),
+        ] {
+            let after = conditions("False", reason, is_upgrading);
+            assert_eq!(event(&lost, &after), warnings, "{reason}");
+        }
         assert_eq!(
             event(&well, &conditions("False", api::Reason::Hibernated, false)),
             0

@@ -135,7 +135,10 @@ impl Pass<'_> {
 /// Whether all brokers are ready and up to date, and none is being added or removed.
 fn is_quiet(servers: &[Server], plan: &Plan) -> bool {
     let is_settled = |server: &Server| {
-        server.pod == PodState::Ready && !server.outdated && server.config == ConfigState::Current
+        server.pod == PodState::Ready
+            && !server.outdated
+            && server.config == ConfigState::Current
+            && server.idle_store().is_none()
     };
     !servers.is_empty() && servers.iter().all(is_settled) && matches!(plan.next, Next::Nothing)
 }

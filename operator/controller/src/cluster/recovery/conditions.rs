@@ -7,7 +7,7 @@ use api::status::{READY, RECONCILING, STALLED};
 use api::{APPROVE_ANNOTATION, Reason};
 use diagnostics::health::{Member, QuorumReport};
 
-use super::{Reports, State, has_store};
+use super::{Reports, State, has_store, stores};
 use crate::conditions::ConditionState;
 
 /// How many streams a message names.
@@ -37,13 +37,13 @@ impl State {
     }
 
     /// Replaces the conditions that would otherwise advise users to wait.
-    pub fn correct(&self, states: &mut [ConditionState]) {
+    pub fn correct(&self, reports: &Reports, states: &mut [ConditionState]) {
         let Some(recovery) = &self.recovery else {
             return;
         };
         let survivor = &recovery.survivor;
         let (reason, message) = match recovery.phase {
-            RecoveryPhase::AwaitingApproval => (Reason::QuorumLost, offer(recovery)),
+            RecoveryPhase::AwaitingApproval => offer(recovery, reports),
             RecoveryPhase::Fencing => (
                 Reason::Recovering,
                 format!("forced recovery: fencing all brokers except {survivor}"),
@@ -92,7 +92,7 @@ pub(super) fn names(streams: &[RecoveryStream], count: u32) -> String {
     names.join(", ")
 }
 
-fn offer(recovery: &RecoveryStatus) -> String {
+fn offer(recovery: &RecoveryStatus, reports: &Reports) -> (Reason, String) {
     let RecoveryStatus {
         survivor,
         approval,
@@ -110,10 +110,27 @@ fn offer(recovery: &RecoveryStatus) -> String {
         brokers if brokers.is_empty() => brokers,
         brokers => format!(" It moves the stores of {brokers} aside."),
     };
-    format!(
-        "quorum is permanently lost with the volumes of {}. A forced recovery keeps {kept} stream(s) from broker \
-         {survivor}, without messages that had not reached it; see status.recovery.{lost}{displaced} Restore the \
-         volumes, or approve the recovery with the annotation {APPROVE_ANNOTATION}: {approval}",
-        recovery.lost_brokers.join(", ")
-    )
+    let brokers = recovery.lost_brokers.join(", ");
+    let is_away = |broker: &String| !reports.get(broker).is_some_and(has_store);
+    let (reason, cause, alternative) = match stores::returning(reports) {
+        Some(store) if recovery.lost_brokers.iter().any(is_away) => (
+            Reason::StoreWaiting,
+            format!(
+                "{}. Newer data may be on the volumes of {brokers}",
+                store.cause()
+            ),
+            "Start those brokers with their volumes, which loses nothing",
+        ),
+        _ => (
+            Reason::QuorumLost,
+            format!("quorum is permanently lost with the volumes of {brokers}"),
+            "Restore the volumes",
+        ),
+    };
+    let message = format!(
+        "{cause}. A forced recovery keeps {kept} stream(s) from broker {survivor}, without messages that had not \
+         reached it; see status.recovery.{lost}{displaced} {alternative}, or approve the recovery with the annotation \
+         {APPROVE_ANNOTATION}: {approval}"
+    );
+    (reason, message)
 }

@@ -1,4 +1,4 @@
-use diagnostics::health::{Member, StreamReport};
+use diagnostics::health::StoreAction;
 
 use super::*;
 use crate::conditions::ConditionState;
@@ -70,6 +70,17 @@ impl World {
         }
     }
 
+    /// Brokers 0 and 1 of three have long run on restored volumes, and broker 2 is away.
+    fn restored() -> World {
+        let mut world = World::new(3);
+        world.reports.remove(&name(2));
+        for broker in [0, 1] {
+            world.report(broker).store = stores::verdict(StoreAction::Wait);
+            world.servers[broker].started = Some(Timestamp::UNIX_EPOCH - ABSENCE_MAX);
+        }
+        world
+    }
+
     /// Each pass starts from the stored status alone, as after a restart of the operator.
     fn pass(&mut self) -> Option<RecoveryPhase> {
         let state = self.state.clone();
@@ -130,7 +141,7 @@ fn the_conditions_report_the_losses_and_how_to_proceed() {
     let types = ["QuorumHealthy", "Stalled", "Reconciling"];
     let mut states =
         types.map(|type_| ConditionState::new(type_, type_ != "Stalled", api::Reason::Working, ""));
-    world.state.correct(&mut states);
+    world.state.correct(&world.reports, &mut states);
     let reported = states
         .each_ref()
         .map(|state| (state.holds == Some(true), state.reason));
@@ -302,4 +313,73 @@ fn a_broker_whose_reload_fails_is_restarted_only_after_the_approval() {
     // JetStream is also off while the reload rebuilds the store.
     world.servers[0].config = ConfigState::Stale { requested_at: None };
     assert!(!restarts(&world, false));
+}
+
+#[test]
+fn a_recovery_is_offered_while_restored_stores_wait_for_a_member_that_stays_away() {
+    let mut world = World::restored();
+    // A backup tool restores the Cluster without its status.
+    world.state = State::default();
+    world.report(1).meta_index = 7;
+    assert_eq!(world.pass(), Some(RecoveryPhase::AwaitingApproval));
+    assert_eq!(world.offer().lost_brokers, ["main-2"]);
+    assert_eq!(world.offer().survivor, "main-1");
+    let mut states = [ConditionState::new(
+        "Stalled",
+        false,
+        api::Reason::Working,
+        "",
+    )];
+    world.state.correct(&world.reports, &mut states);
+    let [stalled] = states;
+    assert_eq!(
+        (stalled.holds, stalled.reason),
+        (Some(true), api::Reason::StoreWaiting)
+    );
+    assert!(stalled.message.contains("loses nothing"), "{stalled:?}");
+    assert!(stalled.message.ends_with(&world.offer().approval));
+
+    // An empty volume in place of the missing one changes nothing.
+    world.wipe(&[2]);
+    world.approve();
+    assert_eq!(world.pass(), Some(RecoveryPhase::Rebuilding));
+}
+
+#[test]
+fn a_wait_that_can_end_by_itself_causes_no_offer() {
+    let ordinary: [fn(&mut World); 5] = [
+        |world| world.servers[1].started = Some(Timestamp::UNIX_EPOCH),
+        |world| drop(world.reports.remove(&name(1))),
+        |world| *world.report(2) = member_of(OLD, 2, 3),
+        |world| {
+            for report in world.reports.values_mut() {
+                report.store = stores::verdict(StoreAction::Serve);
+            }
+        },
+        |world| {
+            for (broker, other) in [(0, 1), (1, 0)] {
+                world.report(broker).members[other].online = false;
+            }
+        },
+    ];
+    for (case, change) in ordinary.into_iter().enumerate() {
+        let mut world = World::restored();
+        change(&mut world);
+        assert_eq!(world.pass(), None, "case {case}");
+    }
+}
+
+#[test]
+fn the_offer_and_its_approval_end_when_the_member_returns() {
+    let mut world = World::restored();
+    world.pass();
+    world.annotate(world.offer().approval.clone());
+    *world.report(2) = member_of(OLD, 2, 3);
+    assert_eq!(world.pass(), None);
+
+    world.reports.remove(&name(2));
+    for report in world.reports.values_mut() {
+        report.meta_index += 1;
+    }
+    assert_eq!(world.pass(), Some(RecoveryPhase::AwaitingApproval));
 }

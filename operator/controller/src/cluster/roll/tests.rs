@@ -1,12 +1,13 @@
 use std::collections::BTreeSet;
 
-use diagnostics::health::Blocker;
+use diagnostics::health::{Blocker, StoreAction};
 
 use super::super::fleet::{ConfigState, PodState, Server};
 use super::super::observe::StopSafety;
 use super::super::trouble::Trouble;
 use super::{Decision, Rules, decide, postponed};
 use crate::cluster::scale::Next;
+use crate::cluster::stores::verdict;
 
 const RULES: Rules = Rules {
     require_quorum: true,
@@ -185,5 +186,43 @@ fn pods_with_a_failing_sidecar_are_replaced_one_by_one() {
     servers[0].pod = PodState::Ready;
     assert_eq!(decided(&servers), restart(1));
     servers[1].stop_safety = Some(StopSafety::default());
+    waits_for(&servers, 1);
+}
+
+#[test]
+fn no_running_server_is_restarted_while_a_store_needs_its_peers() {
+    let rules = Rules {
+        require_quorum: false,
+    };
+    for action in [
+        StoreAction::Wait,
+        StoreAction::Rebuild,
+        StoreAction::SetAside,
+    ] {
+        for size in [2, 3] {
+            let mut servers = Vec::from_iter((0..size).map(server));
+            servers[0].store = verdict(action);
+            let decision = decide(&servers, &BTreeSet::new(), rules);
+            assert!(matches!(decision, Decision::Wait { .. }), "{decision:?}");
+            assert!(waits_for(&servers, 0).ends_with("it was restored"));
+            // The store may be waiting for just this server.
+            servers[1].pod = PodState::Down;
+            assert_eq!(decided(&servers), restart(1));
+        }
+    }
+}
+
+#[test]
+fn a_corrected_spec_reaches_a_server_that_waits_alone_but_interrupts_no_rebuild() {
+    let mut servers = three();
+    servers[1].pod = PodState::Starting;
+    for action in [StoreAction::Wait, StoreAction::Refuse] {
+        servers[1].store = verdict(action);
+        assert_eq!(decided(&servers), restart(1));
+    }
+    servers[1].store = verdict(StoreAction::Rebuild);
+    waits_for(&servers, 1);
+    servers[1].store = verdict(StoreAction::Wait);
+    servers[2].store = verdict(StoreAction::Wait);
     waits_for(&servers, 1);
 }

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use diagnostics::health::{QuorumReport, StoreAction};
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use kube::api::ObjectMeta;
 
@@ -334,4 +335,25 @@ fn servers_that_left_are_forgotten_by_the_brokers() {
     observed.offline = vec!["shop-4".into(), "shop-1".into(), "other-9".into()];
     let plan = plan(&cluster(4), &has(4, 4), &observed);
     assert_eq!(plan.forget, ["shop-4"]);
+}
+
+#[test]
+fn no_server_is_evacuated_or_removed_while_a_store_needs_its_peers() {
+    for (action, waits) in [
+        (StoreAction::Wait, true),
+        (StoreAction::Rebuild, true),
+        (StoreAction::Refuse, false),
+        (StoreAction::Serve, false),
+    ] {
+        for mut observed in [holding(2, false), holding(0, true)] {
+            let report = QuorumReport {
+                store: crate::cluster::stores::verdict(action),
+                ..QuorumReport::default()
+            };
+            observed.quorum.insert("shop-0".to_owned(), report);
+            let plan = plan(&cluster(3), &has(5, 5), &observed);
+            assert_eq!(matches!(plan.next, Next::Wait { .. }), waits, "{plan:?}");
+            assert_eq!(size(&plan), 5);
+        }
+    }
 }

@@ -15,7 +15,7 @@ use super::super::fleet::{self, ConfigState, PodState, Server};
 use super::super::roll::{self, Decision};
 use super::super::scale::Next;
 use super::super::trouble::Trouble;
-use super::super::x509;
+use super::super::{stores, x509};
 use super::{Situation, certificate_end};
 use crate::conditions::ConditionState;
 
@@ -75,6 +75,9 @@ fn ready(
     let (brokers, reports) = (situation.servers.len(), &situation.observed.quorum);
     if let Some(message) = situation.valid.recovery.obsolete_volumes(brokers, reports) {
         return ConditionState::new(READY, false, Reason::NoLeader, message);
+    }
+    if let Some(store) = stores::refused(reports).or_else(|| stores::returning(reports)) {
+        return store.condition(READY, false);
     }
     let mut away = situation
         .servers
@@ -214,6 +217,9 @@ fn quorum(situation: &Situation<'_>) -> ConditionState {
             let message = format!("broker {leader} is the meta leader");
             ConditionState::new(QUORUM_HEALTHY, true, Reason::Leader, message)
         }
+        None if let Some(store) = stores::returning(&situation.observed.quorum) => {
+            store.condition(QUORUM_HEALTHY, false)
+        }
         None => {
             let message = "no meta leader: quorum requires a majority of the brokers to reach each other; if the \
                  volumes of the missing brokers are gone for good, delete their PVCs and pods to be offered a \
@@ -285,6 +291,9 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionSta
 }
 
 fn safe(situation: &Situation<'_>) -> ConditionState {
+    if let Some(store) = stores::returning(&situation.observed.quorum) {
+        return store.condition(SAFE_TO_RESTART, false);
+    }
     for server in situation.servers {
         let Some(stop_safety) = &server.stop_safety else {
             let message = format!(
@@ -518,6 +527,9 @@ fn stalled(
     }
     if let Some(full) = full_volume(situation.servers, STALLED, true) {
         return full;
+    }
+    if let Some(store) = stores::refused(&situation.observed.quorum) {
+        return store.condition(STALLED, true);
     }
     if let Some(down) = node_down(situation.servers, now) {
         return down;

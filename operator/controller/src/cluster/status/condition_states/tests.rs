@@ -1,5 +1,5 @@
 use api::cluster::UpdateStatus;
-use diagnostics::health::Blocker;
+use diagnostics::health::{Blocker, StoreAction};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -570,5 +570,33 @@ fn a_partial_reload_is_reported_once_every_broker_has_reloaded() {
         world.servers[1].config = other;
         assert_eq!(world.condition(CONFIG_APPLIED), expected);
         assert_eq!(world.condition(READY).0, Some(expected.0.is_some()));
+    }
+}
+
+#[test]
+fn the_conditions_repeat_the_verdict_on_a_store() {
+    for (action, reason) in [
+        (StoreAction::Wait, "StoreWaiting"),
+        (StoreAction::Rebuild, "StoreRebuilding"),
+        (StoreAction::SetAside, "StoreSetAside"),
+        (StoreAction::Refuse, "StoreRefused"),
+    ] {
+        let mut world = World::new();
+        world.servers[0].pod = PodState::Down;
+        world.observed.meta_leader = None;
+        let report = world.observed.quorum.entry("shop-1".to_owned());
+        report.or_default().store = stores::verdict(action);
+        let is_refused = action == StoreAction::Refuse;
+        assert_eq!(world.condition(STALLED).0, Some(is_refused));
+        let affected: &[&str] = match is_refused {
+            true => &[READY, STALLED],
+            false => &[READY, QUORUM_HEALTHY, SAFE_TO_RESTART],
+        };
+        for type_ in affected {
+            assert_eq!(world.condition(type_), (Some(*type_ == STALLED), reason));
+            let message = world.state(type_).message;
+            assert!(message.starts_with("the store of broker shop-1 "));
+            assert!(message.ends_with(": it was restored; start the others"));
+        }
     }
 }
