@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use diagnostics::health::{StoreAction, StoreVerdict};
 use diagnostics::{Disk, Member, Report, Usage};
 
 use crate::text::{bytes, counted, duration};
@@ -55,6 +56,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
                 .into_iter()
                 .filter(|it| it.check != Check::NoQuorum || !has_meta_leader),
         );
+        found.extend(store(sample));
         found.extend(disk(sample));
         found.extend(archive(&sample.latest));
         found.extend(
@@ -71,6 +73,28 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
 
 fn broker(name: &str) -> String {
     format!("broker {name}")
+}
+
+/// The broker's verdict on its store, unless that serves.
+fn idle_store(report: &Report) -> Option<&StoreVerdict> {
+    let verdict = report.store.as_ref();
+    verdict.filter(|it| it.action != StoreAction::Serve)
+}
+
+fn store(sample: &Sample) -> Option<Finding> {
+    let verdict = sample.latest.store.as_ref()?;
+    let title = match verdict.action {
+        StoreAction::Serve => return None,
+        StoreAction::Wait => "store waits",
+        StoreAction::Rebuild => "store is being rebuilt",
+        StoreAction::SetAside => "store is being set aside",
+        StoreAction::Refuse => "store refused",
+    };
+    let object = broker(&sample.latest.server);
+    let finding = Finding::new(Check::StoreNotServing, object, title, &verdict.reason);
+    let remedy = Some(verdict.remedy.as_str()).filter(|it| !it.is_empty());
+    let is_ordinary = verdict.action == StoreAction::Wait && sample.is_starting();
+    Some(finding.with_remedy(remedy).note_if(is_ordinary))
 }
 
 fn archive(report: &Report) -> Option<Finding> {
@@ -236,7 +260,9 @@ fn health(sample: &Sample) -> Vec<Finding> {
             .is_some_and(|it| !it.has_meta_leader)
     };
     let mut found = Vec::new();
-    if is_leaderless(report) && sample.confirms(is_leaderless) {
+    // The verdict on a store says why it has no leader and is unhealthy.
+    let is_idle = idle_store(report).is_some();
+    if is_leaderless(report) && !is_idle && sample.confirms(is_leaderless) {
         let evidence = format!(
             "{} knows no leader, so streams and consumers cannot be created or changed through it",
             report.server
@@ -252,8 +278,9 @@ fn health(sample: &Sample) -> Vec<Finding> {
         );
     }
     // The health check fails for a missing leader and a faulty disk too, which have findings of their own.
-    let is_explained =
-        is_leaderless(report) || report.disk.as_ref().is_some_and(|it| it.fault.is_some());
+    let is_explained = is_idle
+        || is_leaderless(report)
+        || report.disk.as_ref().is_some_and(|it| it.fault.is_some());
     if !report.problems.is_empty() && !is_explained && sample.confirms(|it| !it.problems.is_empty())
     {
         let finding = Finding::new(

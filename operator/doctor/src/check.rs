@@ -50,6 +50,7 @@ checks! {
     BrokerMissing Critical "weirbrokermissing" "Restart the broker with its volume, or repair its network. Stop no other broker meanwhile.";
     BrokerRestarting Critical "weirbrokerrestarting" "Read the end of its previous log. If it was killed, raise its memory limit.";
     RouteDown Critical "weirroutedown" "Repair the network between the brokers, and look for TLS errors in their logs.";
+    StoreNotServing Critical "weirstorenotserving" "Keep its volume, and stop no other broker meanwhile.";
     NoQuorum Critical "weirnoquorum" "Bring back a majority of the replicas with their volumes. Delete no volume.";
     StreamOffline Critical "weirbrokerunhealthy" "Look for I/O errors in the broker's log. A replicated stream is rebuilt; restore any other from a backup.";
     BrokerUnhealthy Critical "weirbrokerunhealthy" "Read the broker's log.";
@@ -105,12 +106,14 @@ impl Check {
                 RouteDown,
                 DiskNotWorking,
                 DiskFull,
+                StoreNotServing,
             ],
             ClusterUnavailable => &[BrokerCannotRun],
             ResourceNotReady => &[
                 BrokerCannotRun,
                 ClusterUnavailable,
                 BrokerMissing,
+                StoreNotServing,
                 NoQuorum,
                 OperatorAbsent,
             ],

@@ -322,3 +322,27 @@ fn unreadable_entries_are_reported_as_not_examined() {
         ["2 more entries of the report of broker a"]
     );
 }
+
+#[test]
+fn the_verdict_on_a_store_replaces_the_findings_about_its_effects() {
+    let report = |action: &str| {
+        let store = json!({"action": action, "reason": "it was restored", "remedy": "start b"});
+        let cluster = json!({"has_meta_leader": action != "wait", "under_replicated": 1});
+        json!({"store": store, "cluster": cluster, "problems": ["not current"]})
+    };
+    for action in ["wait", "rebuild", "set_aside", "refuse"] {
+        let diagnosis = changing(&report(action), &report(action));
+        assert_eq!(checks(&diagnosis), [Check::StoreNotServing], "{action}");
+        assert_eq!(diagnosis.findings[0].evidence, "it was restored");
+        assert_eq!(diagnosis.findings[0].remedy, "Start b.");
+
+        let mut starting = Observation::default();
+        starting.add(serde_json::from_value(report(action)).unwrap());
+        let is_found = checks(&diagnose(&starting)).contains(&Check::StoreNotServing);
+        assert_eq!(is_found, action != "wait", "{action}");
+    }
+    assert_eq!(
+        lasting(&report("serve")),
+        [Check::BrokerUnhealthy, Check::UnderReplicated]
+    );
+}

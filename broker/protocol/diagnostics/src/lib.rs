@@ -1,6 +1,6 @@
 //! The facts that a broker reports for diagnosis, at `/diagz` and `$SYS.REQ.SERVER.PING.DIAGZ`.
 //!
-//! A report has no verdicts, no payloads and no secrets. Every list is bounded. Times are in seconds, and counters run from
+//! A report has no diagnoses, no payloads and no secrets. Every list is bounded. Times are in seconds, and counters run from
 //! the broker's start. Any field may be missing in the report of another release.
 
 pub mod health;
@@ -40,6 +40,8 @@ pub struct Report {
     pub problems: Vec<String>,
     /// Absent without clustered JetStream.
     pub cluster: Option<Cluster>,
+    /// Whether its store may serve, which only the broker can decide.
+    pub store: Option<health::StoreVerdict>,
     pub disk: Option<Disk>,
     /// Present while it may not change its archive.
     pub archive_suspension: Option<ArchiveSuspension>,

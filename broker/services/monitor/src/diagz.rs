@@ -43,6 +43,7 @@ pub fn diagz(sources: &Arc<Sources>, options: &DiagzOptions) -> Report {
     if let Some(engine) = sources.engine() {
         report.problems.extend(engine.cluster_conflicts());
         report.cluster = cluster(sources, &engine);
+        report.store = engine.quorum_report(0).store;
         report.disk = Some(disk(&engine));
         report.archive_suspension = archive_suspension(&engine);
     }
