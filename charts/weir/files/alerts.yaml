@@ -50,6 +50,32 @@ groups:
           summary: Stream {{ $labels.stream }} of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} has no leader
           description: The Raft group has lost quorum and cannot accept writes (_meta_ is the meta group). Restore the missing brokers or their network.
           runbook_url: docs/on-call/troubleshooting.md#weirnoquorum
+      - alert: WeirStoreNotServing
+        # After an ordinary start, a store waits 30 s at most. The time runs on when a wait turns into a rebuild.
+        expr: max without (action) (weir_store_verdict{action!="serve"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The store of broker {{ $labels.pod }} does not serve
+          description: It waits for other brokers, is being rebuilt, or is refused. weir doctor has the reason and the remedy. Keep all volumes.
+          runbook_url: docs/on-call/troubleshooting.md#weirstorenotserving
+      - alert: WeirStoreRolledBack
+        expr: time() - (weir_store_rollback_timestamp_seconds > 0) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: The store of broker {{ $labels.pod }} was rolled back
+          description: Streams that only this broker holds continue from an older state, and use sequence numbers again.
+          runbook_url: docs/on-call/troubleshooting.md#weirstorerolledback
+      - alert: WeirLogReverted
+        # A broker can count before its first scrape, which increase() misses.
+        expr: |
+          increase(weir_raft_log_reversions_total[1h]) > 0
+          or weir_raft_log_reversions_total > 0 and on (namespace, cluster, pod) weir_server_uptime_seconds < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: A follower of broker {{ $labels.pod }} lost log entries that it had acknowledged
+          description: This broker's log names the follower. Unless it was restored or lost power with a sync interval, its disk does not honour fsync.
+          runbook_url: docs/on-call/troubleshooting.md#weirlogreverted
       - alert: WeirReplicaLag
         expr: max by (namespace, cluster, account, stream, replica) (weir_raft_replica_lag_entries) > 10000
         for: 5m

@@ -507,3 +507,35 @@ tests:
       - expr: 'count by (pod) (ALERTS{alertname="WeirBrokerRestarting", alertstate="firing"})'
         eval_time: 5m
         exp_samples: [{labels: '{pod="c-0"}', value: 1}]
+  - name: a store that waits and is then rebuilt, and one that waits after a restart
+    interval: 1m
+    input_series:
+      - {series: 'weir_store_verdict{pod="c-0", action="wait"}', values: "1x2 0x10"}
+      - {series: 'weir_store_verdict{pod="c-0", action="rebuild"}', values: "0x2 1x4 0x5"}
+      - {series: 'weir_store_verdict{pod="c-0", action="serve"}', values: "0x7 1x5"}
+      - {series: 'weir_store_verdict{pod="c-1", action="wait"}', values: "1 0x12"}
+      - {series: 'weir_store_verdict{pod="c-1", action="serve"}', values: "0 1x12"}
+    promql_expr_test:
+      - expr: 'count by (pod) (ALERTS{alertname="WeirStoreNotServing", alertstate="firing"})'
+        eval_time: 6m
+        exp_samples: [{labels: '{pod="c-0"}', value: 1}]
+      - {expr: 'count(ALERTS{alertname="WeirStoreNotServing"})', eval_time: 9m, exp_samples: []}
+  - name: rollbacks and lost log entries are reported for an hour, also from before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'weir_store_rollback_timestamp_seconds{pod="c-0"}', values: "1x70"}
+      - {series: 'weir_store_rollback_timestamp_seconds{pod="c-1"}', values: "0x70"}
+      - {series: 'weir_raft_log_reversions_total{pod="c-0"}', values: "3x70"}
+      - {series: 'weir_server_uptime_seconds{pod="c-0"}', values: "9000+60x70"}
+      - {series: 'weir_raft_log_reversions_total{pod="c-1"}', values: "0 1x69"}
+      - {series: 'weir_server_uptime_seconds{pod="c-1"}', values: "9000+60x70"}
+      - {series: 'weir_raft_log_reversions_total{pod="c-2"}', values: "1x70"}
+      - {series: 'weir_server_uptime_seconds{pod="c-2"}', values: "10+60x70"}
+    promql_expr_test:
+      - expr: 'count by (alertname, pod) (ALERTS{alertname=~"WeirStoreRolledBack|WeirLogReverted", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WeirStoreRolledBack", pod="c-0"}', value: 1}
+          - {labels: '{alertname="WeirLogReverted", pod="c-1"}', value: 1}
+          - {labels: '{alertname="WeirLogReverted", pod="c-2"}', value: 1}
+      - {expr: 'count(ALERTS{alertname=~"WeirStoreRolledBack|WeirLogReverted"})', eval_time: 65m, exp_samples: []}
