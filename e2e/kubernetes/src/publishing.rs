@@ -125,6 +125,12 @@ impl Publishing {
         }
     }
 
+    /// Ends publishing. Returns the record of the acknowledged messages, and their number.
+    pub async fn end(self) -> (Ledger, usize) {
+        let acked = self.load.end().await;
+        (self.ledger, acked)
+    }
+
     /// Ends publishing and checks that the stream has every acknowledged message; their number.
     pub async fn settle(self) -> usize {
         let acked = self.load.end().await;

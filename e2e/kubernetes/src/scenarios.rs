@@ -28,6 +28,7 @@ mod quorum_loss;
 mod refusals;
 mod release;
 mod repairs;
+mod restored_volumes;
 mod revocation;
 mod rolls;
 mod routes;
@@ -150,6 +151,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("quorum of a stream lost", |world| {
         Box::pin(quorum_loss::of_a_stream(world))
+    }),
+    shown("volumes restored from snapshots", |world| {
+        Box::pin(restored_volumes::wait_for_the_witness(world))
     }),
     shown("converted logins and the console", |world| {
         Box::pin(converted::moved_in(world))

@@ -184,6 +184,13 @@ impl World {
         Ok(Some(()))
     }
 
+    /// Runs a command on a node of the local cluster.
+    pub async fn run_on_node(&self, node: &str, command: &[&str]) -> anyhow::Result<String> {
+        let script = self.nodes.as_ref().context("the cluster is not local")?;
+        let number = node.trim_start_matches('n');
+        run(script, &[&["run", number], command].concat()).await
+    }
+
     pub fn can_switch_nodes(&self) -> bool {
         self.nodes.is_some()
     }
