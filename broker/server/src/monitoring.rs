@@ -68,6 +68,7 @@ pub fn sources(
         Phase::Running if let Some(reason) = jetstream.awaited_upgrade() => {
             Err(Unready::JetStream(reason))
         }
+        Phase::Running if let Some(verdict) = jetstream.refusal() => Err(Unready::Store(verdict)),
         Phase::Running if jetstream.has_failed() => {
             Err(Unready::JetStream(ApiError::NOT_ENABLED.to_string()))
         }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::bail;
+use engine::verdict::Verdict;
 use engine::{Running, ShutdownGuard};
 use settings::Options;
 use settings::options::Cipher;
@@ -28,6 +29,8 @@ pub struct Switch {
     running: Running,
     /// Whether the last attempt to turn it on failed.
     has_failed: AtomicBool,
+    /// The verdict on the store, if that is why.
+    refusal: parking_lot::Mutex<Option<Verdict>>,
     /// What an import of nats-server's store is doing, until it is done.
     import_status: parking_lot::Mutex<Option<String>>,
     superseded: Superseded,
@@ -72,6 +75,7 @@ impl Switch {
             hub: hub.clone(),
             running,
             has_failed: AtomicBool::new(false),
+            refusal: Default::default(),
             import_status: Default::default(),
             superseded: Superseded::default(),
             waiting: watch::Sender::default(),
@@ -96,6 +100,11 @@ impl Switch {
     /// Whether JetStream should be on and is not.
     pub fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// The verdict that keeps JetStream off, if there is one.
+    pub fn refusal(&self) -> Option<Verdict> {
+        self.refusal.lock().clone().filter(|_| self.has_failed())
     }
 
     /// Explains what JetStream waits for, if its store is from an older release.
@@ -147,8 +156,10 @@ impl Switch {
             is_importing,
             &self.superseded,
         )
-        .await?;
-        let jetstream = match started {
+        .await;
+        let error = started.as_ref().err();
+        *self.refusal.lock() = error.and_then(|error| error.downcast_ref().cloned());
+        let jetstream = match started? {
             Started::Running(jetstream) => jetstream,
             Started::Waiting(store) => {
                 store.announce(&self.hub);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use consensus::NodeId;
 use consensus::formation::{ClusterId, Identity};
 use engine::verdict::{Facts, Verdict, decide};
@@ -56,9 +56,9 @@ pub fn refuse(store_dir: &Path, verdict: &Verdict) -> anyhow::Result<()> {
             let mark = store_dir.join(DUPLICATE_MARK);
             write_file_atomic(&DiskFs, &mark, b"")
                 .context("cannot mark the store as a duplicate of another running server's")?;
-            bail!("{}", Verdict::MarkedDuplicate(mark))
+            Err(Verdict::MarkedDuplicate(mark).into())
         }
-        _ if verdict.ends_store() => bail!("{verdict}"),
+        _ if verdict.ends_store() => Err(verdict.clone().into()),
         _ => Ok(()),
     }
 }

@@ -36,6 +36,7 @@ pub fn diagz(sources: &Arc<Sources>, options: &DiagzOptions) -> Report {
     };
     let problems = healthz::healthz(sources, &meta_only).errors.into_iter();
     report.problems = problems.map(|it| it.error).collect();
+    report.store = sources.verdict().map(|it| it.report());
     report.capacities = capacities(sources);
     report.links_down = links_down(sources);
     limit(&mut report.links_down, &mut report.omitted);
@@ -43,7 +44,6 @@ pub fn diagz(sources: &Arc<Sources>, options: &DiagzOptions) -> Report {
     if let Some(engine) = sources.engine() {
         report.problems.extend(engine.cluster_conflicts());
         report.cluster = cluster(sources, &engine);
-        report.store = engine.quorum_report(0).store;
         report.disk = Some(disk(&engine));
         report.archive_suspension = archive_suspension(&engine);
     }

@@ -141,7 +141,12 @@ fn look(sources: &Sources, options: &HealthzOptions, found: &mut Found) {
     if options.js_server_only || !found.problems.is_empty() {
         return;
     }
-    if let Err(Unready::JetStream(error)) = check {
+    let error = match check {
+        Err(Unready::JetStream(error)) => Some(error),
+        Err(Unready::Store(verdict)) => Some(verdict.to_string()),
+        _ => None,
+    };
+    if let Some(error) = error {
         return found.add_plain(UNAVAILABLE, ProblemKind::Jetstream, error);
     }
     let Some(engine) = sources.engine() else {

@@ -202,6 +202,7 @@ fn quorum(sources: &Arc<Sources>, query: &Query) -> Result<Response<Body>, BadRe
     let report = sources.engine().map(|engine| engine.quorum_report(listed));
     let mut report = report.unwrap_or_default();
     report.zones.get_or_insert_default();
+    report.store = sources.verdict().map(|it| it.report());
     Ok(json(sources, &report))
 }
 

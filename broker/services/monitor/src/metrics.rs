@@ -70,9 +70,9 @@ impl Collector for ServerCollector {
             jetstream::fill(&engine, &mut sheet);
             mqtt::fill(engine.mqtt_stats(), &mut sheet);
             disk::fill(engine.env(), &mut sheet);
-            store::fill(&engine, &mut sheet);
             wal::fill(&engine.env().wal, &mut sheet);
         }
+        store::fill(sources, &mut sheet);
         connections::fill_account_names(sources, &mut sheet);
         sheet.families()
     }

@@ -29,7 +29,10 @@ pub async fn safez(sources: &Sources, options: &SafezOptions) -> Option<StopSafe
         Some(engine) => engine.stop_safety(named).await,
         // Without JetStream nothing can rely on it. If JetStream should be on, though, its replicas are falling behind.
         None => named.is_none_or(|name| name == own).then(|| StopSafety {
-            current: !matches!(sources.check(), Err(Unready::JetStream(_))),
+            current: !matches!(
+                sources.check(),
+                Err(Unready::JetStream(_) | Unready::Store(_))
+            ),
             ..StopSafety::unconstrained(own.clone())
         }),
     }

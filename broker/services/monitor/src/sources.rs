@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use engine::verdict::Verdict;
 use engine::{Engine, Queue, Running};
 use parking_lot::{Mutex, RwLock};
 use primitives::json::is_empty;
@@ -41,6 +42,8 @@ pub enum Unready {
     Server(String),
     /// JetStream should be on and is not.
     JetStream(String),
+    /// The same, because of this verdict on its store.
+    Store(Verdict),
 }
 
 /// The token of an account.
@@ -217,6 +220,14 @@ impl Sources {
     /// Replaces the facts after the configuration was read again.
     pub fn set_facts(&self, facts: ServerFacts) {
         *self.facts.write() = Arc::new(facts);
+    }
+
+    /// The verdict on the store, also if it has turned JetStream off. `None` if there is none.
+    pub fn verdict(&self) -> Option<Verdict> {
+        match self.check() {
+            Err(Unready::Store(verdict)) => Some(verdict),
+            _ => self.engine().map(|engine| engine.verdict()),
+        }
     }
 
     /// Whether the server can serve as a whole.

@@ -1,10 +1,10 @@
 //! The verdict on this server's store.
 
 use diagnostics::health::StoreAction;
-use engine::Engine;
 
 use super::definitions::{STORE_ROLLBACK, STORE_VERDICT};
 use super::sheet::Sheet;
+use crate::Sources;
 
 const ACTIONS: [(StoreAction, &str); 5] = [
     (StoreAction::Serve, "serve"),
@@ -14,11 +14,19 @@ const ACTIONS: [(StoreAction, &str); 5] = [
     (StoreAction::Refuse, "refuse"),
 ];
 
-pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
-    let present = engine.verdict().action();
+pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
+    let Some(verdict) = sources.verdict() else {
+        return;
+    };
     for (action, label) in ACTIONS {
-        sheet.count(&STORE_VERDICT, &[label], u64::from(action == present));
+        sheet.count(
+            &STORE_VERDICT,
+            &[label],
+            u64::from(action == verdict.action()),
+        );
     }
-    let seconds = engine.rolled_back_ns() / 1_000_000_000;
-    sheet.count(&STORE_ROLLBACK, &[], seconds.unsigned_abs());
+    if let Some(engine) = sources.engine() {
+        let seconds = engine.rolled_back_ns() / 1_000_000_000;
+        sheet.count(&STORE_ROLLBACK, &[], seconds.unsigned_abs());
+    }
 }

@@ -154,6 +154,9 @@ impl fmt::Display for Verdict {
     }
 }
 
+/// A start fails with the verdict that refuses its store.
+impl std::error::Error for Verdict {}
+
 impl fmt::Display for Rollback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -30,7 +30,6 @@ pub(crate) fn report(cluster: &Cluster, losses: &Losses, listed: usize) -> Quoru
         fenced: lineage.fenced.iter().map(ClusterId::to_string).collect(),
         fenced_stores: Vec::from_iter(lineage.fenced_stores.iter().map(NodeId::to_string)),
         conflicts: cluster.member.cluster_conflicts(),
-        store: Some(cluster.member.verdict().report()),
         leads: group.as_ref().and_then(|group| group.hears_majority()) == Some(true),
         meta_index: group.as_ref().map_or(0, |group| {
             group.progress().last_index.max(group.applied_index())
