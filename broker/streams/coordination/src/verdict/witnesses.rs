@@ -132,13 +132,18 @@ impl Inquiry {
         online.map(|it| &it.statement).find(|it| it.leads)
     }
 
-    /// Of two histories, the one with a meta leader continues.
+    /// Of two histories, the one with a meta leader continues, if the other can no longer have a majority.
     fn objection(&self, agreeing: &BTreeSet<NodeId>) -> Option<Verdict> {
         let is_led = self.own.leads || self.leader(|peer| agreeing.contains(peer)).is_some();
         let rival = self.leader(|peer| !agreeing.contains(peer))?;
+        let members = self.members.as_ref()?;
+        let remains = |(node, name): &(&NodeId, &String)| {
+            **node == self.node || !self.is_lost(**node, name, agreeing)
+        };
+        let may_be_led = members.iter().filter(remains).count() * 2 > members.len();
         let mut online = self.of(|peer| self.online.contains(peer));
         match online.any(|peer| peer.statement.name == self.own.name) {
-            _ if is_led => None,
+            _ if is_led || may_be_led => None,
             // With an empty store, it would replace its namesake when that restarts.
             true => Some(Verdict::Excluded(Exclusion::Replaced)),
             false => Some(Verdict::Forked(rival.name.clone())),

@@ -240,7 +240,9 @@ impl Witness {
                 _ => Stage::Starting,
             };
         } else if let Some(progress) = &mut state.progress {
-            progress.witness(inquiry, &assessment.agreeing);
+            // A server that is no member may belong to a copy of the whole cluster.
+            let members = &self.meta.members() & &assessment.agreeing;
+            progress.witness(inquiry, &members);
             progress.prune(inquiry, |node| {
                 self.meta.is_listed(node) || self.servers.is_online(node)
             });
@@ -276,8 +278,8 @@ impl Witness {
         inquiry.testimonies = testimonies.collect();
         let group = self.meta.group();
         inquiry.own.leads = group.is_some_and(|it| it.hears_majority() == Some(true));
+        inquiry.members = self.members();
         if !inquiry.own.stage.has_entered() {
-            inquiry.members = self.members();
             inquiry.configured = peers.expected_servers().unwrap_or(inquiry.configured);
         }
         let elapsed = |since: Option<Instant>| since.map(|it| it.elapsed()).unwrap_or_default();

@@ -120,10 +120,10 @@ impl Progress {
         }
     }
 
-    /// Takes the newer records of the peers that share this store's history.
-    pub(super) fn witness(&mut self, inquiry: &mut Inquiry, agreeing: &BTreeSet<NodeId>) {
+    /// Takes the newer records of these peers, which must share this store's history.
+    pub(super) fn witness(&mut self, inquiry: &mut Inquiry, peers: &BTreeSet<NodeId>) {
         let testimonies = inquiry.testimonies.iter();
-        for (peer, testimony) in testimonies.filter(|(peer, _)| agreeing.contains(peer)) {
+        for (peer, testimony) in testimonies.filter(|(peer, _)| peers.contains(peer)) {
             let has_entered = testimony.statement.stage.has_entered();
             for (node, record) in testimony.records(*peer) {
                 if node == inquiry.node {
