@@ -27,6 +27,7 @@ fn main() -> ExitCode {
         Err(_) => mix::plan,
         Ok("administration") => Plan::administration,
         Ok("super-cluster") => Plan::super_cluster,
+        Ok("restores") => Plan::restores,
         Ok("messaging") => Plan::new,
         Ok("copying") => |seed| Plan {
             is_copying: true,

@@ -1,4 +1,4 @@
-//! A broker that starts with a copy of another's store, as after cloning a machine or a volume.
+//! A broker that starts with a copy of a store, as after cloning a machine or restoring a volume.
 
 use std::path::Path;
 use std::process::Command;
@@ -44,6 +44,33 @@ async fn a_copy_of_a_running_brokers_store_is_not_served() {
     tokio::join!(start_copy(false), start_copy(true));
 }
 
+async fn expect_refusal(clone: Broker) -> Broker {
+    until("it reports the refusal", async || {
+        let store = clone.setup.page("/quorumz").await.unwrap_or_default();
+        store.contains(REFUSAL).then_some(()).ok_or(store)
+    })
+    .await;
+    let health = clone.setup.json("/healthz").await;
+    assert_ne!(health["status"], "ok", "{health}");
+
+    // It cannot take the original's place by starting first.
+    let clone = Broker::spawn(clone.kill().await);
+    clone.logs(REFUSAL).await;
+    assert!(!clone.log().contains("Route connection created"));
+    clone
+}
+
+async fn expect_empty_member(clone: Broker) -> Broker {
+    clone.logs("this store is a copy of that of server").await;
+    clone.logs("joining with an empty store").await;
+    until("it is a member", async || {
+        let health = clone.setup.json("/healthz").await;
+        (health["status"] == "ok").then_some(()).ok_or(health)
+    })
+    .await;
+    clone
+}
+
 async fn start_copy(keeps_name: bool) {
     let files = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(3).await;
@@ -71,15 +98,11 @@ async fn start_copy(keeps_name: bool) {
     publish().await;
 
     let clone = Broker::spawn(setup);
-    clone.logs(REFUSAL).await;
-    let health = clone.setup.json("/healthz").await;
-    assert_ne!(health["status"], "ok", "{health}");
+    let _clone = match keeps_name {
+        true => expect_refusal(clone).await,
+        false => expect_empty_member(clone).await,
+    };
     publish().await;
-
-    // It cannot take the original's place by starting first.
-    let clone = Broker::spawn(clone.kill().await);
-    clone.logs(REFUSAL).await;
-    assert!(!clone.log().contains("Route connection created"));
 
     // The others still count the original's votes and acknowledgements.
     cluster.serves().await;
@@ -163,4 +186,88 @@ async fn a_store_that_has_moved_to_another_name_is_served() {
     .await;
     ledger.publish_all(&context, "single", 50).await;
     ledger.check(&read_stream(&context, "SINGLE").await);
+}
+
+/// Copies the store of a broker that is stopped for that.
+async fn snapshot(cluster: &mut Cluster, number: usize, to: &Path) {
+    let store = cluster.broker(number).setup.store_dir.clone();
+    cluster.stop(number).await;
+    copy_store(&store, to);
+    cluster.restart(number).await;
+    cluster.serves().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn an_old_copy_does_not_take_the_place_of_its_stopped_original() {
+    let files = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(3).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("SINGLE", 1)).await;
+    let original = holder(&cluster).await;
+    let mut setup = Setup::alone("clone", files.path());
+    let routes = cluster.broker(original).setup.routes.clone();
+    setup.routes = routes.map(|(_, routes)| (e2e::free_port(), routes));
+    snapshot(&mut cluster, original, &setup.store_dir).await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&context, "single", 50).await;
+
+    cluster.stop(original).await;
+    let _clone = expect_empty_member(Broker::spawn(setup)).await;
+    cluster.restart(original).await;
+    cluster.serves().await;
+    ledger.check(&read_stream(&context, "SINGLE").await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn two_restored_stores_wait_for_the_third_and_catch_up_with_it() {
+    let files = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(3).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("TRIPLE", 3)).await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&context, "triple", 50).await;
+    let copy = |number: usize| files.path().join(number.to_string());
+    for number in 0..2 {
+        snapshot(&mut cluster, number, &copy(number)).await;
+    }
+    create_stream(&context, &stream_config("LATER", 3)).await;
+    let later = Ledger::default();
+    later.publish_all(&context, "later", 50).await;
+    ledger.publish_all(&context, "triple", 50).await;
+    for stream in ["TRIPLE", "LATER"] {
+        cluster.settled(&context, stream).await;
+    }
+
+    for number in 0..3 {
+        cluster.kill(number).await;
+    }
+    for number in 0..2 {
+        let store = cluster.setup_mut(number).store_dir.clone();
+        std::fs::remove_dir_all(&store).unwrap();
+        copy_store(&copy(number), &store);
+        cluster.restart(number).await;
+    }
+    let older = &cluster.broker(0).setup;
+    until("the older one says why it waits", async || {
+        let store = older.json("/quorumz").await["store"].take();
+        let reason = store["reason"].as_str().unwrap_or_default();
+        let is_waiting = store["action"] == "wait" && reason.contains("was rolled back");
+        is_waiting.then_some(()).ok_or(store.to_string())
+    })
+    .await;
+    assert_ne!(older.json("/healthz").await["status"], "ok");
+
+    cluster.restart(2).await;
+    cluster.serves().await;
+    let context = cluster.jetstream().await;
+    ledger.check(&read_stream(&context, "TRIPLE").await);
+    later.check(&read_stream(&context, "LATER").await);
+    for number in 0..2 {
+        let broker = cluster.broker(number);
+        broker.logs("this store has caught up").await;
+        let since = broker.metric("weir_store_rollback_timestamp_seconds").await;
+        assert!(since > Some(0));
+    }
 }
