@@ -6,7 +6,7 @@ use consensus::NodeId;
 use engine::level::Level;
 use sim::cluster::Cluster;
 use sim::plan::Plan;
-use sim::scenario::{play_plan, until, until_ready};
+use sim::scenario::{play_plan, until_ready};
 use tokio::time::sleep;
 
 /// Far longer than a raise takes.

@@ -48,7 +48,7 @@ impl Engine {
             .before_stop()
             .await;
         self.cluster.env.consensus.shutdown().await;
-        self.witness.close();
+        self.witness.close().await;
     }
 
     /// Ends all tasks, at a moment when none has a blocking write in progress.

@@ -16,6 +16,7 @@ use coordination::verdict::Verdict;
 use coordination::verdict::witnesses::{Assessment, Inquiry, assess};
 use coordination::{Cluster, LocalMember, Servers, Witnessed};
 use diagnostics::health::StoreAction;
+use futures::future::join_all;
 use parking_lot::Mutex;
 use progress::{MARK_INTERVAL, Progress};
 use replicas::env::StorageEnv;
@@ -23,14 +24,16 @@ use replicas::level::Feature;
 use replicas::peer::rpc;
 use replicas::tasks::Tasks;
 use replicas::witness::{Entry, Stage, Statement, Testimony};
-use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, timeout};
 
 use super::log_reports;
 
 /// How often a store that has not entered its cluster looks again.
 const STARTING_INTERVAL: Duration = Duration::from_millis(50);
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stop waits for its last mark to be stored, and again for the peers to take it.
+const LAST_MARK_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long after its entry a store still takes the logs of arriving peers as [hints](consensus::Gate::hint).
 const HINT_PERIOD: Duration = Duration::from_secs(10);
 /// A wait is logged once it has lasted this long, because every start has a short one.
@@ -58,7 +61,9 @@ struct State {
     started: Option<Instant>,
     majority_since: Option<Instant>,
     entered: Option<Instant>,
-    logged: Verdict,
+    verdict: Verdict,
+    /// When that verdict is logged, unless it changes first.
+    log_at: Option<Instant>,
 }
 
 /// The exchange with one process of a peer.
@@ -149,7 +154,8 @@ impl Witness {
         let is_news = known.as_ref().is_none_or(|(_, known)| {
             known.statement.stage != statement.stage || known.statement.leads != statement.leads
         });
-        if known.is_none() && peer.received.take().is_some() {
+        if known.is_none() {
+            // What was sent so far may have gone to an earlier process.
             peer.sent = None;
         }
         let witnessed = request.witnessed.clone().map(BTreeMap::from_iter);
@@ -170,12 +176,32 @@ impl Witness {
         peer.received.is_some()
     }
 
-    /// Records an orderly stop. The groups must have stopped.
-    pub(crate) fn close(&self) {
-        let state = &mut *self.state.lock();
-        if let Some(progress) = state.progress.as_mut().filter(|_| state.entered.is_some()) {
-            progress.close(&state.inquiry);
+    /// Records an orderly stop, and announces a last mark. Every earlier copy of the store is then known to be behind.
+    /// The groups and the engine's tasks must have stopped.
+    pub(crate) async fn close(&self) {
+        let Some((committed, request)) = self.write_last_mark() else {
+            return;
+        };
+        if matches!(timeout(LAST_MARK_TIMEOUT, committed).await, Ok(Ok(()))) {
+            let peers = &*self.env.peers;
+            let call = |node| rpc::call(peers, node, &request, LAST_MARK_TIMEOUT);
+            join_all(peers.online().into_iter().map(call)).await;
         }
+    }
+
+    fn write_last_mark(&self) -> Option<(oneshot::Receiver<()>, rpc::Testify)> {
+        let state = &mut *self.state.lock();
+        state.entered?;
+        let members = &self.meta.members() & &self.assess(state).agreeing;
+        let progress = state.progress.as_mut()?;
+        progress.witness(&mut state.inquiry, &members);
+        let committed = progress.close(&self.env, &mut state.inquiry);
+        let request = rpc::Testify {
+            serial: state.serial + 1,
+            statement: state.inquiry.own.clone(),
+            witnessed: None,
+        };
+        Some((committed, request))
     }
 
     pub(super) fn stage(&self) -> Stage {
@@ -339,9 +365,11 @@ impl Witness {
         let verdict = self.member.verdict();
         let is_wait = verdict.action() == StoreAction::Wait
             && !matches!(verdict, Verdict::Excluded(_) | Verdict::Suspended(_));
-        if is_wait && inquiry.since_start >= QUIET_WAIT && verdict != state.logged {
+        if verdict != state.verdict {
+            state.log_at = is_wait.then(|| Instant::now() + QUIET_WAIT);
+            state.verdict = verdict;
+        } else if state.log_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!("{verdict}");
-            state.logged = verdict;
         }
     }
 

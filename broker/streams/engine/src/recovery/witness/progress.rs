@@ -9,6 +9,7 @@ use coordination::verdict::Rollback;
 use coordination::verdict::witnesses::Inquiry;
 use replicas::env::StorageEnv;
 use replicas::witness::{Entry, Stage, Statement};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::stored::{Own, Stored};
@@ -156,11 +157,18 @@ impl Progress {
         }
     }
 
-    /// Records an orderly stop. Nothing may be appended afterwards.
-    pub(super) fn close(&mut self, inquiry: &Inquiry) {
+    /// Records an orderly stop. Nothing may be appended afterwards. The receiver gets a value once that is durable.
+    pub(super) fn close(
+        &mut self,
+        env: &StorageEnv,
+        inquiry: &mut Inquiry,
+    ) -> oneshot::Receiver<()> {
         self.store_witnessed(inquiry);
-        if std::mem::take(&mut self.own.is_unsynced) {
-            self.stored.queue_own(&self.own);
+        if env.wal.appends() != self.appends {
+            self.own.record.advance();
+            inquiry.own.own = self.own.record.clone();
         }
+        self.own.is_unsynced = false;
+        self.stored.write_own(&self.own)
     }
 }

@@ -14,6 +14,7 @@ use replicas::witness::{Record, Records};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use storage::wal::{Error, Log, Wal};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// These keys are above those of Raft logs.
@@ -101,12 +102,18 @@ impl Stored {
 
     // The writes below fail only if the WAL is closed or has failed, and then the server stops.
 
-    /// Writes and syncs. Nothing that is stored later becomes durable without it, so the caller need not wait.
-    pub(super) fn write_own(&self, own: &Own) {
-        let written = self
-            .log
-            .set_state(OWN_KEY, self.encode(own), self.on_commit(own));
-        written.ok();
+    /// Writes and syncs, and then sends to the receiver. Nothing that is stored later becomes durable without it.
+    pub(super) fn write_own(&self, own: &Own) -> oneshot::Receiver<()> {
+        let (sender, durable) = oneshot::channel();
+        let on_commit = self.on_commit(own);
+        let done = move |outcome: Result<(), Error>| {
+            if outcome.is_ok() {
+                sender.send(()).ok();
+            }
+            on_commit(outcome);
+        };
+        self.log.set_state(OWN_KEY, self.encode(own), done).ok();
+        durable
     }
 
     /// Writes with the next commit.
