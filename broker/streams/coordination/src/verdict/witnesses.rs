@@ -209,11 +209,11 @@ impl Inquiry {
 
     /// Whether a server that the store does not know as a member may still answer.
     pub fn awaits_strangers(&self) -> bool {
-        let has_answered = |peer| self.testimonies.contains_key(peer) || self.older.contains(peer);
-        let answered = self.testimonies.len() + self.older.len();
+        let has_responded = |peer| self.testimonies.contains_key(peer) || self.older.contains(peer);
+        let responses = self.testimonies.len() + self.older.len();
         let has_served = self.own.own.number() > 0;
-        let is_short = has_served && answered + 1 < self.configured;
-        self.since_start < STRANGER_WAIT && (is_short || !self.online.iter().all(has_answered))
+        let is_short = has_served && responses + 1 < self.configured;
+        self.since_start < STRANGER_WAIT && (is_short || !self.online.iter().all(has_responded))
     }
 
     /// Whether a peer that is serving has seen this store to its end.

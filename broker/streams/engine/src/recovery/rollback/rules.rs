@@ -115,10 +115,10 @@ impl Logs {
             .filter(|node| self.voters(*node).contains(node));
         let newest = self.newest(voting)?;
         let voters = self.voters(newest);
-        let has_answered = |node: &&NodeId| **node == here || self.replica(**node).is_some();
-        let (answered, silent): (Vec<&NodeId>, Vec<_>) = voters.iter().partition(has_answered);
+        let has_responded = |node: &&NodeId| **node == here || self.replica(**node).is_some();
+        let (responding, silent): (Vec<&NodeId>, Vec<_>) = voters.iter().partition(has_responded);
         let is_complete =
-            answered.len() > silent.len() && silent.iter().all(|node| is_lost(**node));
+            responding.len() > silent.len() && silent.iter().all(|node| is_lost(**node));
         is_complete.then(|| Floor {
             end: self.end(newest),
             ..self.maximum()
