@@ -190,7 +190,7 @@ fn combinations() -> impl Iterator<Item = Vec<Store>> {
         Store::Restored,
     ];
     let all = [3, 5].into_iter().flat_map(move |count| {
-        let state = move |number: usize, place| states[number >> (2 * place) & 3];
+        let state = move |number: usize, place: usize| states[number >> (2 * place) & 3];
         (0..1 << (2 * count))
             .map(move |number| Vec::from_iter((0..count).map(|place| state(number, place))))
     });
