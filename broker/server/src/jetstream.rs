@@ -22,7 +22,7 @@ use settings::Options;
 use settings::options::{self, SyncInterval};
 use sockets::Hub;
 use storage::encryption::{Cipher, Keys};
-use storage::fs::{DiskFs, DiskWatch, EncryptedFs, FileSystem, WatchedFs};
+use storage::fs::{DiskFs, DiskWatch, EncryptedFs, FileSystem, Space, WatchedFs};
 use storage::key_file::{self, STRETCHING_ROUNDS, Secrets};
 use storage::wal::{self, SyncPolicy, Wal};
 
@@ -110,10 +110,10 @@ impl JetStream {
         verdict::refuse(&store_dir, &verdict)?;
         let watch = DiskWatch::new(wal::monotonic_clock());
         let fs: Arc<dyn FileSystem> = Arc::new(WatchedFs::new(fs, watch.clone()));
-        let volume = fs.space(&store_dir).ok().filter(|space| space.total > 0);
+        let volume = Space::of(&*fs, &store_dir).unwrap_or(Space::UNLIMITED);
         let sizing = Sizing {
             memory_bytes: memory::limit_bytes(),
-            volume_bytes: volume.map_or(u64::MAX, |space| space.total),
+            volume_bytes: volume.total,
             max_file_store: options.jetstream.max_store_bytes,
         };
         let max_rtt = options.jetstream.max_rtt.unwrap_or(Timing::DEFAULT_RTT);
@@ -399,8 +399,7 @@ fn engine_options(options: &Options, hub: &Hub, store_dir: PathBuf) -> EngineOpt
 }
 
 fn first_offer(options: &Options, fs: &dyn FileSystem, store_dir: &Path) -> Offer {
-    let space = fs.space(store_dir);
-    let free = space.map(|space| space.free).unwrap_or(1 << 40);
+    let free = Space::of(fs, store_dir).map_or(1 << 40, |space| space.free);
     let dynamic = Offer {
         max_file_bytes: free / 100 * OFFERED_PERCENT,
         max_memory_bytes: memory::limit_bytes() / 100 * OFFERED_PERCENT,

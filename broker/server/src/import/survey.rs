@@ -45,7 +45,7 @@ impl Survey {
         env: &StorageEnv,
     ) -> Survey {
         let dir = &env.options.store_dir;
-        let space = env.fs.space(dir).ok().filter(|it| it.total > 0);
+        let space = env.space();
         let (free, volume_bytes) = space.map_or((u64::MAX, u64::MAX), |it| (it.free, it.total));
         let sizing = Sizing {
             memory_bytes: u64::MAX,

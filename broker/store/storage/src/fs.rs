@@ -54,6 +54,20 @@ pub struct Space {
     pub free: u64,
 }
 
+impl Space {
+    /// Stands in for a volume that cannot be measured.
+    pub const UNLIMITED: Space = Space {
+        total: u64::MAX,
+        free: u64::MAX,
+    };
+
+    /// Measures the volume that holds `path`. `None` if that fails, or the file system reports no sizes, as some FUSE
+    /// file systems do.
+    pub fn of(fs: &dyn FileSystem, path: &Path) -> Option<Space> {
+        fs.space(path).ok().filter(|space| space.total > 0)
+    }
+}
+
 /// A file's identity and link count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inode {
@@ -95,7 +109,7 @@ pub trait FileSystem: Send + Sync + 'static {
     fn open_dir(&self, path: &Path) -> io::Result<DirSync>;
     /// Whether a file or directory is there.
     fn exists(&self, path: &Path) -> io::Result<bool>;
-    /// Room on the volume that holds `path`, which must exist.
+    /// What the file system reports about the volume that holds `path`, which must exist. Use [`Space::of`] to measure.
     fn space(&self, path: &Path) -> io::Result<Space>;
     /// Takes an exclusive advisory lock on a file (created if absent). Fails with
     /// [`io::ErrorKind::WouldBlock`] when another holder has it.

@@ -8,7 +8,7 @@ use consensus::{Consensus, NodeId};
 use jetstream::config::Storage;
 use parking_lot::RwLock;
 use smart_default::SmartDefault;
-use storage::fs::FileSystem;
+use storage::fs::{FileSystem, Space};
 use storage::wal::Wal;
 
 use crate::archive::Archive;
@@ -171,12 +171,14 @@ impl std::ops::Deref for StorageEnv {
 }
 
 impl StorageEnv {
+    /// Measures the store's volume; `None` if its size is not known.
+    pub fn space(&self) -> Option<Space> {
+        Space::of(&*self.fs, &self.options.store_dir)
+    }
+
     /// The free space of the store's volume; unlimited if that is not known.
     pub fn free_bytes(&self) -> u64 {
-        let space = self.fs.space(&self.options.store_dir).ok();
-        space
-            .filter(|it| it.total > 0)
-            .map_or(u64::MAX, |it| it.free)
+        self.space().unwrap_or(Space::UNLIMITED).free
     }
 
     /// Returns the WAL's preallocated space to the volume, for a checkpoint or an index that needs it. Returns false if

@@ -146,11 +146,8 @@ fn checksum_at(version: u32) -> usize {
 
 impl Store {
     pub(super) fn free_bytes(&self) -> u64 {
-        let space = self.fs.space(&self.dir).ok();
-        // Some FUSE file systems report no sizes at all.
-        space
-            .filter(|space| space.total > 0)
-            .map_or(u64::MAX, |space| space.free)
+        let space = crate::fs::Space::of(&*self.fs, &self.dir);
+        space.map_or(u64::MAX, |space| space.free)
     }
 
     pub(super) fn seed(&self, number: u32) -> Seed {

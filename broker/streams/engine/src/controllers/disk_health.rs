@@ -13,7 +13,7 @@ use replicas::disk::{
 };
 use replicas::env::{Env, StorageEnv};
 use replicas::peer::rpc;
-use storage::fs::OpenMode;
+use storage::fs::{OpenMode, Space};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -60,8 +60,8 @@ async fn compare(env: &Env, is_slow: &AtomicBool) {
 async fn measure_space(env: &StorageEnv) {
     loop {
         let (fs, dir) = (env.fs.clone(), env.options.store_dir.clone());
-        let space = blocking::spawn(move || fs.space(&dir)).await;
-        *env.disk.space.lock() = space.ok().filter(|it| it.total > 0);
+        let space = blocking::spawn(move || Space::of(&*fs, &dir)).await;
+        *env.disk.space.lock() = space;
         sleep(PROBE_INTERVAL).await;
     }
 }

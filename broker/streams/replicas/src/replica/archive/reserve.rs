@@ -82,7 +82,7 @@ fn lend(env: &StorageEnv, bytes: u64) -> io::Result<()> {
 
 /// The size of the complete reserve. It keeps the largest size that it had, which after a restart is the file's `len`.
 fn target_bytes(env: &StorageEnv, len: u64) -> io::Result<u64> {
-    let space = env.fs.space(&env.options.store_dir)?;
+    let space = env.space().ok_or(io::ErrorKind::Unsupported)?;
     let segment = segment_bytes(env);
     let full = (space.total / VOLUME_PER_FULL_RESERVE)
         .clamp(FULL_SEGMENTS_MIN * segment, FULL_SEGMENTS_MAX * segment)

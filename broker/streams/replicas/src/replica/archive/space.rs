@@ -48,8 +48,7 @@ pub(super) struct Shortage {
 
 /// The free space beyond the headroom; unlimited if the volume's size is not known.
 pub fn spare_bytes(env: &StorageEnv) -> u64 {
-    let space = env.fs.space(&env.options.store_dir).ok();
-    space.filter(|it| it.total > 0).map_or(u64::MAX, |it| {
+    env.space().map_or(u64::MAX, |it| {
         let headroom = HEADROOM_BYTES_MAX.min(it.total / VOLUME_PER_HEADROOM);
         it.free.saturating_sub(headroom)
     })
