@@ -272,11 +272,11 @@ impl Consensus {
         Box::pin(std::future::ready(answer))
     }
 
-    /// Starts early elections in the groups that `lost` led, without waiting for the election timeout. They begin once
-    /// its lease has expired, if it used one ([`Group::lease`]). Call it on each server when a majority agrees that
-    /// `lost` is down. A false alarm causes a leader change, but never loses an entry.
+    /// Starts early elections in the groups that `lost` led or was about to, without waiting for the election timeout.
+    /// They begin once its lease has expired, if it used one ([`Group::lease`]). Call it on each server when a majority
+    /// agrees that `lost` is down. A false alarm causes a leader change, but never loses an entry.
     pub fn take_over_from(&self, lost: NodeId) {
-        for replica in self.shared.led_by(lost) {
+        for replica in self.shared.relying_on(lost) {
             replica.stop().spawn(replica.clone().take_over_from(lost));
         }
     }

@@ -98,6 +98,12 @@ impl Timing {
         Duration::from_millis(self.election_max_ms)
     }
 
+    /// How long the target of a leadership transfer may take to campaign. By default, that is about as long as the
+    /// detection of a silent server takes.
+    pub(crate) fn transfer_timeout(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms / 2)
+    }
+
     pub(crate) fn lease(&self) -> Duration {
         Duration::from_millis(self.lease_ms)
     }

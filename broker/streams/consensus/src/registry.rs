@@ -97,6 +97,13 @@ impl Shared {
         replicas
     }
 
+    /// The replicas that follow `node`, or have voted for it and know no leader.
+    pub(crate) fn relying_on(&self, node: NodeId) -> Vec<Arc<Replica>> {
+        let mut replicas = self.replicas(|_| true);
+        replicas.retain(|replica| replica.leader_or_candidate() == Some(node));
+        replicas
+    }
+
     /// Reserves a group's ID. The reservation is released unless the group opens successfully.
     pub(crate) fn begin(self: &Arc<Self>, group: GroupId) -> Result<Opening, OpenError> {
         let mut groups = self.groups.write();

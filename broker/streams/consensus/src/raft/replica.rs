@@ -49,6 +49,7 @@ mod open;
 mod pacing;
 mod quiescence;
 mod roles;
+mod transfer;
 
 /// Log, machine and openraft of one group.
 pub(crate) struct Replica {
@@ -350,6 +351,12 @@ impl Replica {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
+    /// The leader, or else the candidate that has this replica's vote.
+    pub(crate) fn leader_or_candidate(&self) -> Option<NodeId> {
+        let vote = self.vote().leader_id;
+        self.leader().or((vote.term > 0).then_some(vote.voted_for))
+    }
+
     pub(crate) fn term(&self) -> u64 {
         self.vote().leader_id.term
     }
@@ -548,7 +555,7 @@ impl Replica {
     }
 
     /// Transfers the leadership if another voter can take it, and then stops.
-    pub(crate) async fn shutdown(&self) {
+    pub(crate) async fn shutdown(self: &Arc<Self>) {
         let leads = self.leader() == Some(self.options.node);
         if leads && !self.stop.is_raised() {
             match self.transfer_leader(None).await {

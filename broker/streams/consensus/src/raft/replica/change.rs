@@ -1,16 +1,9 @@
-//! Administrative changes to a group: leadership transfers, membership changes and checkpoints.
+//! Administrative changes to a group: membership changes and checkpoints.
 
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError};
 
 use super::*;
-
-/// How long the next leader may take to be elected.
-const TRANSFER_MAX: Duration = Duration::from_millis(2400);
-
-/// How long a transfer waits for a moment without commands in flight, and how often it looks.
-const DRAIN_MAX: Duration = Duration::from_millis(20);
-const DRAIN_POLL: Duration = Duration::from_millis(1);
 
 /// How long a joining replica may make no progress before a change of members is given up.
 const JOIN_STALL_MAX: Duration = Duration::from_secs(60);
@@ -34,63 +27,6 @@ const CHECKPOINT_NOTE_MAX: Duration = Duration::from_secs(10);
 const CHECKPOINT_NOTE_RETRY: Duration = Duration::from_millis(100);
 
 impl Replica {
-    pub(crate) async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, ChangeError> {
-        let node = self.options.node;
-        self.ensure_leader()?;
-        let target = self.transfer_target(to)?;
-        if target == node {
-            return Ok(node);
-        }
-        if !self.reachable.is(target) || !self.may_lead(target) {
-            return Err(ChangeError::NoTarget);
-        }
-        // The proposer of a command that is not applied before the transfer never learns its outcome.
-        let deadline = Instant::now() + DRAIN_MAX;
-        while self.in_flight.count() > 0 && Instant::now() < deadline {
-            tokio::time::sleep(DRAIN_POLL).await;
-        }
-        self.ensure_leader()?;
-        self.handed_over.fetch_max(self.term(), Ordering::AcqRel);
-        self.raft
-            .trigger()
-            .transfer_leader(target)
-            .await
-            .map_err(closed)?;
-        let mut metrics = self.raft.server_metrics();
-        let moved = metrics.wait_until(|metrics| {
-            metrics.state != ServerState::Leader
-                && metrics.current_leader.is_some_and(|leader| leader != node)
-        });
-        let moved = tokio::select! {
-            biased;
-            moved = timeout(TRANSFER_MAX, moved) => moved,
-            // The target may have taken over anyway, and no harm is done if it has not.
-            () = self.reachable.lost(target) => return Err(ChangeError::NoTarget),
-        };
-        match moved {
-            Ok(Ok(metrics)) => metrics.current_leader.ok_or(ChangeError::Closed),
-            Ok(Err(_)) => Err(ChangeError::Closed),
-            Err(_) => Err(ChangeError::Timeout(TRANSFER_MAX.as_millis() as u64)),
-        }
-    }
-
-    fn transfer_target(&self, to: Option<NodeId>) -> Result<NodeId, ChangeError> {
-        let voters = self.members().voters;
-        if let Some(to) = to {
-            return if voters.contains(&to) {
-                Ok(to)
-            } else {
-                Err(ChangeError::NoTarget)
-            };
-        }
-        self.heard_lately()
-            .into_iter()
-            .filter(|replica| voters.contains(&replica.node) && self.may_lead(replica.node))
-            .min_by_key(|replica| (replica.lag, replica.node))
-            .map(|replica| replica.node)
-            .ok_or(ChangeError::NoTarget)
-    }
-
     /// Changes the members. New members in `away` are not waited for, if the group does not need them.
     pub(crate) async fn change_members(
         &self,
@@ -400,7 +336,7 @@ fn spare_voters((voters, current): (&BTreeSet<NodeId>, &BTreeSet<NodeId>)) -> Op
     current.checked_sub(voters.len() / 2 + 1)
 }
 
-fn closed(_: Fatal<Types>) -> ChangeError {
+pub(super) fn closed(_: Fatal<Types>) -> ChangeError {
     ChangeError::Closed
 }
 

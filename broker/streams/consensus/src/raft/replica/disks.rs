@@ -9,7 +9,7 @@ use super::*;
 
 impl Replica {
     /// Whether a quorum is reachable and has none of the faults that `counts` selects.
-    fn has_quorum_without(&self, counts: impl Fn(DiskFault) -> bool) -> bool {
+    pub(super) fn has_quorum_without(&self, counts: impl Fn(DiskFault) -> bool) -> bool {
         let mut able = self.members().voters;
         able.retain(|node| {
             self.reachable.is(*node) && !self.reachable.fault(*node).is_some_and(&counts)

@@ -203,8 +203,8 @@ impl Replica {
         }
     }
 
-    /// Campaigns in this replica's turn, if it still follows `lost`. The campaign is marked as a leadership transfer
-    /// from `lost`, so that the other members do not reject it as disruptive.
+    /// Campaigns in this replica's turn, if it still follows `lost` or has voted for it. The campaign is marked as a
+    /// leadership transfer from `lost`, so that the other members do not reject it as disruptive.
     pub(crate) async fn take_over_from(self: Arc<Self>, lost: NodeId) {
         let mut voters = self.members().voters;
         voters.retain(|voter| *voter != lost && self.may_lead(*voter));
@@ -212,7 +212,8 @@ impl Replica {
             return;
         };
         let followed = self.followed();
-        if followed.leader != Some(lost) || !self.is_eligible() {
+        let awaited = followed.leader.or_else(|| self.leader_or_candidate());
+        if awaited != Some(lost) || !self.is_eligible() {
             return;
         }
         let ready = async {
