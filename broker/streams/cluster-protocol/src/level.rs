@@ -53,6 +53,8 @@ features! {
         Witnesses,
         /// Group IDs have gaps that depend on their streams.
         SparseGroupIds,
+        /// A stream's snapshot announces its size.
+        SnapshotSizes,
     }
 }
 

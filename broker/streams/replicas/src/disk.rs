@@ -1,7 +1,7 @@
 //! Whether this server's disk works, and what its peers report about theirs.
 
 mod delays;
-mod snapshots;
+mod reservations;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +12,8 @@ pub use consensus::DiskFault;
 use consensus::NodeId;
 pub use delays::Delays;
 use parking_lot::Mutex;
+pub(crate) use reservations::{Reservation, Shortfall};
+pub use reservations::{Reservations, usable_bytes};
 use storage::fs::{DiskWatch, Space, Symptoms};
 use storage::wal::Wal;
 use tokio::time::Instant;
@@ -124,7 +126,7 @@ pub struct Disk {
     /// report it.
     pub space: Mutex<Option<Space>>,
     pub delays: Mutex<Delays>,
-    pub(crate) snapshots: Mutex<snapshots::Backoff>,
+    pub reservations: Reservations,
     wal: Wal,
     problem: Mutex<Option<DiskProblem>>,
     /// The faults of peers, and when each was last reported.
@@ -138,7 +140,7 @@ impl Disk {
             wal,
             space: Mutex::default(),
             delays: Mutex::default(),
-            snapshots: Mutex::default(),
+            reservations: Reservations::default(),
             problem: Mutex::default(),
             reports: Mutex::default(),
         }

@@ -434,8 +434,10 @@ fn a_follower_archives_its_segments_to_fit_a_snapshot() {
                 .set_capacity_bytes(Some(capacity_bytes));
             cluster.start(away);
             let engine = cluster.brokers[&away].engine().expect("it runs");
-            until("the snapshot fills the volume", || {
-                (engine.env().disk.watch.error_count(Cause::NoSpace) > 0).then_some(())
+            until("the snapshot is refused, or fills the volume", || {
+                let disk = &engine.env().disk;
+                let is_refused = disk.reservations.refused_bytes() > 0;
+                (is_refused || disk.watch.error_count(Cause::NoSpace) > 0).then_some(())
             })
             .await;
             until("the snapshot is installed", || {

@@ -133,7 +133,12 @@ impl Replica {
             let writer =
                 blocking::run_guarded(self.blocking(), self.stop(), move || machine.receive());
             let writer = writer.await.map_err(|error| {
-                tracing::warn!(group = %self.group(), %error, "cannot start receiving snapshot");
+                // The sender repeats its attempt several times a second, and the cause of a pause has been logged.
+                if error.may_pass() {
+                    tracing::debug!(group = %self.group(), %error, "not receiving a snapshot yet");
+                } else {
+                    tracing::warn!(group = %self.group(), %error, "cannot start receiving snapshot");
+                }
                 Refused::Failed
             })?;
             return Ok(Transfer {

@@ -36,7 +36,9 @@ use parking_lot::Mutex;
 pub(super) use probe::Sharing;
 pub(super) use reserve::with_reserve;
 pub use reserve::{delete_reserve, keep_reserve};
-pub(super) use space::{admit_snapshot, note_failed_snapshot, note_growth};
+pub(super) use space::{
+    admit_snapshot, disk_bytes, note_failed_snapshot, note_growth, note_refused_snapshot,
+};
 pub use space::{capacity, note_follower_shortage, report_shortage, spare_bytes};
 pub(super) use strays::{note_erasure, note_unknown_erasures};
 use tokio::time::{Instant, timeout};

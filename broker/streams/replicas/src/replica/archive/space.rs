@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use consensus::MachineError;
 use jetstream::StreamMachine;
-use messages::Place;
+use messages::{MessageStore, Place};
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 
 use super::{Pass, SEGMENTS_PER_STAGE, recall, reserve};
 use crate::archive::{Archive, ArchiveError, may_archive};
+use crate::disk::Shortfall;
 use crate::env::StorageEnv;
 use crate::peer::rpc;
 use crate::replica::Replica;
@@ -34,6 +35,8 @@ const COPY_POLL: Duration = Duration::from_millis(20);
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
 /// The longest such pause, because passes are slow during an outage of the archive.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause after a snapshot that filled the volume, because it was larger than announced or announced no size.
+const OVERFLOW_PAUSE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Shortage {
@@ -46,11 +49,14 @@ pub(super) struct Shortage {
     has_last_pass_failed: bool,
 }
 
-/// The free space beyond the headroom; unlimited if the volume's size is not known.
+/// The free space beyond the headroom; unlimited if the volume's size is not known. Refused snapshots count as stored, so
+/// that passes make space for them.
 pub fn spare_bytes(env: &StorageEnv) -> u64 {
     env.space().map_or(u64::MAX, |it| {
         let headroom = HEADROOM_BYTES_MAX.min(it.total / VOLUME_PER_HEADROOM);
-        it.free.saturating_sub(headroom)
+        let refused_bytes = env.disk.reservations.refused_bytes();
+        it.free
+            .saturating_sub(headroom.saturating_add(refused_bytes))
     })
 }
 
@@ -133,19 +139,30 @@ pub(super) async fn lock_last_space<'a>(
     Ok(Some(guard))
 }
 
-/// Called when a received snapshot is discarded after a failed write. Its transfer began with `free_bytes`.
-pub(in crate::replica) fn note_failed_snapshot(replica: &Replica, free_bytes: u64) {
-    let (env, group, now) = (&replica.storage, replica.id(), Instant::now());
-    if env.disk.is_full() {
-        env.disk.snapshots.lock().fail(group, free_bytes, now);
-        if let Some(archive) = &env.archive {
-            archive.failed_snapshots.lock().insert(group, now);
-        }
+/// Called once a received snapshot has been discarded after a failed write.
+pub(in crate::replica) fn note_failed_snapshot(replica: &Replica) {
+    if replica.storage.disk.is_full() {
+        pause_snapshots(replica, OVERFLOW_PAUSE, 0);
+    }
+}
+
+/// Called once a snapshot has been refused for its size.
+pub(in crate::replica) fn note_refused_snapshot(replica: &Replica, shortfall: &Shortfall) {
+    pause_snapshots(replica, SNAPSHOT_PAUSE, shortfall.needed_bytes);
+}
+
+fn pause_snapshots(replica: &Replica, time: Duration, refused_bytes: u64) {
+    let env = &replica.storage;
+    let reservations = &env.disk.reservations;
+    reservations.pause(replica.id(), time, env.free_bytes(), refused_bytes);
+    if let Some(archive) = &env.archive {
+        let mut failed = archive.failed_snapshots.lock();
+        failed.insert(replica.id(), Instant::now());
     }
 }
 
 /// Refuses a snapshot until a pass has had the chance to free the space that the last one lacked, and during
-/// the pause after repeated failures.
+/// the pause after one that did not fit.
 pub(in crate::replica) fn admit_snapshot(replica: &Replica) -> Result<(), MachineError> {
     if let Some(archive) = &replica.storage.archive {
         let failed_at = archive.failed_snapshots.lock().get(&replica.id()).copied();
@@ -158,11 +175,11 @@ pub(in crate::replica) fn admit_snapshot(replica: &Replica) -> Result<(), Machin
         }
     }
     let free_bytes = replica.storage.free_bytes();
-    let backoff = replica.storage.disk.snapshots.lock();
-    match backoff.admits(replica.id(), free_bytes, Instant::now()) {
+    let reservations = &replica.storage.disk.reservations;
+    match reservations.try_resume(replica.id(), free_bytes) {
         true => Ok(()),
         false => Err(MachineError::passing(
-            "the last snapshots did not fit on the volume; enlarge it or delete messages",
+            "the last snapshot did not fit on the volume; enlarge it or delete messages",
         )),
     }
 }
@@ -198,6 +215,11 @@ pub fn note_follower_shortage(replica: &Replica) {
         replica.archiving.shortage.lock().reported_at = Some(Instant::now());
         archive.request_pass(replica.id());
     }
+}
+
+/// The bytes of a store's messages that are not only in the archive.
+pub(in crate::replica) fn disk_bytes(store: &dyn MessageStore) -> u64 {
+    store.bytes().saturating_sub(store.archived().0)
 }
 
 impl Replica {

@@ -8,11 +8,13 @@ use jetstream::codec::{Reader as Fields, Writer as FieldWriter};
 use messages::{Filters, MessageStore, ReadLimits};
 
 use super::record::{
-    RESUMED, put_damaged, put_deleted, put_message, put_record, put_reference, put_state,
-    put_summary, read_seq,
+    RESUMED, Size, put_damaged, put_deleted, put_message, put_record, put_reference, put_size,
+    put_state, put_summary, read_seq,
 };
 use super::references::newest_objects;
+use crate::level::Feature;
 use crate::replica::Replica;
+use crate::replica::archive::disk_bytes;
 
 /// Messages read under one lock.
 const BATCH: ReadLimits = ReadLimits {
@@ -25,6 +27,7 @@ pub struct Reader {
     replica: Arc<Replica>,
     next_seq: u64,
     out: BytesMut,
+    has_begun: bool,
     complete: bool,
     is_resumed: bool,
     /// The receiver's resume point, until it has been sent back.
@@ -40,6 +43,7 @@ impl Reader {
             replica,
             next_seq: 0,
             out: BytesMut::new(),
+            has_begun: false,
             complete: false,
             is_resumed: false,
             point: None,
@@ -104,6 +108,17 @@ impl Reader {
         put_record(&mut self.out, RESUMED, &[point, &fields.finish()].concat());
     }
 
+    fn announce_size(&mut self) {
+        let size = self.replica.read(|machine| Size {
+            stream_bytes: machine.store().bytes(),
+            sent_bytes: match self.sends_references {
+                true => disk_bytes(machine.store()),
+                false => machine.store().bytes(),
+            },
+        });
+        put_size(&mut self.out, &size);
+    }
+
     /// Sends the next segment as a reference, if live objects have all of it.
     fn send_reference(&mut self) -> Result<bool, MachineError> {
         let found = self.replica.read(|machine| {
@@ -152,6 +167,11 @@ impl SnapshotReader for Reader {
     fn next_chunk(&mut self) -> Result<Option<Bytes>, MachineError> {
         if let Some(point) = self.point.take() {
             self.confirm_resume_point(&point);
+        }
+        if !std::mem::replace(&mut self.has_begun, true)
+            && self.replica.env.level.has(Feature::SnapshotSizes)
+        {
+            self.announce_size();
         }
         while self.out.len() < BATCH.bytes_max / 2 && !self.complete {
             self.read_more()?;

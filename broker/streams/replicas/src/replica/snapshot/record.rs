@@ -23,6 +23,8 @@ pub(super) const RESUMED: u8 = 5;
 pub(super) const SUMMARY: u8 = 6;
 /// Messages in the archive, with the paths of objects to look for. Only for a receiver whose resume point accepts that.
 pub(super) const REFERENCE: u8 = 7;
+/// A [`Size`], before the first message. Only with [`crate::level::Feature::SnapshotSizes`].
+pub(super) const SIZE: u8 = 8;
 
 /// Several objects are probed, so that one lost object does not make a shared archive look like a separate one.
 pub(super) const PROBED_OBJECTS_MAX: usize = 2;
@@ -35,6 +37,27 @@ pub(super) struct End {
     pub first_seq: u64,
     pub last_seq: u64,
     pub machine: Bytes,
+}
+
+/// The size of the sender's messages.
+pub(super) struct Size {
+    pub stream_bytes: u64,
+    /// The part of them that is not sent as references.
+    pub sent_bytes: u64,
+}
+
+pub(super) fn put_size(out: &mut BytesMut, size: &Size) {
+    let mut body = FieldWriter::default();
+    body.u64(size.stream_bytes);
+    body.u64(size.sent_bytes);
+    put_record(out, SIZE, &body.finish());
+}
+
+pub(super) fn read_size(fields: &mut Fields) -> Result<Size, Damaged> {
+    Ok(Size {
+        stream_bytes: fields.u64("stream size")?,
+        sent_bytes: fields.u64("transfer size")?,
+    })
 }
 
 /// Which messages the sender has.

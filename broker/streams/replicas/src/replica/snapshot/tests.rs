@@ -5,10 +5,12 @@ use bytes::{Bytes, BytesMut};
 use consensus::{Machine, MachineError, SnapshotReader, SnapshotWriter};
 use jetstream::StreamConfig;
 use jetstream::command::{Action, Command, Publish};
+use storage::failure::Cause;
 use storage::fs::{SimFs, WatchedFs};
 
 use super::record::{VERSION, put_record};
 use super::*;
+use crate::level::Level;
 use crate::replica::Replica;
 use crate::testing;
 
@@ -333,19 +335,13 @@ async fn every_replica_of_an_mqtt_journal_is_charged_for_its_live_state() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_that_never_fits_is_deleted_and_rarely_repeated() {
+async fn a_snapshot_of_unknown_size_that_never_fits_is_deleted_and_rarely_repeated() {
     const CAPACITY_BYTES: u64 = 1 << 30;
     // With one message, the space runs out in the install. With several chunks of them, it runs out in the transfer.
     for (has_archive, count) in [(true, 1), (true, 2000), (false, 2000)] {
         let sender = open(&testing::env());
-        let message = Publish {
-            subject: "a".into(),
-            payload: vec![1; 2000].into(),
-            ..Publish::default()
-        };
-        for _ in 0..count {
-            apply(&[&sender], Action::PublishBatch(vec![message.clone()]));
-        }
+        sender.env.level.set(Level::FLOOR);
+        publish_many(&sender, count);
         let (disk, archive) = (SimFs::new(1), testing::env_with_archive().archive.clone());
         let mut env = testing::custom_env(
             Arc::new(testing::Unconnected),
@@ -366,10 +362,71 @@ async fn a_snapshot_that_never_fits_is_deleted_and_rarely_repeated() {
             assert_eq!(env.free_bytes(), 2100, "{has_archive}, {count}");
             tokio::time::advance(Duration::from_secs(10)).await;
         }
-        assert_eq!(transfers, 6, "{has_archive}, {count}");
+        assert_eq!(transfers, 5, "{has_archive}, {count}");
         disk.set_capacity_bytes(Some(CAPACITY_BYTES));
         let receiver = open(&env);
         assert!(Machine::receive(&*receiver).is_ok());
         transfer(&sender, &receiver).expect("it fits");
     }
+}
+
+/// Publishes messages of 2 kB.
+fn publish_many(replica: &Arc<Replica>, count: usize) {
+    let message = Publish {
+        subject: "a".into(),
+        payload: vec![1; 2000].into(),
+        ..Publish::default()
+    };
+    for _ in 0..count {
+        apply(&[replica], Action::PublishBatch(vec![message.clone()]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_reserves_what_it_lacks_or_refuses_the_snapshot() {
+    const CAPACITY_BYTES: u64 = 1 << 30;
+    let sender = open(&testing::env());
+    sender.env.level.set(Level::NEWEST);
+    publish_many(&sender, 2000);
+    let disk = SimFs::new(1);
+    let mut env = testing::custom_env(Arc::new(testing::Unconnected), disk.clone(), None);
+    env.fs = Arc::new(WatchedFs::new(env.fs.clone(), env.disk.watch.clone()));
+    let env = Arc::new(env);
+    let receiver = open(&env);
+    let leave_free = |bytes| {
+        disk.set_capacity_bytes(Some(CAPACITY_BYTES));
+        disk.set_capacity_bytes(Some(CAPACITY_BYTES - env.free_bytes() + bytes));
+    };
+    let resume = || {
+        let mut sent = Reader::new(sender.clone());
+        sent.resume(Machine::resume_point(&*receiver));
+        let mut received = Machine::receive(&*receiver)?;
+        while let Some(chunk) = sent.next_chunk()? {
+            received.chunk(chunk)?;
+        }
+        received.finish(Bytes::new())
+    };
+
+    leave_free(3_000_000);
+    let refused = resume().expect_err("it does not fit");
+    assert!(
+        refused.to_string().contains("needs 4062000 bytes"),
+        "{refused}"
+    );
+    assert_eq!(env.free_bytes(), 3_000_000);
+    assert_eq!(env.disk.watch.error_count(Cause::NoSpace), 0);
+
+    leave_free(6_000_000);
+    let mut other = env.disk.reservations.open();
+    other.reserve(3_000_000, u64::MAX).expect("it is the first");
+    resume().expect_err("another transfer has reserved the space");
+    drop(other);
+    tokio::time::advance(Duration::from_secs(5)).await;
+    resume().expect("it fits");
+    assert_eq!(env.disk.reservations.received_bytes(), 0);
+
+    publish_many(&sender, 100);
+    leave_free(1_500_000);
+    resume().expect("only the new messages need space");
+    assert_eq!(receiver.read(|it| it.store().last_seq()), 2100);
 }

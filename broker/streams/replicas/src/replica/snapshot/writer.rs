@@ -12,13 +12,15 @@ use jetstream::codec::{Reader as Fields, Writer as FieldWriter};
 use messages::{
     DamagedMessage, Erase, Filters, MemoryStore, MessageStore, ReadLimits, StoredMessage,
 };
+use storage::fs::Space;
 use tokio::time::Instant;
 
-use super::record::{self, End, RECORD_BYTES_MAX, Summary};
+use super::record::{self, End, RECORD_BYTES_MAX, Size, Summary};
 use super::references;
 use crate::activity::Duty;
+use crate::disk::{Reservation, Shortfall, usable_bytes};
 use crate::replica::Replica;
-use crate::replica::archive::note_failed_snapshot;
+use crate::replica::archive::{note_failed_snapshot, note_refused_snapshot};
 use crate::replica::directory::Sealed;
 use crate::replica::error::{check_writable, store_error};
 
@@ -58,9 +60,35 @@ struct Staged {
     memory: Holding,
     /// The size of the subject indexes that its checkpoints have written.
     indexed_bytes: u64,
+    /// The size of the messages that have been written to it.
+    received_bytes: u64,
+    space: Reservation,
 }
 
 impl Staged {
+    /// Reserves the space for the messages that are to come. The estimate is never too high: it takes all of the
+    /// replica's messages to be ones that the sender still has.
+    fn reserve(&mut self, replica: &Replica, size: &Size) -> Result<(), Shortfall> {
+        let own_bytes = replica.read(|machine| machine.store().bytes());
+        let kept_bytes = if self.after_seq > 0 { own_bytes } else { 0 };
+        let lacking_bytes = size.stream_bytes.saturating_sub(kept_bytes);
+        let space = replica.storage.space().unwrap_or(Space::UNLIMITED);
+        // A snapshot that shrinks the replica may be what frees a full volume.
+        let free_bytes = match size.stream_bytes > own_bytes {
+            true => usable_bytes(space),
+            false => space.free,
+        };
+        self.space
+            .reserve(lacking_bytes.min(size.sent_bytes), free_bytes)
+    }
+
+    fn append(&mut self, message: &StoredMessage) -> Result<(), MachineError> {
+        let before = self.store.bytes();
+        append(&mut *self.store, message)?;
+        self.received_bytes += self.store.bytes().saturating_sub(before);
+        Ok(())
+    }
+
     fn bound_and_charge_memory(&mut self) {
         let index_bytes = self.store.pending_indexes().finished_bytes;
         // This checkpoint only frees memory, so its error is ignored. The same error would fail the final checkpoint.
@@ -136,6 +164,8 @@ impl Staging {
             used: Instant::now(),
             memory: replica.memory_share().holding(Purpose::State),
             indexed_bytes: 0,
+            received_bytes: 0,
+            space: replica.storage.disk.reservations.open(),
         });
         Ok(())
     }
@@ -155,12 +185,7 @@ impl Replica {
 
     /// An install that waits for space blocks the checkpoints that delete archived segments. So with an archive, the
     /// replica is reopened from its last checkpoint instead, as after a crash.
-    fn abandon_install_if_full(
-        &self,
-        generation: u64,
-        free_bytes: u64,
-        error: MachineError,
-    ) -> MachineError {
+    fn abandon_install_if_full(&self, generation: u64, error: MachineError) -> MachineError {
         // A switch that failed only in its last sync has made the generation current, and must be completed.
         let current = self.files.directory.read_current(&*self.storage.fs);
         let is_unused = current.is_ok_and(|it| it != generation);
@@ -168,10 +193,10 @@ impl Replica {
         if !error.may_pass() || !is_unused || !needs_archiving {
             return error;
         }
-        note_failed_snapshot(self, free_bytes);
         self.take_out_of_service(format!("cannot install a snapshot: {error}"));
         self.delete_generation(generation);
         self.files.directory.pages.delete_unused(&*self.storage.fs);
+        note_failed_snapshot(self);
         MachineError::new(error)
     }
 
@@ -198,8 +223,6 @@ impl Replica {
 pub struct Writer {
     replica: Arc<Replica>,
     number: u64,
-    /// The free disk space when the transfer began.
-    free_bytes: u64,
     has_begun: bool,
     input: BytesMut,
     summary: Summary,
@@ -224,7 +247,6 @@ impl Writer {
             staging.writer
         };
         Writer {
-            free_bytes: replica.storage.free_bytes(),
             replica,
             number,
             has_begun: false,
@@ -261,14 +283,21 @@ impl Writer {
             .as_mut()
             .ok_or_else(|| MachineError::new("snapshot transfer has already ended"))?;
         match tag {
-            record::MESSAGE => append(
-                &mut *staged.store,
-                &record::read_message(fields).map_err(MachineError::new)?,
-            )?,
+            record::SIZE => {
+                let size = record::read_size(fields).map_err(MachineError::new)?;
+                if let Err(shortfall) = staged.reserve(&self.replica, &size) {
+                    staging.discard(&self.replica);
+                    note_refused_snapshot(&self.replica, &shortfall);
+                    return Err(MachineError::passing(shortfall));
+                }
+            }
+            record::MESSAGE => {
+                staged.append(&record::read_message(fields).map_err(MachineError::new)?)?
+            }
             record::DAMAGED => {
                 let message = record::read_damaged(fields).map_err(MachineError::new)?;
                 match self.own_copy(&message)? {
-                    Some(own) => append(&mut *staged.store, &own)?,
+                    Some(own) => staged.append(&own)?,
                     None if message.seq <= staged.store.last_seq() => {}
                     None => staged.store.append_damaged(&message).map_err(store_error)?,
                 }
@@ -562,11 +591,12 @@ impl SnapshotWriter for Writer {
         }
         if let Some(staged) = &mut staging.staged {
             staged.used = Instant::now();
+            staged.space.set_received(staged.received_bytes);
             staged.bound_and_charge_memory();
             // Messages that cannot be written would pile up in memory.
             if let Err(error) = check_writable(&*staged.store) {
-                note_failed_snapshot(&replica, self.free_bytes);
                 staging.discard(&replica);
+                note_failed_snapshot(&replica);
                 return Err(error);
             }
             if replica.read(|machine| staged.has_outgrown(machine.store())) {
@@ -590,9 +620,8 @@ impl SnapshotWriter for Writer {
             None => complete.replace(&self.replica, seal),
         };
         let (replica, generation) = (&self.replica, complete.staged.generation);
-        installed.map_err(|it| replica.abandon_install_if_full(generation, self.free_bytes, it))?;
-        let group = replica.id();
-        replica.storage.disk.snapshots.lock().reset(group);
+        installed.map_err(|it| replica.abandon_install_if_full(generation, it))?;
+        complete.staged.space.release();
         // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
         // this one deletes its own.
         if self.summary.erased_until > applied {
