@@ -32,5 +32,6 @@ mod restores;
 mod scale;
 mod sick_disks;
 mod simulation;
+mod sizes;
 mod to_cluster;
 mod to_standalone;

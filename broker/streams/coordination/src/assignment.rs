@@ -12,6 +12,7 @@ use crate::Servers;
 use crate::candidates::{Candidates, required_tags};
 use crate::meta_group::plan::Plan;
 use crate::placement::{Reason, Refusal, tag_mismatch};
+use crate::sizes::Sizes;
 
 /// How long connected servers may take to report their facts.
 const FACTS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -65,7 +66,7 @@ pub fn expects_servers(servers: &Servers) -> bool {
 pub fn probe(servers: &Servers, config: &StreamConfig, keep: &[NodeId]) -> Result<(), Refusal> {
     let (env, plan) = (&servers.env, servers.meta.plan());
     if env.is_clustered() {
-        return Candidates::new(servers, &plan)
+        return Candidates::new(servers, &plan, Sizes::default())
             .place_requested(config, keep)
             .map(drop);
     }
@@ -95,7 +96,8 @@ pub fn assign(
     account: &str,
     config: StreamConfig,
 ) -> Result<Assignment, ApiError> {
-    let replicas = place(servers, plan, &config, &[])?;
+    let place = |it: &mut Candidates| it.place_requested(&config, &[]);
+    let replicas = choose(servers, plan, &Sizes::default(), place)?;
     Ok(assign_to(servers, account, config, replicas))
 }
 
@@ -121,24 +123,16 @@ pub fn assign_to(
     }
 }
 
-/// Chooses the servers for a stream at a client's request. The servers in `keep` stay if they still qualify.
-pub fn place(
-    servers: &Servers,
-    plan: &Plan<'_>,
-    config: &StreamConfig,
-    keep: &[NodeId],
-) -> Result<Vec<NodeId>, ApiError> {
-    choose(servers, plan, |it| it.place_requested(config, keep))
-}
-
 /// Applies a placement rule in a cluster. A standalone server holds every stream.
 pub fn choose(
     servers: &Servers,
     plan: &Plan<'_>,
+    sizes: &Sizes,
     rule: impl FnOnce(&mut Candidates) -> Result<Vec<NodeId>, Refusal>,
 ) -> Result<Vec<NodeId>, ApiError> {
     match servers.env.is_clustered() {
-        true => rule(&mut Candidates::new(servers, plan)).map_err(ApiError::cluster_no_peers),
+        true => rule(&mut Candidates::new(servers, plan, sizes.clone()))
+            .map_err(ApiError::cluster_no_peers),
         false => Ok(vec![servers.env.node()]),
     }
 }
@@ -155,7 +149,7 @@ pub fn check_growth(
     if growth == 0 || !servers.env.is_clustered() {
         return Ok(());
     }
-    let candidates = Candidates::new(servers, plan);
+    let candidates = Candidates::new(servers, plan, Sizes::default());
     let mut staying = replicas.iter().filter(|node| old.is_held_by(**node));
     match config.storage {
         storage if staying.all(|node| candidates.has_space(*node, storage, growth)) => Ok(()),

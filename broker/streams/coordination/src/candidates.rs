@@ -1,6 +1,6 @@
-//! The servers that may get replicas, with their reservations. Each placement counts towards the next.
+//! The servers that may get replicas, with their reservations and free space. Each placement counts towards the next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeId;
 use jetstream::StreamConfig;
@@ -10,21 +10,30 @@ use replicas::meta::allowance::max_bytes;
 use replicas::meta::{Assignment, Load, MetaState};
 
 use crate::meta_group::plan::Plan;
-use crate::placement::{Candidate, Refusal, Requirements, Spread, place, tag_mismatch};
+use crate::placement::{Candidate, Fit, Refusal, Requirements, Spread, place, tag_mismatch};
+use crate::sizes::Sizes;
 use crate::{Servers, Standing};
 
 /// The servers' state after all placements so far.
 pub struct Candidates {
     by_node: BTreeMap<NodeId, Candidate>,
     free_memory_bytes: BTreeMap<NodeId, u64>,
+    sizes: Sizes,
+    /// The groups and targets of the running moves that lack space.
+    too_small: BTreeSet<(u64, NodeId)>,
     cluster: String,
     unique_tag: Option<String>,
     max_replicated: usize,
 }
 
 impl Candidates {
-    /// Uses the plan, so that replicas which are proposed but not applied count towards every limit.
-    pub fn new(servers: &Servers, plan: &Plan<'_>) -> Candidates {
+    /// Uses the plan, so that replicas which are proposed but not applied count towards every limit. `sizes` must
+    /// cover the streams that are to move.
+    pub fn new(servers: &Servers, plan: &Plan<'_>, mut sizes: Sizes) -> Candidates {
+        let too_small = match sizes.0.is_empty() {
+            true => BTreeSet::new(),
+            false => sizes.charge_moves(plan.streams(|stream| stream.moving.is_some())),
+        };
         let (env, standing) = (&servers.env, Standing::of(servers));
         let nodes = servers.meta.read(|meta| {
             let nodes = meta.servers().keys().copied();
@@ -62,6 +71,8 @@ impl Candidates {
         Candidates {
             by_node,
             free_memory_bytes,
+            sizes,
+            too_small,
             cluster: servers.cluster_name().unwrap_or_default(),
             unique_tag: env.options.unique_tag.clone(),
             max_replicated: env.offer().ceilings.max_replicated_streams,
@@ -81,20 +92,31 @@ impl Candidates {
         open.filter(|candidate| !candidate.evacuating).count()
     }
 
-    /// Places a stream for a client's request. Servers in `keep` stay if they qualify. A minority may be offline.
+    /// Places a new stream for a client's request. Servers in `keep` stay if they qualify. A minority may be offline.
     pub(crate) fn place_requested(
         &mut self,
         config: &StreamConfig,
         keep: &[NodeId],
     ) -> Result<Vec<NodeId>, Refusal> {
-        let chosen = self.choose(config, keep, &[], true)?;
-        Ok(self.reserve(config, keep, chosen))
+        let chosen = self.choose(None, config, keep, &[], true)?;
+        Ok(self.reserve(None, config, keep, chosen))
+    }
+
+    /// The same for a stream that exists, and is to get this configuration.
+    pub fn place_updated(
+        &mut self,
+        stream: &Assignment,
+        config: &StreamConfig,
+        keep: &[NodeId],
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let chosen = self.choose(Some(stream), config, keep, &[], true)?;
+        Ok(self.reserve(Some(stream), config, keep, chosen))
     }
 
     /// Places a stream for a move with tags, on online servers other than `leaving`. Added servers must also match `tags`.
     pub fn place_without(
         &mut self,
-        config: &StreamConfig,
+        stream: &Assignment,
         keep: &[NodeId],
         leaving: Option<NodeId>,
         tags: &[String],
@@ -104,8 +126,7 @@ impl Candidates {
         }
         self.by_node
             .retain(|node, it| keep.contains(node) || tag_mismatch(&it.tags, tags).is_none());
-        let chosen = self.choose(config, keep, &[], false)?;
-        Ok(self.reserve(config, keep, chosen))
+        self.replace(stream, keep, &[])
     }
 
     /// Replaces the replicas that are not in `keep`, on online servers and without reducing the spread.
@@ -116,26 +137,47 @@ impl Candidates {
     ) -> Result<Vec<NodeId>, Refusal> {
         let mut leaving = stream.replicas.clone();
         leaving.retain(|node| !keep.contains(node));
-        let chosen = self.choose(&stream.config, keep, &leaving, false)?;
-        Ok(self.reserve(&stream.config, keep, chosen))
+        self.replace(stream, keep, &leaving)
     }
 
-    /// Moves one replica out of a zone that the stream's quorum depends on, if that improves the spread and the new
-    /// server has space.
-    pub fn spread_out(
+    /// Replaces the targets of a running move that have no space for it. `None` if all of them have.
+    pub fn redirect(&mut self, stream: &Assignment) -> Option<Result<Vec<NodeId>, Refusal>> {
+        let mut keep = stream.replicas.clone();
+        keep.retain(|node| !self.too_small.contains(&(stream.group, *node)));
+        // A former target has no copy to give up, and may have space by now.
+        let mut leaving = stream.moving.as_ref()?.leaving.clone();
+        leaving.retain(|node| self.sizes.lacking_bytes(*node, stream.group) == 0);
+        (keep.len() < stream.replicas.len()).then(|| self.replace(stream, &keep, &leaving))
+    }
+
+    fn replace(
         &mut self,
         stream: &Assignment,
-        has_space: impl Fn(NodeId) -> bool,
-    ) -> Option<Vec<NodeId>> {
+        keep: &[NodeId],
+        leaving: &[NodeId],
+    ) -> Result<Vec<NodeId>, Refusal> {
+        let chosen = self.choose(Some(stream), &stream.config, keep, leaving, false)?;
+        Ok(self.reserve(Some(stream), &stream.config, keep, chosen))
+    }
+
+    /// Moves one replica out of a zone that the stream's quorum depends on, if that improves the spread. Nothing forces
+    /// this move, so the new server must have ample space.
+    pub fn spread_out(&mut self, stream: &Assignment) -> Option<Vec<NodeId>> {
         let before = self.locations(&stream.replicas);
         let zone = critical_zone(&before)?;
         let mut keep = stream.replicas.clone();
         let leaving = keep.remove(before.iter().rposition(|one| one.zone == Some(zone))?);
+        // A stream with `max_bytes` has reserved what it can grow to.
+        let is_reserved = max_bytes(&stream.config) > 0;
+        let has_space = |node| is_reserved || self.sizes.fit(node, stream) == Fit::Ample;
         let mut excluded: Vec<NodeId> = self.by_node.keys().copied().collect();
         excluded.retain(|node| *node == leaving || !keep.contains(node) && !has_space(*node));
-        let chosen = self.choose(&stream.config, &keep, &excluded, false).ok()?;
+        let config = &stream.config;
+        let chosen = self
+            .choose(Some(stream), config, &keep, &excluded, false)
+            .ok()?;
         let is_better = Overlap::of(self.locations(&chosen)).zones < Overlap::of(before).zones;
-        is_better.then(|| self.reserve(&stream.config, &keep, chosen))
+        is_better.then(|| self.reserve(Some(stream), config, &keep, chosen))
     }
 
     /// Whether every server is online and has a zone.
@@ -150,8 +192,10 @@ impl Candidates {
         locations.map(Option::unwrap_or_default).collect()
     }
 
+    /// `stream` is `None` for a new one, which has no messages.
     fn choose(
         &self,
+        stream: Option<&Assignment>,
         config: &StreamConfig,
         keep: &[NodeId],
         leaving: &[NodeId],
@@ -173,6 +217,7 @@ impl Candidates {
         };
         let candidates = self.by_node.values().map(|candidate| Candidate {
             free_bytes: self.free_bytes(candidate, config.storage),
+            fit: stream.map_or(Fit::Ample, |it| self.sizes.fit(candidate.node, it)),
             ..candidate.clone()
         });
         place(&Vec::from_iter(candidates), &required)
@@ -181,6 +226,7 @@ impl Candidates {
     /// Counts the new replicas among `chosen` towards the next placement.
     fn reserve(
         &mut self,
+        stream: Option<&Assignment>,
         config: &StreamConfig,
         keep: &[NodeId],
         chosen: Vec<NodeId>,
@@ -190,6 +236,9 @@ impl Candidates {
             let Some(candidate) = self.by_node.get_mut(node) else {
                 continue;
             };
+            if let Some(stream) = stream {
+                self.sizes.charge(*node, stream);
+            }
             candidate.replicas += 1;
             candidate.replicated += usize::from(chosen.len() > 1);
             let free = match config.storage {
@@ -266,6 +315,7 @@ fn survey(
             replicas: load.replicas.streams,
             replicated: load.replicated,
             free_bytes: left(facts.max_file_bytes, load.replicas.file_bytes),
+            fit: Fit::Ample,
         };
         candidates.insert(*node, candidate);
     }
@@ -276,6 +326,8 @@ fn survey(
 mod tests {
     use jetstream::config::Placement;
     use replicas::meta::{MetaCommand, ServerFacts};
+
+    use replicas::peer::Space;
 
     use super::*;
     use crate::placement::Reason;
@@ -334,6 +386,8 @@ mod tests {
         Candidates {
             by_node,
             free_memory_bytes,
+            sizes: Sizes::default(),
+            too_small: BTreeSet::new(),
             cluster: "C".into(),
             unique_tag: None,
             max_replicated: 0,
@@ -364,11 +418,11 @@ mod tests {
         let mut candidates = all_online(&meta);
         let mut chosen = Vec::new();
         for _ in 0..6 {
-            let placed = candidates.place_without(&stream(&[9], &[]).config, &[], None, &[]);
+            let placed = candidates.place_without(&stream(&[9], &[]), &[], None, &[]);
             chosen.push(placed.expect("there is room")[0].0);
         }
         assert_eq!(chosen, [1, 2, 1, 2, 1, 2]);
-        let full = candidates.place_without(&stream(&[9], &[]).config, &[], None, &[]);
+        let full = candidates.place_without(&stream(&[9], &[]), &[], None, &[]);
         assert_eq!(full, Err(Reason::Storage.into()));
         let elsewhere = StreamConfig {
             placement: Some(Placement {
@@ -378,7 +432,7 @@ mod tests {
             ..StreamConfig::default()
         };
         assert_eq!(
-            candidates.place_without(&elsewhere, &[], None, &[]),
+            candidates.place_requested(&elsewhere, &[]),
             Err(Refusal::default())
         );
     }
@@ -386,19 +440,98 @@ mod tests {
     #[test]
     fn a_replica_leaves_a_critical_zone_only_for_a_better_spread() {
         let zones = [(1, "zone:a"), (2, "zone:a"), (3, "zone:b"), (4, "zone:b")];
-        let crowded = stream(&[1, 2, 3], &[]);
-        assert_eq!(
-            all_online(&cluster(&zones)).spread_out(&crowded, |_| true),
-            None
-        );
+        let crowded = unlimited(0, &[1, 2, 3]);
+        assert_eq!(all_online(&cluster(&zones)).spread_out(&crowded), None);
         let mut three = all_online(&cluster(&[&zones[..], &[(5, "zone:c")]].concat()));
-        assert_eq!(three.spread_out(&crowded, |node| node != NodeId(5)), None);
-        let spread = three.spread_out(&crowded, |_| true);
-        assert_eq!(spread, Some([1, 3, 5].map(NodeId).into()));
-        assert_eq!(three.spread_out(&stream(&[1, 3, 5], &[]), |_| true), None);
+        three.sizes = sizes(&[(1, 0, &[(0, 50)]), (5, 99, &[])]);
+        assert_eq!(three.spread_out(&crowded), None);
+        three.sizes = sizes(&[(1, 0, &[(0, 50)]), (5, 100, &[])]);
         assert_eq!(
-            three.spread_out(&stream(&[1, 2, 3], &["!zone:c"]), |_| true),
-            None
+            three.spread_out(&crowded),
+            Some([1, 3, 5].map(NodeId).into())
         );
+        assert_eq!(three.spread_out(&stream(&[1, 3, 5], &[])), None);
+        assert_eq!(three.spread_out(&stream(&[1, 2, 3], &["!zone:c"])), None);
+    }
+
+    /// A stream without `max_bytes`.
+    fn unlimited(group: u64, replicas: &[u64]) -> Assignment {
+        let mut stream = stream(replicas, &[]);
+        stream.config.max_bytes = -1;
+        Assignment { group, ..stream }
+    }
+
+    /// A server, its free space, and the size of its replica of each group.
+    type Report<'a> = (u64, u64, &'a [(u64, u64)]);
+
+    fn sizes(reports: &[Report<'_>]) -> Sizes {
+        let space = |(node, free_file_bytes, replicas): &Report<'_>| {
+            let space = Space {
+                free_file_bytes: *free_file_bytes,
+                free_memory_bytes: 10,
+                replica_bytes: replicas.iter().copied().collect(),
+                archived_bytes: BTreeMap::new(),
+            };
+            (NodeId(*node), space)
+        };
+        Sizes(reports.iter().map(space).collect())
+    }
+
+    /// Server 1 has the groups 0 to 3, of 50 bytes each. Servers 2 and 3 have this much free space.
+    fn with_space(second: u64, third: u64) -> Candidates {
+        let mut candidates = all_online(&cluster(&[(1, ""), (2, ""), (3, "")]));
+        let held = [0, 1, 2, 3].map(|group| (group, 50));
+        candidates.sizes = sizes(&[(1, 0, &held), (2, second, &[]), (3, third, &[])]);
+        candidates
+    }
+
+    #[test]
+    fn replicas_go_to_ample_space_then_to_any_that_is_left() {
+        let mut candidates = with_space(50, 149);
+        let placed = [0, 1, 2, 3].map(|group| candidates.relocate(&unlimited(group, &[1]), &[]));
+        let on = |node| Ok(vec![NodeId(node)]);
+        assert_eq!(placed, [on(3), on(2), on(3), Err(Reason::Storage.into())]);
+    }
+
+    #[test]
+    fn every_kind_of_move_needs_space() {
+        let stream = unlimited(0, &[1]);
+        let lacking = Err(Reason::Storage.into());
+        let moved = with_space(49, 49).place_without(&stream, &[], Some(NodeId(1)), &[]);
+        assert_eq!(moved, lacking);
+        let doubled = unlimited(0, &[1, 2]).config;
+        let scale_up = |mut it: Candidates| it.place_updated(&stream, &doubled, &[NodeId(1)]);
+        assert_eq!(scale_up(with_space(49, 49)), lacking);
+        assert_eq!(scale_up(with_space(49, 50)), Ok([1, 3].map(NodeId).into()));
+        let mut in_memory = stream.clone();
+        in_memory.config.storage = Storage::Memory;
+        assert_eq!(with_space(500, 500).relocate(&in_memory, &[]), lacking);
+    }
+
+    #[test]
+    fn archived_messages_need_no_space() {
+        let mut candidates = with_space(10, 9);
+        let source = candidates.sizes.0.get_mut(&NodeId(1)).unwrap();
+        source.archived_bytes.insert(0, 40);
+        assert_eq!(
+            candidates.relocate(&unlimited(0, &[1]), &[]),
+            Ok(vec![NodeId(2)])
+        );
+    }
+
+    #[test]
+    fn running_moves_count_and_the_one_that_does_not_fit_is_redirected() {
+        let moving = [0, 1].map(|group| {
+            let stream = unlimited(group, &[1]);
+            stream.changed_to(stream.clone().moved_to(vec![NodeId(2)], group as i64, None))
+        });
+        for (third, redirected) in [(50, Ok(vec![NodeId(3)])), (49, Err(Reason::Storage.into()))] {
+            let mut candidates = with_space(99, third);
+            candidates.too_small = candidates.sizes.charge_moves(moving.to_vec());
+            assert_eq!(candidates.redirect(&moving[0]), None);
+            assert_eq!(candidates.redirect(&moving[1]), Some(redirected));
+            let next = candidates.relocate(&unlimited(2, &[1]), &[]);
+            assert_eq!(next, Err(Reason::Storage.into()));
+        }
     }
 }

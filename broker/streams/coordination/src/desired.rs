@@ -9,6 +9,7 @@ use replicas::meta::Assignment;
 
 use crate::Servers;
 use crate::candidates::{Candidates, desired_replicas, fitting};
+use crate::sizes::Sizes;
 
 /// The stream's desired placement and the step that it waits for; `None` if it is already in place.
 pub(crate) fn describe(
@@ -48,7 +49,7 @@ fn waiting(servers: &Servers, stream: &Assignment) -> Option<DesiredStatus> {
     if keep.len() >= desired_replicas(&stream.config) {
         return None;
     }
-    let refusal = Candidates::new(servers, &servers.meta.plan())
+    let refusal = Candidates::new(servers, &servers.meta.plan(), Sizes::default())
         .relocate(stream, &keep)
         .err();
     Some(DesiredStatus {

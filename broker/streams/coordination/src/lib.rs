@@ -19,6 +19,7 @@ pub mod placement;
 pub mod read_index;
 mod registry;
 mod servers;
+pub mod sizes;
 pub mod verdict;
 
 use std::sync::Arc;

@@ -22,7 +22,8 @@ use super::meta_group::plan::{Commit, Plan};
 use super::placement::Reason;
 use super::{Cluster, advisory, drift, leader_transfer};
 use crate::servers::standing::{Standing, final_voters};
-use crate::{LocalMember, Servers};
+use crate::sizes::Sizes;
+use crate::{LocalMember, Registry, Servers};
 
 const RESUME_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a request to remove a running server waits for its replicas to leave. This is less than the clients' timeout.
@@ -34,6 +35,7 @@ pub struct MembershipChanges {
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
     member: Arc<LocalMember>,
+    registry: Arc<Registry>,
     /// Held while the members change.
     turn: tokio::sync::Mutex<()>,
 }
@@ -44,6 +46,7 @@ impl MembershipChanges {
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             member: cluster.member.clone(),
+            registry: cluster.registry.clone(),
             turn: tokio::sync::Mutex::default(),
         }
     }
@@ -234,7 +237,8 @@ impl MembershipChanges {
             if self.servers.is_online(node) {
                 // Start the evacuation here too, because the server may have been offline when its removal was requested.
                 self.set_evacuating(node, true).await?;
-                let reassigned = self.reassign_streams(&mut self.meta.plan(), node, None);
+                let sizes = self.sizes_on(node).await;
+                let reassigned = self.reassign_streams(&mut self.meta.plan(), sizes, node, None);
                 reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
             }
             // The evacuation flag records that the server was online, so a lost connection does not cut the drain short.
@@ -248,9 +252,13 @@ impl MembershipChanges {
             group.change_members(voters).await?;
         }
         let name = self.servers.server_name(node);
+        let sizes = match successor {
+            Some(_) => Sizes::default(),
+            None => self.sizes_on(node).await,
+        };
         let commit = {
             let mut plan = self.meta.plan();
-            let reassigned = self.reassign_streams(&mut plan, node, successor);
+            let reassigned = self.reassign_streams(&mut plan, sizes, node, successor);
             reassigned.and_then(|()| plan.commit(&MetaCommand::RemoveServer { node }))
         };
         committed(commit).await?;
@@ -258,6 +266,21 @@ impl MembershipChanges {
             advisory::server_removed(&self.servers, name, node);
         }
         Ok(Removal::Complete)
+    }
+
+    /// Measures the streams that are assigned to a server.
+    pub async fn sizes_on(&self, node: NodeId) -> Sizes {
+        let groups = self.meta.read(|meta| {
+            let assigned = meta
+                .streams()
+                .iter()
+                .filter(|it| it.replicas.contains(&node));
+            Vec::from_iter(assigned.map(|it| it.group))
+        });
+        match groups.is_empty() {
+            true => Sizes::default(),
+            false => Sizes::measure(&self.servers, &self.registry, &groups).await,
+        }
     }
 
     /// Gives each replica of `old` to its successor, or to any server with room.
@@ -268,11 +291,12 @@ impl MembershipChanges {
         &self,
 
         plan: &mut Plan<'_>,
+        sizes: Sizes,
         old: NodeId,
         successor: Option<NodeId>,
     ) -> Result<(), ProposeError> {
         let now_ns = self.servers.env.now_ns();
-        let mut candidates = Candidates::new(&self.servers, plan);
+        let mut candidates = Candidates::new(&self.servers, plan, sizes);
         candidates.exclude(old);
         for stream in plan.streams(|stream| stream.replicas.contains(&old)) {
             let (account, name) = stream.key();

@@ -1,8 +1,9 @@
 //! Chooses the servers that hold a stream's replicas: pure, so that a choice can be explained.
 //!
 //! A server qualifies when it is online and not evacuated, carries every required tag and none of the excluded ones
-//! (`!tag`), and has room for the stream's `max_bytes`. Among those, the server that shares a zone, and then a node,
-//! with the fewest replicas of the stream wins. Then the fewest replicas, the most free storage and the name decide.
+//! (`!tag`), and has room for the stream's `max_bytes` and for its messages. Among those, the server that shares a
+//! zone, and then a node, with the fewest replicas of the stream wins. Then ample space, the fewest replicas, the most
+//! free storage and the name decide.
 //! For a client's request, only a majority of the chosen servers must be online. The rest may be offline, if there are
 //! no better ones.
 //!
@@ -34,6 +35,17 @@ pub struct Candidate {
     pub replicated: usize,
     /// Storage of the required kind that is not yet promised to other streams, in bytes.
     pub free_bytes: u64,
+    pub fit: Fit,
+}
+
+/// How a server's free space compares with the messages that the stream has now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fit {
+    /// They take at most half of it.
+    Ample,
+    /// They take more, or it is not known.
+    Tight,
+    TooSmall,
 }
 
 /// A stream's requirements for its servers.
@@ -177,6 +189,7 @@ fn reduces_spread(candidates: &[Candidate], required: &Requirements<'_>, after: 
         online: true,
         replicated: 0,
         free_bytes: u64::MAX,
+        fit: Fit::Ample,
         ..c.clone()
     });
     let unhindered: Vec<Candidate> = unhindered.collect();
@@ -194,7 +207,7 @@ fn objection(candidate: &Candidate, required: &Requirements<'_>) -> Option<Reaso
     // the replica elsewhere.
     if mismatch.is_some() || required.keep.contains(&candidate.node) {
         mismatch
-    } else if candidate.free_bytes < required.bytes {
+    } else if candidate.free_bytes < required.bytes || candidate.fit == Fit::TooSmall {
         Some(Reason::Storage)
     } else if required.replicas > 1
         && required.max_replicated > 0
@@ -217,6 +230,7 @@ fn rank<'a>(
         !candidate.online,
         overlap(chosen.iter().copied().chain([candidate])),
         preference,
+        candidate.fit,
         candidate.replicas,
         std::cmp::Reverse(candidate.free_bytes),
         &candidate.name,
@@ -281,6 +295,7 @@ mod tests {
             replicas,
             replicated: replicas,
             free_bytes,
+            fit: Fit::Ample,
         }
     }
 

@@ -467,7 +467,7 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         ServerEvacuate => api.servers.evacuate(job).await,
         ServerFence => api.servers.fence(job).await,
         AccountPurge => deletion::purge_account(env, meta, request).await,
-        AccountStreamMove => api.moves.move_stream(job, request),
+        AccountStreamMove => api.moves.move_stream(job, request).await,
         AccountStreamCancelMove => api.moves.cancel_move(request.rest, request).await,
         StreamCancelMove => api.moves.cancel_move(&job.account, request).await,
         StreamPeerRemove | StreamPeerEvacuate => api.moves.remove_peer(job, request).await,

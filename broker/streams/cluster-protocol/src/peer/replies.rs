@@ -21,10 +21,14 @@ pub struct MessageCopy {
 /// A server's free capacity, and the sizes of some of its replicas.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Space {
+    /// Includes what unfinished snapshot transfers have written, because their replicas do not count it yet.
     pub free_file_bytes: u64,
     pub free_memory_bytes: u64,
     /// The replicas' sizes, by group.
     pub replica_bytes: BTreeMap<u64, u64>,
+    /// The part of each size that is only in the archive, where there is one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub archived_bytes: BTreeMap<u64, u64>,
 }
 
 /// The end of one stream replica's log.

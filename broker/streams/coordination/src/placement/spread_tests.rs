@@ -15,6 +15,7 @@ fn cluster(places: &str) -> Vec<Candidate> {
         replicas: id,
         replicated: id,
         free_bytes: 100,
+        fit: Fit::Ample,
     };
     places.split(' ').enumerate().map(server).collect()
 }

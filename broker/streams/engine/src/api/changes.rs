@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use consensus::{NodeId, ProposeError};
 use coordination::accounts::Accounts;
+use coordination::candidates::Candidates;
 use coordination::meta_group::MetaGroup;
 use coordination::meta_group::plan::{Commit, Plan};
+use coordination::sizes::Sizes;
 use coordination::{Cluster, Registry, Servers, assignment};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -35,7 +37,7 @@ const BEGINNING_POLL: Duration = Duration::from_millis(50);
 /// How long a stream's leader may take to report its replicas.
 const RANKING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Attempts to validate an update, which is repeated if the stream changes during a peer RPC.
-const UPDATE_TRIES: usize = 5;
+const UPDATE_TRIES: usize = 6;
 /// How long a creation waits for a restore of the same name, in nanoseconds: longer than a restore's client may be silent.
 const RESTORING_MAX_NS: i64 = 4_500_000_000;
 
@@ -181,6 +183,10 @@ impl StreamChanges {
                     work.run(&self.storage, &self.registry).await?;
                     known.prepared = Some(work);
                 }
+                Update::Moves(group) => {
+                    let sizes = Sizes::measure(&self.servers, &self.registry, &[group]).await;
+                    known.sizes = Some(sizes);
+                }
                 Update::DropsReplicas(it) => known.ranking = Some(self.by_progress(&it).await),
             }
         }
@@ -228,9 +234,11 @@ impl StreamChanges {
         if most > 0 && !old.counts_as_replicated() && replicas_of(&config) > 1 {
             keep.retain(|node| plan.load(*node).replicated < most);
         }
-        let replicas = match moves {
-            false => old.replicas.clone(),
-            true => match assignment::place(&self.servers, &plan, &config, &keep) {
+        let place = |it: &mut Candidates| it.place_updated(&old, &config, &keep);
+        let replicas = match known.sizes.as_ref().filter(|_| moves) {
+            None if moves => return Ok(Update::Moves(old.group)),
+            None => old.replicas.clone(),
+            Some(sizes) => match assignment::choose(&self.servers, &plan, sizes, place) {
                 Err(_) if keep.len() < old.replicas.len() => {
                     return Err(ApiError::INSUFFICIENT_RESOURCES);
                 }
@@ -342,6 +350,7 @@ struct Known {
     ranking: Option<Vec<NodeId>>,
     /// What has been done for leaving the archive.
     prepared: Option<Preparation>,
+    sizes: Option<Sizes>,
 }
 
 /// The outcome of validating an update.
@@ -351,6 +360,8 @@ enum Update {
     LimitsConsumers(Box<Assignment>, ConsumerLimits),
     /// The change drops replicas, so the stream's leader must first report which are current.
     DropsReplicas(Box<Assignment>),
+    /// The change may add replicas, so the stream with this group must first be measured.
+    Moves(u64),
     /// The change brings the archived messages back, so the replicas must first prepare for that.
     LeavesArchive(Preparation),
 }

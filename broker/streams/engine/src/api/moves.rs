@@ -9,7 +9,8 @@ use coordination::accounts::Accounts;
 use coordination::assignment::choose;
 use coordination::meta_group::MetaGroup;
 use coordination::meta_group::plan::Plan;
-use coordination::{Cluster, Servers, assignment};
+use coordination::sizes::Sizes;
+use coordination::{Cluster, Registry, Servers, assignment};
 use jetstream::api::{ApiRequest, PeerRequest, SUCCESS, StreamMoveRequest};
 use jetstream::{ApiError, StreamConfig};
 use replicas::env::Env;
@@ -24,6 +25,7 @@ pub(super) struct Moves {
     env: Arc<Env>,
     meta: Arc<MetaGroup>,
     servers: Arc<Servers>,
+    registry: Arc<Registry>,
     accounts: Arc<Accounts>,
     infos: Arc<Infos>,
 }
@@ -34,23 +36,32 @@ impl Moves {
             env: cluster.env.clone(),
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
+            registry: cluster.registry.clone(),
             accounts,
             infos,
         }
     }
 
+    async fn measure(&self, account: &str, name: &str) -> Sizes {
+        let group = self.meta.stream(account, name).map(|it| it.group);
+        Sizes::measure(&self.servers, &self.registry, group.as_slice()).await
+    }
+
     /// Replaces one of a stream's servers with another. Peer removal and evacuation work alike here: the old replica is
     /// dropped once the stream has a new one.
     pub(crate) async fn remove_peer(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+        let peer = named_peer(job)?.peer;
+        let sizes = self.measure(&job.account, request.stream).await;
         let commit = {
-            let peer = named_peer(job)?.peer;
             let mut plan = self.meta.plan();
             let stream = plan.stream(&job.account, request.stream);
             let stream = stream.ok_or(ApiError::STREAM_NOT_FOUND)?;
             let leaving =
                 holder(&self.servers, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
-            let replicas = choose(&self.servers, &plan, |it| it.relocate(&stream, &staying));
+            let replicas = choose(&self.servers, &plan, &sizes, |it| {
+                it.relocate(&stream, &staying)
+            });
             let replicas = replicas.map_err(|reason| {
                 // The API error has a fixed text, so the reason is logged.
                 tracing::warn!(account = job.account, stream = request.stream, %reason, "cannot replace a peer");
@@ -65,7 +76,8 @@ impl Moves {
 
     /// The system account's request to move one replica of a stream off a server, or all replicas whose servers lack
     /// the given tags.
-    pub(crate) fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+    pub(crate) async fn move_stream(&self, job: &Job, request: &ApiRequest<'_>) -> Handled {
+        let sizes = self.measure(request.rest, request.stream).await;
         let mut plan = self.meta.plan();
         let body: StreamMoveRequest = job.read(jetstream::json::parse)?;
         if !self.accounts.knows_account(request.rest) {
@@ -74,7 +86,7 @@ impl Moves {
         let stream = plan
             .stream(request.rest, request.stream)
             .ok_or(ApiError::STREAM_NOT_FOUND)?;
-        let moved = self.moved(&plan, &stream, &body)?;
+        let moved = self.moved(&plan, &sizes, &stream, &body)?;
         let command = MetaCommand::update(moved, Some(job.reply_to()));
         Ok(changes::propose(&mut plan, &command))
     }
@@ -84,7 +96,7 @@ impl Moves {
         let body: StreamMoveRequest = job.read(jetstream::json::parse).ok()?;
         let is_unmet = !self.env.is_clustered()
             || self
-                .moved(&self.meta.plan(), stream, &body)
+                .moved(&self.meta.plan(), &Sizes::default(), stream, &body)
                 .is_err_and(|error| assignment::lacks_servers(&error));
         (is_unmet && !body.tags.is_empty()).then(|| with_tags(stream, &body.tags))
     }
@@ -92,6 +104,7 @@ impl Moves {
     fn moved(
         &self,
         plan: &Plan<'_>,
+        sizes: &Sizes,
         stream: &Assignment,
         body: &StreamMoveRequest,
     ) -> Result<Assignment, ApiError> {
@@ -113,18 +126,22 @@ impl Moves {
         let one = leaving.or(stream.replicas.last().copied());
         let rest = others(stream, one);
         let replicas = if body.tags.is_empty() {
-            choose(&self.servers, plan, |it| it.relocate(stream, &rest))?
+            choose(&self.servers, plan, sizes, |it| it.relocate(stream, &rest))?
         } else {
             // If too few servers have the tags for all replicas, as with a tag unique to one server, only one replica
             // moves to them.
-            let place = |config, keep, leaving, tags| {
-                choose(&self.servers, plan, |it| {
-                    it.place_without(config, keep, leaving, tags)
+            let place = |stream, keep, leaving, tags| {
+                choose(&self.servers, plan, sizes, |it| {
+                    it.place_without(stream, keep, leaving, tags)
                 })
             };
-            let (desired, staying) = (with_tags(stream, &body.tags), others(stream, leaving));
+            let desired = Assignment {
+                config: with_tags(stream, &body.tags),
+                ..stream.clone()
+            };
+            let staying = others(stream, leaving);
             place(&desired, &staying, leaving, &[])
-                .or_else(|error| place(&stream.config, &rest, one, &body.tags).map_err(|_| error))?
+                .or_else(|error| place(stream, &rest, one, &body.tags).map_err(|_| error))?
         };
         if stream.moving.is_some() {
             return Err(ApiError::STREAM_MOVE_IN_PROGRESS);
@@ -140,6 +157,7 @@ impl Moves {
         if !self.accounts.knows_account(account) {
             return Err(ApiError::NO_ACCOUNT.into());
         }
+        let sizes = self.measure(account, name).await;
         let commit = {
             let mut plan = self.meta.plan();
             let mut stream = plan
@@ -155,7 +173,9 @@ impl Moves {
                 // One of the original servers has since been removed or replaced.
                 false => {
                     let keep = Vec::from_iter(origin.replicas.into_iter().chain(stream.holders()));
-                    assignment::place(&self.servers, &plan, &stream.config, &keep)?
+                    choose(&self.servers, &plan, &sizes, |it| {
+                        it.place_updated(&stream, &stream.config, &keep)
+                    })?
                 }
             };
             plan.commit(&MetaCommand::update(stream, None))

@@ -57,7 +57,8 @@ impl ServerRequests {
         }
         // Only unreplicated streams need another server, because a replicated stream can run with one replica fewer.
         if self.servers.is_online(node) {
-            self.check_movable(node, |stream| stream.replicas.len() == 1)?;
+            self.check_movable(node, |stream| stream.replicas.len() == 1)
+                .await?;
         }
         Ok(match self.membership.remove(node).await {
             Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
@@ -155,7 +156,7 @@ impl ServerRequests {
                 Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
             });
         }
-        self.check_movable(node, |_| true)?;
+        self.check_movable(node, |_| true).await?;
         let command = MetaCommand::SetEvacuating {
             node,
             evacuating: true,
@@ -166,14 +167,15 @@ impl ServerRequests {
     }
 
     /// Whether the other servers can take this one's replicas of the selected streams.
-    fn check_movable(
+    async fn check_movable(
         &self,
         node: NodeId,
         is_selected: impl Fn(&Assignment) -> bool,
     ) -> Result<(), ApiError> {
         let name = self.servers.server_name(node);
+        let sizes = self.membership.sizes_on(node).await;
         let plan = self.meta.plan();
-        let mut candidates = Candidates::new(&self.servers, &plan);
+        let mut candidates = Candidates::new(&self.servers, &plan, sizes);
         candidates.exclude(node);
         let others = candidates.servers();
         if others == 0 {

@@ -24,7 +24,6 @@ use parking_lot::Mutex;
 use replicas::activity::Duty;
 use replicas::env::{Env, OFFERED_PERCENT};
 use replicas::meta::allowance::{self, TierUsage, UsageByAccount, replicas_of};
-use replicas::peer::Space;
 use replicas::replica::Replica;
 use replicas::replica::quota::{Quota, Share};
 use replicas::tasks::Tasks;
@@ -316,20 +315,6 @@ pub(crate) fn settle_offer(env: &Env, registry: &Registry) {
         let mut offer = env.offer.write();
         let own = stored / 100 * OFFERED_PERCENT;
         offer.max_file_bytes = offer.max_file_bytes.saturating_add(own);
-    }
-}
-
-pub(crate) fn space(env: &Env, registry: &Registry, groups: &[u64]) -> Space {
-    let offer = env.offer();
-    let free = |offered: u64, medium| offered.saturating_sub(bytes_here(env, registry, medium));
-    let size = |group: &u64| {
-        let local = registry.of_group(*group)?;
-        Some((*group, local.replica.read(|it| it.store().bytes())))
-    };
-    Space {
-        free_file_bytes: free(offer.max_file_bytes, Storage::File),
-        free_memory_bytes: free(offer.max_memory_bytes, Storage::Memory),
-        replica_bytes: groups.iter().filter_map(size).collect(),
     }
 }
 

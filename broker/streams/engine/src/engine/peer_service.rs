@@ -8,7 +8,7 @@ use replicas::peer::{Request, Rpc, UnsupportedRpc};
 use replicas::replica::{archive, repair};
 
 use super::Engine;
-use crate::controllers::{archiving, dead_letters, upgrade, usage};
+use crate::controllers::{archiving, dead_letters, upgrade};
 use crate::health::stop_safety;
 use crate::recovery::replica::ReplicaRecovery;
 use crate::recovery::{log_reports, rollback};
@@ -83,7 +83,9 @@ impl Engine {
                 rpc.reply(())
             }
             Request::DiskDelay(rpc) => rpc.reply(env.disk.delays.lock().peak()),
-            Request::ReportSpace(rpc) => rpc.reply(usage::space(env, registry, &rpc.groups)),
+            Request::ReportSpace(rpc) => {
+                rpc.reply(coordination::sizes::report(env, registry, &rpc.groups))
+            }
             Request::ReportShortage(rpc) => {
                 if let Some(local) = local(rpc.group) {
                     archive::note_follower_shortage(&local.replica);

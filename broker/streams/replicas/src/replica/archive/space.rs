@@ -223,6 +223,17 @@ pub(in crate::replica) fn disk_bytes(store: &dyn MessageStore) -> u64 {
 }
 
 impl Replica {
+    /// About how many bytes a pass would free if the volume ran short: all but the last segment.
+    pub fn archivable_bytes(&self) -> u64 {
+        let segment_bytes = self.env.options.files.segment_size_bytes.into();
+        match self.storage.archive.is_some() && can_free_space(self) {
+            true => self
+                .read(|it| disk_bytes(it.store()))
+                .saturating_sub(segment_bytes),
+            false => 0,
+        }
+    }
+
     /// Whether the next batch from a backup or another stream, of at most `bytes`, must wait for the archive. The wait
     /// counts as the account's backpressure.
     pub(crate) fn delays_copying(&self, bytes: usize) -> bool {
