@@ -31,9 +31,9 @@ fn play(scenario: impl AsyncFnOnce(&mut Cluster, NodeId)) {
     });
 }
 
-/// Creates a stream of one replica, and returns its broker.
+/// Creates a stream that can do without any one broker, and returns its leader.
 async fn create(cluster: &Cluster) -> NodeId {
-    let config = json!({ "name": "S", "subjects": ["s"] });
+    let config = json!({ "name": "S", "subjects": ["s"], "num_replicas": 3 });
     perform(&mut client(cluster, "admin"), "STREAM.CREATE.S", &config).await;
     until_serving(cluster, "S").await;
     cluster.leader_of("S").expect("it has a leader")
@@ -49,6 +49,7 @@ async fn remove(cluster: &mut Cluster, node: NodeId) {
     until_ready(cluster).await;
     let request = json!({ "peer_id": node.to_string() });
     perform(&mut system_client(cluster), "SERVER.REMOVE", &request).await;
+    until_serving(cluster, "S").await;
 }
 
 fn engine(cluster: &Cluster, node: NodeId) -> &Engine {
@@ -83,7 +84,7 @@ fn a_removed_broker_does_not_serve_a_stream_that_was_recreated() {
 }
 
 #[test]
-fn a_removed_broker_returns_later_with_the_only_replica_of_a_stream() {
+fn a_removed_broker_joins_again_later() {
     play(async |cluster, node| {
         remove(cluster, node).await;
         // The next leader keeps it out too.

@@ -320,28 +320,16 @@ fn a_draining_server_that_restarts_hands_over_its_only_replica() {
 }
 
 #[test]
-fn a_drain_can_be_cancelled_or_cut_short() {
+fn a_drain_can_be_cancelled() {
     let plan = brokers(4);
-    for is_cancelled in [true, false] {
-        play_plan(&plan, async |cluster| {
-            let mut administrator = Administrator::start(cluster, &plan).await;
-            let node = crash_while_draining(&mut administrator, cluster).await;
-            if is_cancelled {
-                administrator
-                    .perform(Operation::Evacuate { node, cancel: true })
-                    .await;
-                assert_eq!(administrator.heal_and_check(cluster).await, [""; 0]);
-            } else {
-                administrator
-                    .perform(Operation::RemoveServer { node })
-                    .await;
-                until("the broker is removed", || {
-                    (!is_listed(cluster, node)).then_some(())
-                })
-                .await;
-            }
-        });
-    }
+    play_plan(&plan, async |cluster| {
+        let mut administrator = Administrator::start(cluster, &plan).await;
+        let node = crash_while_draining(&mut administrator, cluster).await;
+        administrator
+            .perform(Operation::Evacuate { node, cancel: true })
+            .await;
+        assert_eq!(administrator.heal_and_check(cluster).await, [""; 0]);
+    });
 }
 
 #[test]

@@ -27,6 +27,7 @@ mod power_cuts;
 mod progress;
 mod pull_handover;
 mod readers;
+mod removal;
 mod requests;
 mod restores;
 mod scale;

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | Admission | The server's record | Learner; record; voter, in place of its namesake |
 //! | Replacement | Two records with one name | Reassign the old store's streams; delete its record |
-//! | Removal | [`MetaCommand::SetRetiring`] | If it runs, evacuate it and wait; remove the voter; reassign its streams; delete its record |
+//! | Removal | [`MetaCommand::SetRetiring`] | If it runs or a stream needs it, evacuate it and wait; remove the voter; reassign its streams; delete its record |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +29,15 @@ const RESUME_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a request to remove a running server waits for its replicas to leave. This is less than the clients' timeout.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
 const DRAIN_POLL: Duration = Duration::from_millis(50);
+
+/// Whether a server must hand over its replicas before it is removed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Drain {
+    /// The removal waits for the server, however long it is offline.
+    Required,
+    /// Its streams can continue without it, or an administrator has approved their loss.
+    Waived,
+}
 
 /// Changes the members of the meta group, one change at a time.
 pub struct MembershipChanges {
@@ -151,21 +160,21 @@ impl MembershipChanges {
     /// Removes a server at an administrator's request. The request is recorded, and a running server's replicas may
     /// still be moving when this returns.
     ///
-    /// A request for a server that is offline does not wait for its replicas.
-    pub async fn remove(&self, node: NodeId) -> Result<(), ChangeError> {
+    /// A server that is online is drained in any case.
+    pub async fn remove(&self, node: NodeId, drain: Drain) -> Result<(), ChangeError> {
         let turn = tokio::time::timeout(DRAIN_POLL, self.turn.lock()).await;
         let _turn = turn.map_err(|_| ChangeError::InProgress)?;
         let group = self.meta.group().ok_or(ChangeError::Closed)?;
         group.check_voters(&voters_without(&group, node))?;
-        let is_online = self.servers.is_online(node);
+        let drains = drain == Drain::Required || self.servers.is_online(node);
         let was_evacuating = self.meta.read(|meta| meta.is_evacuating(node));
-        if is_online {
+        if drains {
             tracing::info!(
                 server = self.servers.server_name(node),
                 "removing server once its replicas have left it"
             );
         }
-        self.set_evacuating(node, is_online).await?;
+        self.set_evacuating(node, drains).await?;
         self.set_retiring(node, true).await?;
         let deadline = Instant::now() + DRAIN_WAIT;
         loop {
@@ -241,7 +250,7 @@ impl MembershipChanges {
                 let reassigned = self.reassign_streams(&mut self.meta.plan(), sizes, node, None);
                 reassigned.map_err(|_| ChangeError::NotLeader { leader: None })?;
             }
-            // The evacuation flag records that the server was online, so a lost connection does not cut the drain short.
+            // The evacuation flag records that the server must be drained, so a lost connection does not cut the drain short.
             let is_draining = self.meta.read(|meta| meta.is_evacuating(node));
             if is_draining && self.meta.plan().load(node).replicas.streams > 0 {
                 return Ok(Removal::Draining);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use consensus::{ChangeError, NodeId};
 use coordination::candidates::Candidates;
-use coordination::membership::MembershipChanges;
+use coordination::membership::{Drain, MembershipChanges};
 use coordination::meta_group::MetaGroup;
 use coordination::{Cluster, Servers, leader_transfer};
 use jetstream::ApiError;
@@ -18,7 +18,7 @@ use replicas::meta::{Assignment, MetaCommand};
 use super::messages::stated;
 use super::{Handled, Job, Outcome, changes, moves};
 use crate::recovery::rescue;
-use crate::recovery::streams::Losses;
+use crate::recovery::streams::{Losses, QuorumRecovery};
 
 /// Handles the requests about whole servers.
 pub(super) struct ServerRequests {
@@ -28,6 +28,9 @@ pub(super) struct ServerRequests {
     servers: Arc<Servers>,
     membership: Arc<MembershipChanges>,
     losses: Arc<Losses>,
+    recovery: QuorumRecovery,
+    /// Held while an offline server is removed, so that two of them are not each taken to have the other's streams.
+    offline_removal: tokio::sync::Mutex<()>,
 }
 
 impl ServerRequests {
@@ -43,10 +46,13 @@ impl ServerRequests {
             servers: cluster.servers.clone(),
             membership: membership.clone(),
             losses: losses.clone(),
+            recovery: QuorumRecovery::new(cluster, losses.clone()),
+            offline_removal: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Removes a server from the cluster. A running server hands over its replicas first.
+    /// Removes a server from the cluster. A running server hands over its replicas first. So does an offline one that a
+    /// stream needs, unless its store is [fenced](Self::fence).
     pub(crate) async fn remove(&self, job: &Job) -> Handled {
         let node = self.member(&moves::named_peer(job)?)?;
         if node == self.env.node() {
@@ -55,24 +61,42 @@ impl ServerRequests {
             leader_transfer::hand_over_meta(&self.servers).await;
             return Err(ApiError::CLUSTER_NOT_AVAIL.into());
         }
-        // Only unreplicated streams need another server, because a replicated stream can run with one replica fewer.
         if self.servers.is_online(node) {
+            // Only unreplicated streams need another server, because a replicated stream can run with one replica fewer.
             self.check_movable(node, |stream| stream.replicas.len() == 1)
                 .await?;
+            self.begin_removal(node, Drain::Required).await?;
+            return Ok(Outcome::respond(Verb::ServerRemove, &SUCCESS));
         }
-        Ok(match self.membership.remove(node).await {
-            Ok(()) => Outcome::respond(Verb::ServerRemove, &SUCCESS),
-            Err(ChangeError::InProgress) => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT.into(),
-            Err(ChangeError::NotLeader { .. }) => ApiError::CLUSTER_NOT_AVAIL.into(),
-            Err(ChangeError::Away(nodes)) => {
-                let names = self.servers.names(nodes);
-                ApiError::raft_general(format_args!(
-                    "the cluster needs this server while these are offline or behind: {}",
-                    names.join(", ")
-                ))
-                .into()
-            }
-            Err(error) => ApiError::raft_general(error).into(),
+        let _turn = self.offline_removal.lock().await;
+        let dependents = self.recovery.dependents(node).await;
+        let drain = match dependents.is_empty() && !self.servers.is_online(node) {
+            true => Drain::Waived,
+            false => Drain::Required,
+        };
+        self.begin_removal(node, drain).await?;
+        let Some((account, stream)) = dependents.first() else {
+            return Ok(Outcome::respond(Verb::ServerRemove, &SUCCESS));
+        };
+        Err(ApiError::raft_general(format_args!(
+            "server {:?} is offline, and stream '{account} > {stream}' cannot continue without it; it will be removed \
+             once it has returned and handed over its replicas. If its store is lost, approve the loss under \
+             lost_quorum on the meta leader's /quorumz",
+            self.servers.server_name(node)
+        ))
+        .into())
+    }
+
+    async fn begin_removal(&self, node: NodeId, drain: Drain) -> Result<(), ApiError> {
+        let removed = self.membership.remove(node, drain).await;
+        removed.map_err(|error| match error {
+            ChangeError::InProgress => ApiError::CLUSTER_SERVER_MEMBER_CHANGE_INFLIGHT,
+            ChangeError::NotLeader { .. } => ApiError::CLUSTER_NOT_AVAIL,
+            ChangeError::Away(nodes) => ApiError::raft_general(format_args!(
+                "the cluster needs this server while these are offline or behind: {}",
+                self.servers.names(nodes).join(", ")
+            )),
+            error => ApiError::raft_general(error),
         })
     }
 
@@ -98,6 +122,12 @@ impl ServerRequests {
     pub(crate) async fn fence(&self, job: &Job) -> Handled {
         let body = job.read(jetstream::json::parse)?;
         let nodes = self.lost_stores(&body)?;
+        // This is the approval that their removal has waited for.
+        for node in &nodes {
+            if self.meta.read(|meta| meta.retiring().contains(node)) {
+                self.begin_removal(*node, Drain::Waived).await?;
+            }
+        }
         let commit = self.meta.plan().commit(&MetaCommand::FenceStores { nodes });
         changes::committed(commit).await?;
         tracing::warn!(peer_ids = body.peer_ids.join(","), "fencing lost stores");

@@ -11,7 +11,7 @@ use replicas::peer::LogEnd;
 pub(crate) struct Affected {
     pub key: StreamKey,
     pub group: u64,
-    /// The group's servers that were removed or replaced, and are offline.
+    /// The group's servers that were removed or replaced, or are being removed, and are offline.
     pub gone: BTreeSet<NodeId>,
     pub remaining: BTreeSet<NodeId>,
     pub founders: Vec<NodeId>,

@@ -12,7 +12,7 @@ use coordination::meta_group::MetaGroup;
 use coordination::{Cluster, LocalMember, Registry};
 use futures::future::join_all;
 use replicas::env::Env;
-use replicas::meta::MetaCommand;
+use replicas::meta::{MetaCommand, StreamKey};
 use replicas::peer::{LogEnd, rpc};
 
 use super::lost_quorum::{Affected, Loss};
@@ -60,29 +60,59 @@ impl QuorumRecovery {
             if streams > count(&before) {
                 tracing::error!(
                     streams,
-                    "streams have permanently lost their quorum; see lost_quorum on this server's /quorumz"
+                    "streams have permanently lost their quorum, unless a server that is being removed returns; see lost_quorum on this server's /quorumz"
                 );
             }
         }
     }
 
-    /// Returns the losses that wait for an approval or an answer.
-    async fn round(&self) -> Vec<Loss> {
+    /// The streams that could continue without an offline server only after an approval, or not at all.
+    pub(crate) async fn dependents(&self, node: NodeId) -> Vec<StreamKey> {
         let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
-        let affected = self.affected();
+        let mut affected = self.affected(Some(node));
+        affected.retain(|stream| stream.gone.contains(&node));
+        let ends = self.ends_of(&affected, &fenced).await;
+        affected.retain(|stream| {
+            let has_copy = |holder: &NodeId| {
+                let end = ends.get(&(stream.group, *holder));
+                end.is_some_and(|end| end.voter_sets.iter().any(|voters| voters.contains(holder)))
+            };
+            let loss = stream.clone().assess(&ends);
+            // Without a voter's answer, nothing shows that another copy still exists.
+            !stream.remaining.iter().any(has_copy)
+                || loss.is_some_and(|loss| !loss.is_recoverable(&fenced))
+        });
+        affected.into_iter().map(|stream| stream.key).collect()
+    }
+
+    /// Asks the remaining holders where their logs end.
+    async fn ends_of(
+        &self,
+        affected: &[Affected],
+        fenced: &BTreeSet<NodeId>,
+    ) -> BTreeMap<(u64, NodeId), LogEnd> {
         let mut asked: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
-        for stream in &affected {
+        for stream in affected {
             for node in &stream.remaining {
                 asked.entry(*node).or_default().push(stream.group);
             }
         }
         let asked = asked.iter();
-        let answers = asked.map(|(node, groups)| self.ask(*node, groups, &fenced));
-        let ends = join_all(answers).await.into_iter().flatten().collect();
+        let answers = asked.map(|(node, groups)| self.ask(*node, groups, fenced));
+        join_all(answers).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the losses that wait for an approval or an answer.
+    async fn round(&self) -> Vec<Loss> {
+        let fenced = self.meta.read(|meta| meta.fenced_stores().clone());
+        let affected = self.affected(None);
+        let ends = self.ends_of(&affected, &fenced).await;
+        // A server whose removal waits for it is still a member, so its streams are only reported.
+        let has_left = |loss: &Loss| !loss.stream.gone.iter().any(|it| self.meta.is_listed(*it));
         let (recoverable, waiting): (Vec<_>, _) = affected
             .into_iter()
             .filter_map(|stream| stream.assess(&ends))
-            .partition(|loss| loss.is_recoverable(&fenced));
+            .partition(|loss| loss.is_recoverable(&fenced) && has_left(loss));
         let mut survivors: BTreeMap<NodeId, Vec<(u64, VoterSets)>> = BTreeMap::new();
         for loss in recoverable {
             match loss.survivor {
@@ -99,11 +129,13 @@ impl QuorumRecovery {
         waiting
     }
 
-    fn affected(&self) -> Vec<Affected> {
+    /// The streams on offline servers that have been removed, are being removed, or are `leaving`.
+    fn affected(&self, leaving: Option<NodeId>) -> Vec<Affected> {
         let online = self.env.peers.online();
         self.meta.read(|meta| {
             let is_gone = |node: &NodeId| {
-                !meta.servers().contains_key(node)
+                let stays = meta.servers().contains_key(node) && !meta.retiring().contains(node);
+                (!stays || leaving == Some(*node))
                     && !online.contains(node)
                     && *node != self.env.node()
             };
