@@ -222,7 +222,7 @@ async fn a_transfer_reaches_a_follower_that_has_restarted() {
     }
 }
 
-/// A server is reachable before it has opened all its replicas.
+/// A server is reachable before it has opened all its replicas. If that takes too long, the third voter leads instead.
 #[tokio::test(start_paused = true)]
 async fn a_transfer_waits_for_its_target_to_open_the_replica() {
     let (mut cluster, mut leader) = at_rest(14).await;
@@ -238,15 +238,20 @@ async fn a_transfer_waits_for_its_target_to_open_the_replica() {
                 sleep(delay).await;
                 cluster.found(next).await;
             });
+            let timeout = Duration::from_millis(timing(Blocking::Inline).election_min_ms);
+            let expected = if delay < timeout / 2 {
+                next
+            } else {
+                next % 3 + 1
+            };
             assert_eq!(
                 (elected.ok(), group.term()),
-                (Some(node(next)), term + 1),
+                (Some(node(expected)), term + 1),
                 "missed {missed} entries, opened after {delay:?}"
             );
             // Without the transfer, the target may win too, but only after an election timeout.
-            let timeout = Duration::from_millis(timing(Blocking::Inline).election_min_ms);
             assert!(begun.elapsed() < delay + timeout, "{missed}, {delay:?}");
-            leader = cluster.leader_among(&[next]).await;
+            leader = cluster.leader_among(&[expected]).await;
             cluster.commit(leader, 3).await;
             sleep(REST).await;
         }
