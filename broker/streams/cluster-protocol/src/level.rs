@@ -55,6 +55,8 @@ features! {
         SparseGroupIds,
         /// A stream's snapshot announces its size.
         SnapshotSizes,
+        /// Replicas keep a checksum of what they have applied, and compare it.
+        Checksums,
     }
 }
 

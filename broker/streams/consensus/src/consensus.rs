@@ -235,6 +235,46 @@ impl Consensus {
         self.shared.resources.log_reversions.load(Ordering::Relaxed)
     }
 
+    /// The replicas that have applied something since a majority last [confirmed](Group::compare) them, in the order of
+    /// their IDs. It wakes none of the others.
+    pub fn unconfirmed(&self) -> Vec<Group> {
+        let replicas = self.shared.replicas(|_| true).into_iter();
+        let unconfirmed = replicas.filter(|replica| replica.is_unconfirmed());
+        unconfirmed
+            .map(|replica| self.handle_of(replica.group(), Driver::Replicated(replica)))
+            .collect()
+    }
+
+    /// The groups whose replicas here differ from a peer, and are neither confirmed by a majority nor rebuilt yet.
+    pub fn differing(&self) -> BTreeSet<GroupId> {
+        let mut groups = self.shared.resources.divergences.groups();
+        let replicas = self.shared.replicas(|_| true).into_iter();
+        groups.extend(replicas.filter(|it| it.differs()).map(|it| it.group()));
+        groups
+    }
+
+    /// How often a replica here was found to differ from a peer.
+    pub fn differences(&self) -> u64 {
+        self.shared.resources.divergences.count()
+    }
+
+    /// Whether this server's replica differs from a majority of its group. It stays so while closed, until it rejoins.
+    pub fn has_diverged(&self, group: GroupId) -> bool {
+        self.shared.resources.divergences.contains(group)
+    }
+
+    /// Applies the whole log of a closed replica that [has diverged](Consensus::has_diverged), and writes a checkpoint. The
+    /// machine's files then have everything, and no longer need the log.
+    pub async fn checkpoint_diverged(
+        &self,
+        group: GroupId,
+        machine: Arc<dyn Machine>,
+    ) -> Result<(), OpenError> {
+        let opening = self.shared.begin(group)?;
+        let written = raft::checkpoint_all(&self.shared.options, group, machine);
+        Ok(opening.run(written).await??)
+    }
+
     /// The open group of this id.
     pub fn group(&self, group: GroupId) -> Option<Group> {
         Some(self.handle_of(group, self.shared.driver(group)?))
@@ -286,7 +326,7 @@ impl Consensus {
         if self.shared.contains(group) {
             return Err(OpenError::AlreadyOpen(group));
         }
-        self.shared.resources.diverged.lock().remove(&group);
+        self.shared.resources.divergences.forget(group);
         Ok(self.shared.remove(group)?)
     }
 
@@ -294,7 +334,7 @@ impl Consensus {
     /// until [`Consensus::remove`], which makes it safe to add this server to the group again.
     pub fn retire(&self, group: GroupId) -> Result<(), OpenError> {
         let _closed = self.shared.begin(group)?;
-        self.shared.resources.diverged.lock().remove(&group);
+        self.shared.resources.divergences.forget(group);
         let written = raft::tombstone::write(&self.shared.options.wal, group);
         Ok(written.map_err(|error| StorageError::log(group, error))?)
     }

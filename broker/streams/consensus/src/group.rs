@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::registry::{Driver, Shared};
 use crate::stop::Stop;
 use crate::{
-    BoxFuture, ChangeError, Floor, GroupId, Lease, Members, NodeId, Progress, ProposeError,
-    Release, ReplicaStatus, Role, Support,
+    BoxFuture, ChangeError, Checksums, Floor, GroupId, Lease, Members, NodeId, Progress,
+    ProposeError, Release, ReplicaStatus, Role, Support,
 };
 
 /// A pending change. Futures that run openraft are boxed, or every crate that awaits one would compile its own copy of
@@ -323,6 +323,37 @@ impl Group {
     /// runs, and after an orderly stop.
     pub fn failure(&self) -> Option<&str> {
         self.stop().failure()
+    }
+
+    /// Whether this replica has stopped because it differs from a majority of its group. It can only
+    /// [rejoin](crate::Start::Rejoin).
+    pub fn has_diverged(&self) -> bool {
+        matches!(&self.driver, Driver::Replicated(replica) if replica.has_diverged())
+    }
+
+    /// On the leader: begins the running checksum of the group's entries, unless it has one. Every member must support
+    /// that. `seed` must be random, so that logs which began their checksums separately never agree.
+    pub fn begin_checksum(&self, seed: u64) -> BoxFuture<'_, ()> {
+        match &self.driver {
+            Driver::Local(_) => Box::pin(ready(())),
+            Driver::Replicated(replica) => Box::pin(replica.begin_checksum(seed)),
+        }
+    }
+
+    /// The recent checksums of what this replica has applied. `None` unless it takes part in a replicated group.
+    pub fn checksums(&self) -> Option<Checksums> {
+        match &self.driver {
+            Driver::Local(_) => None,
+            Driver::Replicated(replica) => replica.checksums(),
+        }
+    }
+
+    /// Compares this replica's [checksums](Group::checksums) with those that its peers have given *afterwards*. It stops if it
+    /// [has diverged](Group::has_diverged).
+    pub fn compare(&self, own: &Checksums, peers: &[(NodeId, Checksums)]) {
+        if let Driver::Replicated(replica) = &self.driver {
+            replica.compare(own, peers);
+        }
     }
 
     /// Takes this replica out of service, because the code above it has found its state unusable.

@@ -68,9 +68,12 @@ pub(crate) const LOCAL_SEAL: u8 = 0x81;
 /// First byte of a seal of a replicated group.
 pub(crate) const REPLICATED_SEAL: u8 = 1;
 
+/// The same, for a seal that ends with the checksum of the applied entries.
+pub(crate) const CHECKSUMMED_SEAL: u8 = 2;
+
 /// The bits of a seal's first byte that hold its version; the top bit tells the kind.
 const SEAL_VERSION_MASK: u8 = 0x7f;
-const SEAL_FORMAT: Format = Format::new("Raft checkpoint metadata", REPLICATED_SEAL as u32);
+const SEAL_FORMAT: Format = Format::new("Raft checkpoint metadata", CHECKSUMMED_SEAL as u32);
 
 /// Refuses a seal written by a newer release. Machines call it before they change anything they stored.
 pub fn check_seal(seal: &[u8]) -> Result<(), NewerFormat> {

@@ -31,6 +31,7 @@
 
 mod blocking;
 mod checkpoint;
+mod checksum;
 mod codec;
 mod consensus;
 mod error;
@@ -54,6 +55,7 @@ mod status;
 mod stop;
 mod transport;
 
+pub use checksum::{Checksums, digest};
 pub use consensus::Consensus;
 pub use error::{ChangeError, OpenError, ProposeError, StorageError};
 pub use gate::Gate;
@@ -62,12 +64,12 @@ pub use kind::check_seal;
 pub use lease::Lease;
 pub use log_report::{Floor, LogReport, Position, ReplicaReport};
 pub use machine::{
-    DIVERGED, Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
+    Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
     SnapshotWriter, WriteCheckpoint,
 };
 pub use node::NodeId;
 pub use options::{Blocking, Limits, Options, Timing};
-pub use raft::{reencode_frame, stored_voters};
+pub use raft::{DIVERGED, reencode_frame, stored_commands, stored_voters};
 pub use reachable::DiskFault;
 pub use start::{Release, Start};
 pub use status::{Members, Progress, ReplicaStatus, Support};

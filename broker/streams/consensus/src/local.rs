@@ -16,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::checkpoint::{Captured, Checkpointer};
 use crate::codec::{Malformed, expect_end, put_varint, take_u8, take_varint};
 use crate::in_flight::{InFlight, Permit};
-use crate::kind::{Kind, LOCAL_SEAL, REPLICATED_SEAL};
+use crate::kind::{CHECKSUMMED_SEAL, Kind, LOCAL_SEAL, REPLICATED_SEAL};
 use crate::stop::Stop;
 use crate::{
     ChangeError, GroupId, Machine, MachineError, OpenError, Options, PendingApply, Progress,
@@ -408,7 +408,7 @@ pub(crate) fn encode_seal(applied: u64) -> Bytes {
 
 /// Decodes a seal. A machine from a replicated group restarts its indexes, so its log must start from the beginning.
 fn decode_seal(mut from: Bytes) -> Result<u64, Malformed> {
-    if from.first() == Some(&REPLICATED_SEAL) {
+    if matches!(from.first(), Some(&(REPLICATED_SEAL | CHECKSUMMED_SEAL))) {
         return Ok(0);
     }
     if take_u8(&mut from)? != LOCAL_SEAL {

@@ -42,6 +42,16 @@ pub trait Machine: Send + Sync + 'static {
     /// commands before it reached the log. May be called from any task, at any time.
     fn refused(&self, _command: Bytes) {}
 
+    /// A [digest](crate::digest) of the state, for comparison with other replicas. It is taken after every batch, so it
+    /// must be cheap. `None` unless the state is exactly what the commands up to `index` have built.
+    fn digest(&self, _index: u64) -> Option<u64> {
+        None
+    }
+
+    /// Reports that this replica differs from a majority of its group, and is about to stop. It must serve nothing from
+    /// now on. May be called from any task.
+    fn diverged(&self) {}
+
     /// Whether a command adds stored data. Other commands are accepted even on a full disk, because they may free
     /// space.
     fn takes_space(&self, _command: &Bytes) -> bool {
@@ -143,12 +153,8 @@ pub struct MachineError {
     may_pass: bool,
 }
 
-/// Why a diverged replica is offline.
-pub const DIVERGED: &str = "this replica has entries that the other replicas have lost, so it is kept but not used. \
-     To discard it, scale its stream down and up again, or replace this server's store";
-
 #[derive(Debug, thiserror::Error)]
-#[error("{DIVERGED}")]
+#[error("this replica has other messages than the sender of the snapshot")]
 struct Diverged;
 
 impl MachineError {
@@ -168,7 +174,7 @@ impl MachineError {
         }
     }
 
-    /// Refuses a snapshot which shows that this replica has [diverged](DIVERGED).
+    /// Refuses a snapshot which shows that this replica has applied other commands than its leader.
     pub fn diverged() -> Self {
         Self::new(Diverged)
     }

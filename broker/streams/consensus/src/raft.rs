@@ -29,14 +29,18 @@ mod to_local;
 mod to_replicated;
 pub(crate) mod tombstone;
 mod types;
+mod whole_log;
 
 #[cfg(test)]
 mod suite;
 
 pub use frame::reencode_frame;
 pub(crate) use frame::{IDLE_GROUPS_MAX, IdleGroup, Request, idle_answer, read_idle_answer};
+pub use replica::DIVERGED;
 pub(crate) use replica::{Replica, refuse_unknown, request_group};
 pub(crate) use resources::Resources;
 pub use stored_voters::stored_voters;
 pub(crate) use to_local::convert_to_local;
 pub(crate) use to_replicated::convert_to_replicated;
+pub(crate) use whole_log::checkpoint_all;
+pub use whole_log::stored_commands;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::{Group, NodeId};
+use consensus::{Group, GroupId, NodeId};
 use jetstream::StreamMachine;
 use replicas::meta::{Assignment, StreamKey};
 use replicas::replica::Replica;
@@ -61,7 +61,17 @@ pub fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
     });
     let open = local.as_ref().map(|local| local.replica.id());
     let mut present = open.into_iter().chain(offline.as_ref().map(|it| it.0));
-    if let Some(group) = present.find(|group| Some(*group) != assigned) {
+    // A diverged replica is set aside first, also if its stream has moved away.
+    let is_kept = |group: u64| {
+        let exists = || {
+            cluster
+                .meta
+                .assignment(key)
+                .is_some_and(|it| it.group == group)
+        };
+        cluster.env.consensus.has_diverged(GroupId(group)) && exists()
+    };
+    if let Some(group) = present.find(|group| Some(*group) != assigned && !is_kept(*group)) {
         return Some(Drift::Unassigned { group });
     }
     if let Some((group, reason)) = offline {

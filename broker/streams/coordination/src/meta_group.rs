@@ -441,6 +441,13 @@ impl Machine for MetaGroup {
         )
     }
 
+    fn digest(&self, index: u64) -> Option<u64> {
+        let held = self.held.read();
+        let counts = [held.state.streams().count(), held.state.servers().len()];
+        let is_exact = held.applied <= index && !self.has_failed();
+        is_exact.then(|| consensus::digest(&counts.map(|count| count as u64)))
+    }
+
     fn is_followed_when_full(&self) -> bool {
         true
     }

@@ -6,6 +6,7 @@
 pub(crate) mod archiving;
 mod balance;
 pub(crate) mod checkpoints;
+pub(crate) mod checksums;
 pub(crate) mod clocks;
 mod convergence;
 pub(crate) mod copied;

@@ -29,6 +29,7 @@ mod reads;
 mod repack;
 pub mod repair;
 mod role;
+pub mod set_aside;
 mod snapshot;
 pub mod traces;
 pub mod ttls;

@@ -51,7 +51,17 @@ impl Peek {
         indexes.rev().filter_map(|index| self.entry(index))
     }
 
-    fn entry(&self, index: u64) -> Option<Bytes> {
+    pub fn group(&self) -> GroupId {
+        self.id
+    }
+
+    /// As [`Log::next_index`](super::Log::next_index).
+    pub fn next_index(&self) -> u64 {
+        self.group.next()
+    }
+
+    /// `None` if the log lacks the entry, or cannot read it.
+    pub fn entry(&self, index: u64) -> Option<Bytes> {
         let place = self.group.place(index)?;
         let segment = place.segment()?;
         let file = self.segments.file(segment)?;

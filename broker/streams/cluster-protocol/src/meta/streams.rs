@@ -120,6 +120,10 @@ impl Streams {
         self.accounts.get(account)?.by_name.get(name)
     }
 
+    pub fn count(&self) -> usize {
+        self.accounts.values().map(|it| it.by_name.len()).sum()
+    }
+
     /// The streams of one account in name order.
     pub fn of(&self, account: &str) -> impl Iterator<Item = &Assignment> {
         let account = self.accounts.get(account).into_iter();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::formation::ClusterId;
-use consensus::{DiskFault, Floor, LogReport, NodeId, Release};
+use consensus::{Checksums, DiskFault, Floor, LogReport, NodeId, Release};
 use jetstream::codec::{Damaged, Reader, Writer};
 use jetstream::command::{DeadLetterBatch, MAX_BATCH_MESSAGES};
 use jetstream::{ApiError, Publish, config};
@@ -231,8 +231,10 @@ rpcs! {
     /// Whether the account's leafnode remote with `jetstream_cluster_migrate` is down on the callee.
     "uplink_down": IsUplinkDown { account: String } -> bool;
 
-    /// Asks a group's leader to remove the caller's corrupt replica, so that it can rejoin.
+    /// Asks a group's leader to remove the caller's corrupt or diverged replica, so that it can rejoin.
     "release": ReleaseReplica { group: u64 } -> Option<Release>;
+    /// The checksums of the callee's running replicas of these groups.
+    "checksums" since 6: ReadChecksums { groups: Vec<u64> } -> Vec<(u64, Checksums)>;
     /// A stored message, to repair a corrupt copy.
     "message": FetchMessage { group: u64, seq: u64 } -> Option<MessageCopy>;
     /// Whether the callee's replica is open and certain that it lacks a message.

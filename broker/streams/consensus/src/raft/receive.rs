@@ -98,8 +98,9 @@ impl Replica {
             transfer.writer = match stored.await {
                 Ok(writer) => writer,
                 Err(error) if error.is_diverged() => {
-                    self.stop_diverged();
-                    return refuse(Refused::Stopped);
+                    self.refuse_leader(&part.vote);
+                    self.receiver.expected.send_replace(None);
+                    return refuse(Refused::Busy);
                 }
                 Err(error) => {
                     tracing::warn!(group = %self.group(), %error, "cannot store received snapshot chunk");
@@ -198,7 +199,7 @@ impl Replica {
         });
         let snapshot = Snapshot {
             meta,
-            snapshot: SnapshotData::In(transfer.writer),
+            snapshot: SnapshotData::In(transfer.writer, seal.checksum),
         };
         let (raft, vote, id) = (self.raft().clone(), transfer.vote, transfer.id);
         let install = async move {

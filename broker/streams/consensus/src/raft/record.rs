@@ -11,11 +11,12 @@ use openraft::EntryPayload;
 use super::types::{Command, Entry, LeaderId, LogId, Membership, StoredMembership, Vote};
 use crate::NodeId;
 use crate::codec::{Malformed, expect_end, put_varint, take_count, take_u8, take_varint};
-use crate::kind::{LOCAL_SEAL, REPLICATED_SEAL};
+use crate::kind::{CHECKSUMMED_SEAL, LOCAL_SEAL, REPLICATED_SEAL};
 
 const BLANK: u8 = 1;
 const NORMAL: u8 = 2;
 const MEMBERSHIP: u8 = 3;
+const BEGIN_CHECKSUM: u8 = 4;
 
 /// Configurations in one membership; a joint change needs two.
 const CONFIGS_MAX: usize = 16;
@@ -35,6 +36,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
     let mut to = BytesMut::with_capacity(HEADER_BYTES_MAX + body);
     to.put_u8(match &entry.payload {
         EntryPayload::Blank => BLANK,
+        EntryPayload::Normal(command) if command.begins_checksum => BEGIN_CHECKSUM,
         EntryPayload::Normal(_) => NORMAL,
         EntryPayload::Membership(_) => MEMBERSHIP,
     });
@@ -58,6 +60,7 @@ pub(crate) fn decode_entry(record: Bytes) -> Result<Entry, Malformed> {
             EntryPayload::Blank
         }
         NORMAL => EntryPayload::Normal(Command::stored(from)),
+        BEGIN_CHECKSUM => EntryPayload::Normal(Command::beginning_checksum(from)),
         MEMBERSHIP => {
             let membership = take_membership(&mut from)?;
             expect_end(&from)?;
@@ -194,20 +197,30 @@ fn take_nodes(from: &mut Bytes) -> Result<BTreeSet<NodeId>, Malformed> {
     (0..count).map(|_| take_varint(from).map(NodeId)).collect()
 }
 
-/// What a checkpoint covers: the last applied entry, and the members as of then.
+/// What a checkpoint covers: the last applied entry, and the members and the checksum as of then.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Seal {
     pub applied: Option<LogId>,
     pub membership: StoredMembership,
+    /// `None` until an entry has begun it.
+    pub checksum: Option<u64>,
 }
 
 impl Seal {
+    /// The index after the last applied one.
+    pub(crate) fn next_index(&self) -> u64 {
+        self.applied.map_or(0, |position| position.index + 1)
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut to = BytesMut::new();
-        to.put_u8(REPLICATED_SEAL);
+        to.put_u8(self.checksum.map_or(REPLICATED_SEAL, |_| CHECKSUMMED_SEAL));
         put_log_id_option(&mut to, self.applied.as_ref());
         put_log_id_option(&mut to, self.membership.log_id().as_ref());
         put_membership(&mut to, self.membership.membership());
+        if let Some(checksum) = self.checksum {
+            put_varint(&mut to, checksum);
+        }
         to.freeze()
     }
 
@@ -218,14 +231,18 @@ impl Seal {
             return Ok(Self::default());
         }
         let from = &mut from;
-        if take_u8(from)? != REPLICATED_SEAL {
+        let version = take_u8(from)?;
+        if !matches!(version, REPLICATED_SEAL | CHECKSUMMED_SEAL) {
             return Err(Malformed("checkpoint metadata version"));
         }
         let applied = take_log_id_option(from)?;
         let log_id = take_log_id_option(from)?;
         let membership = take_membership(from)?;
+        let checksum = (version == CHECKSUMMED_SEAL).then(|| take_varint(from));
+        let checksum = checksum.transpose()?;
         expect_end(from)?;
         Ok(Self {
+            checksum,
             applied,
             membership: StoredMembership::new(log_id, membership),
         })
@@ -266,6 +283,8 @@ mod tests {
             b"command",
         ))));
         check(EntryPayload::Normal(Command::stored(Bytes::new())));
+        let seed = Bytes::from_static(b"seed");
+        check(EntryPayload::Normal(Command::beginning_checksum(seed)));
         let joint = vec![nodes(&[1, 2, 3]), nodes(&[2, 3, u64::MAX])];
         let learners = [NodeId(9)];
         check(EntryPayload::Membership(Membership::new_with_defaults(
@@ -279,8 +298,16 @@ mod tests {
         let seal = Seal {
             applied: Some(LogId::new_term_index(3, 99)),
             membership: StoredMembership::new(Some(LogId::new_term_index(1, 4)), members),
+            checksum: None,
         };
-        assert_eq!(Seal::decode(seal.encode()), Ok(seal));
+        for (checksum, version) in [(None, 1), (Some(0), 2), (Some(u64::MAX), 2)] {
+            let seal = Seal {
+                checksum,
+                ..seal.clone()
+            };
+            assert_eq!(seal.encode()[0], version);
+            assert_eq!(Seal::decode(seal.encode()), Ok(seal));
+        }
         assert_eq!(Seal::decode(Seal::default().encode()), Ok(Seal::default()));
     }
 

@@ -69,7 +69,7 @@ async fn begin_anew(log: &Log, release: &Release, next_index: u64) -> Result<(),
         .await
         .unwrap_or(Err(storage::wal::Error::Closed))
         .map_err(failed)?;
-    tracing::warn!(%group, "discarded the replica's corrupt Raft log; rejoining the group");
+    tracing::warn!(%group, "discarded the replica's Raft log; rejoining the group");
     Ok(())
 }
 

@@ -30,7 +30,6 @@ use super::state::{Applied, State};
 use super::types::{Command, LogId, Ticket, Types, Vote};
 use crate::checkpoint::Checkpointer;
 use crate::in_flight::InFlight;
-use crate::machine::DIVERGED;
 use crate::reachable::Reachable;
 use crate::stop::Stop;
 use crate::{
@@ -51,6 +50,9 @@ mod quiescence;
 mod roles;
 mod transfer;
 
+pub use divergence::DIVERGED;
+pub(crate) use divergence::Divergences;
+
 /// Log, machine and openraft of one group.
 pub(crate) struct Replica {
     group: GroupId,
@@ -70,7 +72,7 @@ pub(crate) struct Replica {
     gate: Gate,
     /// Set until the gate has released this replica; see [`floor`].
     is_muted: AtomicBool,
-    diverged: Arc<parking_lot::Mutex<BTreeSet<GroupId>>>,
+    divergence: divergence::Divergence,
     follower_lease: FollowerLease,
     lease_claim: Arc<LeaseClaim>,
     unanswered: Unanswered,
@@ -124,7 +126,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(super) fn group(&self) -> GroupId {
+    pub(crate) fn group(&self) -> GroupId {
         self.group
     }
 
@@ -185,8 +187,8 @@ impl Replica {
     fn submit(&self, proposal: &Arc<Proposal>) -> Result<(), ProposeError> {
         let ticket = Ticket::new(proposal.clone());
         let command = Command {
-            bytes: proposal.command(),
             proposal: Some(proposal.clone()),
+            ..Command::stored(proposal.command())
         };
         // openraft's queue can hold everything that may be in flight, so the send completes at once. It is exempt from
         // tokio's cooperative budget, which could make it yield.
@@ -278,7 +280,8 @@ impl Replica {
             Request::Idle(_) => refuse(Refused::Malformed),
             Request::ResumePoint => Box::pin(self.resume_point()).await,
             Request::Snapshot(part)
-                if !self.follower_lease.grant(part.vote.leader_id.term, true) =>
+                if self.refuses_leader(&part.vote)
+                    || !self.follower_lease.grant(part.vote.leader_id.term, true) =>
             {
                 refuse(Refused::Busy)
             }
@@ -290,8 +293,8 @@ impl Replica {
     }
 
     async fn append(&self, rpc: AppendEntriesRequest<Types>, claims_lease: bool) -> Bytes {
-        if self.stop_if_diverged(&rpc) {
-            return refuse(Refused::Stopped);
+        if self.is_contradicted_by(&rpc) {
+            return refuse(Refused::Busy);
         }
         self.follow_without_disk(&rpc.vote);
         if !self

@@ -1,14 +1,13 @@
 //! What all replicas of a server share.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::replica::Divergences;
 use crate::reachable::Reachable;
-use crate::{Gate, GroupId, Limits};
+use crate::{Gate, Limits};
 
 /// Elections that a server runs at once after a start or a failover.
 const ELECTIONS_MAX: usize = 32;
@@ -17,8 +16,7 @@ pub(crate) struct Resources {
     pub(crate) reachable: Reachable,
     pub(crate) gate: Gate,
     pub(crate) log_reversions: Arc<AtomicU64>,
-    /// The groups whose replicas stay closed until their logs are deleted, because they have diverged.
-    pub(crate) diverged: Arc<Mutex<BTreeSet<GroupId>>>,
+    pub(crate) divergences: Arc<Divergences>,
     pub(super) snapshot_window: Arc<Semaphore>,
     pub(super) election_slots: Arc<Semaphore>,
 }
@@ -29,7 +27,7 @@ impl Resources {
             reachable: Reachable::default(),
             gate,
             log_reversions: Arc::default(),
-            diverged: Arc::default(),
+            divergences: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
             election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
         }

@@ -18,6 +18,7 @@ use super::record::Seal;
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
 use crate::blocking;
 use crate::checkpoint::{Captured, Checkpointer};
+use crate::checksum::{Checksum, Recent, STRIDE_MIN};
 use crate::stop::Stop;
 use crate::{
     Blocking, GroupId, Machine, MachineError, NodeId, Role, SnapshotReader, SnapshotWriter,
@@ -26,13 +27,14 @@ use crate::{
 /// How often a received snapshot checks again for free disk space.
 const ROOM_RETRY: Duration = Duration::from_millis(500);
 
-/// Most commands given to the machine in one call.
-const APPLY_BATCH_MAX: usize = 256;
+/// Entries that are applied before other tasks get the thread.
+const ENTRIES_PER_YIELD: usize = 256;
 
 /// A group's applied state, as seen from outside the apply task.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
     seal: Mutex<Seal>,
+    pub(super) checksums: Mutex<Recent>,
     role: Mutex<Option<Role>>,
     /// The latest term and leader of which openraft may not know. Locked while the machine is told its role.
     superseded: Mutex<Option<(u64, NodeId)>>,
@@ -101,6 +103,8 @@ pub(crate) struct State {
     stop: Stop,
     invariants: Invariants,
     commands: Vec<(u64, Bytes)>,
+    /// Of the entries that have been taken, which the seal has only once they are applied.
+    checksum: Option<u64>,
     responders: Vec<ApplyResponder<Types>>,
 }
 
@@ -108,10 +112,11 @@ pub(crate) struct State {
 pub(crate) enum SnapshotData {
     /// On disk; only the position matters.
     Stored,
-    /// An outgoing snapshot, or the error that prevented it. Such an error does not stop the group.
-    Out(Result<Box<dyn SnapshotReader>, MachineError>),
-    /// Received.
-    In(Box<dyn SnapshotWriter>),
+    /// An outgoing snapshot, or the error that prevented it, with the checksum at its position. Such an error does not
+    /// stop the group.
+    Out(Result<Box<dyn SnapshotReader>, MachineError>, Option<u64>),
+    /// Received, with that checksum.
+    In(Box<dyn SnapshotWriter>, Option<u64>),
 }
 
 impl State {
@@ -131,8 +136,10 @@ impl State {
         let checkpoint = seal.as_ref().map(meta);
         let seal = seal.unwrap_or_default();
         invariants.check(Step::Checkpointed(seal.applied))?;
+        let checksum = seal.checksum;
         *applied.seal.lock() = seal;
-        Ok(Self {
+        let state = Self {
+            checksum,
             group,
             checkpointer: Checkpointer::new(&machine, blocking, invariants.stop().clone()),
             machine,
@@ -145,7 +152,22 @@ impl State {
             invariants,
             commands: Vec::new(),
             responders: Vec::new(),
-        })
+        };
+        state.record_checksum();
+        Ok(state)
+    }
+
+    /// Keeps the checksum at the applied index, for comparison with other replicas.
+    fn record_checksum(&self) {
+        let Some(index) = self.applied.index() else {
+            return;
+        };
+        let state = self.stop.guard(|| self.machine.digest(index));
+        self.applied.checksums.lock().push(Checksum {
+            index,
+            log: self.checksum,
+            state: state.ok().flatten(),
+        });
     }
 
     /// The index after the last applied one.
@@ -284,11 +306,12 @@ impl State {
     }
 
     fn take(&mut self, entry: Entry, responder: Option<ApplyResponder<Types>>) {
+        self.checksum = entry.extend_checksum(self.checksum);
         match entry.payload {
-            EntryPayload::Normal(command) => {
+            EntryPayload::Normal(command) if !command.begins_checksum => {
                 self.commands.push((entry.log_id.index, command.bytes))
             }
-            EntryPayload::Blank => {}
+            EntryPayload::Normal(_) | EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
                 let mut seal = self.applied.seal.lock();
                 seal.membership = StoredMembership::new(Some(entry.log_id), membership);
@@ -302,7 +325,12 @@ impl State {
             let applied = self.stop.apply(&*self.machine, &mut self.commands);
             applied.await.map_err(io::Error::other)?;
         }
-        self.applied.seal.lock().applied = Some(last);
+        {
+            let mut seal = self.applied.seal.lock();
+            seal.applied = Some(last);
+            seal.checksum = self.checksum;
+        }
+        self.record_checksum();
         for responder in self.responders.drain(..) {
             responder.send(());
         }
@@ -337,6 +365,7 @@ impl RaftStateMachine<Types> for State {
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
         let mut last = None;
+        let mut taken = 0_usize;
         let mut previous = self.applied.seal.lock().applied;
         while let Some(item) = entries.next().await {
             let (entry, responder) =
@@ -348,9 +377,12 @@ impl RaftStateMachine<Types> for State {
             })?;
             self.take(entry, responder);
             last = Some(log_id);
-            if self.commands.len() >= APPLY_BATCH_MAX {
+            if log_id.index.is_multiple_of(STRIDE_MIN) {
                 self.flush(log_id).await?;
                 last = None;
+            }
+            taken += 1;
+            if taken.is_multiple_of(ENTRIES_PER_YIELD) {
                 // A long replay must leave the thread to others now and then.
                 task_cpu::yield_now().await;
             }
@@ -378,7 +410,7 @@ impl RaftStateMachine<Types> for State {
         meta: &SnapshotMeta,
         data: SnapshotData,
     ) -> io::Result<()> {
-        let SnapshotData::In(writer) = data else {
+        let SnapshotData::In(writer, checksum) = data else {
             return Err(io::Error::other(
                 "only a snapshot received from the leader can be installed",
             ));
@@ -386,6 +418,7 @@ impl RaftStateMachine<Types> for State {
         let seal = Seal {
             applied: meta.last_log_id,
             membership: meta.last_membership.clone(),
+            checksum,
         };
         let (applied, snapshot) = (self.applied.seal.lock().applied, seal.applied);
         self.invariants
@@ -395,6 +428,9 @@ impl RaftStateMachine<Types> for State {
         self.invariants.check(Step::Checkpointed(snapshot))?;
         tracing::info!(group = %self.group, applied = ?seal.applied, "snapshot installed");
         *self.applied.seal.lock() = seal;
+        self.checksum = checksum;
+        *self.applied.checksums.lock() = Recent::default();
+        self.record_checksum();
         self.checkpoint = Some(meta.clone());
         Ok(())
     }
@@ -413,7 +449,7 @@ impl RaftStateMachine<Types> for State {
             blocking::run_guarded(self.blocking, &self.stop, move || machine.snapshot()).await;
         Ok(Some(Snapshot {
             meta: meta(&seal),
-            snapshot: SnapshotData::Out(reader),
+            snapshot: SnapshotData::Out(reader, seal.checksum),
         }))
     }
 }

@@ -100,7 +100,7 @@ impl RaftStateMachine<Types> for Direct {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, _: SnapshotData) -> io::Result<()> {
         let writer = self.machine.receive().map_err(io::Error::other)?;
         self.state
-            .install_snapshot(meta, SnapshotData::In(writer))
+            .install_snapshot(meta, SnapshotData::In(writer, None))
             .await
     }
 

@@ -50,5 +50,6 @@ fn seal(options: &Options, last: u64) -> Seal {
     Seal {
         applied: position,
         membership: StoredMembership::new(position, members),
+        checksum: None,
     }
 }

@@ -61,19 +61,31 @@ pub(crate) struct Command {
     pub bytes: Bytes,
     /// Present until it is in the log of the replica that proposed it.
     pub proposal: Option<Arc<Proposal>>,
+    /// The entry begins the group's checksum, and the machine does not get it. Its bytes are random.
+    pub begins_checksum: bool,
 }
 
 impl Command {
     /// A command that was read from a log, and so has no proposal.
     pub(crate) fn stored(bytes: Bytes) -> Self {
-        let proposal = None;
-        Self { bytes, proposal }
+        Self {
+            bytes,
+            proposal: None,
+            begins_checksum: false,
+        }
+    }
+
+    pub(crate) fn beginning_checksum(seed: Bytes) -> Self {
+        Self {
+            begins_checksum: true,
+            ..Self::stored(seed)
+        }
     }
 }
 
 impl PartialEq for Command {
     fn eq(&self, other: &Self) -> bool {
-        self.bytes == other.bytes
+        self.bytes == other.bytes && self.begins_checksum == other.begins_checksum
     }
 }
 
@@ -96,6 +108,31 @@ pub(crate) struct Entry {
     pub log_id: LogId,
     pub payload: Payload,
     pub record: Option<Bytes>,
+}
+
+impl Entry {
+    /// The command for the machine, if the entry has one.
+    pub(crate) fn command(&self) -> Option<&Bytes> {
+        match &self.payload {
+            EntryPayload::Normal(command) if !command.begins_checksum => Some(&command.bytes),
+            _ => None,
+        }
+    }
+
+    /// The group's checksum after this entry, given the one before it.
+    pub(crate) fn extend_checksum(&self, before: Option<u64>) -> Option<u64> {
+        let bytes: &[u8] = match &self.payload {
+            EntryPayload::Normal(it) if before.is_some() || it.begins_checksum => &it.bytes,
+            _ => before.map(|_| &[])?,
+        };
+        Some(crate::digest(&[
+            before.unwrap_or(0),
+            self.log_id.leader_id.term,
+            self.log_id.index,
+            bytes.len() as u64,
+            crc32fast::hash(bytes).into(),
+        ]))
+    }
 }
 
 impl PartialEq for Entry {

@@ -39,7 +39,11 @@ impl LocalMember {
             twins: env.peers.twins(),
             former_name: witnessed.former_name,
             exclusion: self.exclusion(),
-            has_diverged: false,
+            has_diverged: self
+                .servers
+                .meta
+                .group()
+                .is_some_and(|it| it.has_diverged()),
             witnessed: witnessed.verdict,
             ..Facts::default()
         })

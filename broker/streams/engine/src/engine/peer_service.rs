@@ -8,7 +8,7 @@ use replicas::peer::{Request, Rpc, UnsupportedRpc};
 use replicas::replica::{archive, repair};
 
 use super::Engine;
-use crate::controllers::{archiving, dead_letters, upgrade};
+use crate::controllers::{archiving, checksums, dead_letters, upgrade};
 use crate::health::stop_safety;
 use crate::recovery::replica::ReplicaRecovery;
 use crate::recovery::{log_reports, rollback};
@@ -154,6 +154,7 @@ impl Engine {
                     .release(GroupId(rpc.group), from)
                     .await,
             ),
+            Request::ReadChecksums(rpc) => rpc.reply(checksums::read(env, &rpc.groups)),
             Request::FetchMessage(rpc) => rpc.reply(match local(rpc.group) {
                 Some(local) => repair::copy(&local.replica, rpc.seq).await,
                 None => None,

@@ -1,11 +1,11 @@
-//! Reopens failed replicas. One with a corrupt log or corrupt files is rebuilt from the other replicas.
+//! Reopens failed replicas. One that is corrupt or has diverged is rebuilt from the other replicas.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{Group, GroupId, NodeId, OpenError, Release, Start};
+use consensus::{DIVERGED, Group, GroupId, NodeId, OpenError, Release, Start};
 use coordination::meta_group::MetaGroup;
 use coordination::offline::{REOPEN_BACKOFF, Reason};
 use coordination::{Cluster, Registry, Servers, read_index};
@@ -13,7 +13,7 @@ use replicas::activity::Duty;
 use replicas::env::{Env, StorageEnv};
 use replicas::meta::{Assignment, META_GROUP};
 use replicas::peer::rpc;
-use replicas::replica::{self, Replica, repair};
+use replicas::replica::{self, Replica, repair, set_aside};
 use replicas::tasks::Tasks;
 use storage::wal::Loss;
 
@@ -23,6 +23,7 @@ use super::standalone;
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a server may take to report its replica's voters.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const CORRUPT: &str = "replica files are corrupt";
 const UNCONFIRMED: &str =
     "WAL corruption may have affected it; waiting for a meta leader to confirm its replicas";
 
@@ -73,10 +74,13 @@ impl ReplicaRecovery {
         }
     }
 
-    /// Reopens the meta group's replica if it has stopped.
+    /// Reopens the meta group's replica if it has stopped. One that has diverged stays closed, because its whole store is in doubt.
     async fn reopen_meta(&self) {
         let meta = &self.meta;
-        let Some(group) = meta.group().filter(Group::is_stopped) else {
+        let Some(group) = meta
+            .group()
+            .filter(|it| it.is_stopped() && !it.has_diverged())
+        else {
             return;
         };
         tracing::error!("meta group replica stopped; reopening it");
@@ -126,6 +130,11 @@ impl ReplicaRecovery {
         start: Option<Start>,
     ) -> Result<Arc<Replica>, Reason> {
         let group = assignment.group_id();
+        if self.env.consensus.has_diverged(group) {
+            let moved = set_aside::move_aside(&self.env, &assignment).await;
+            moved.map_err(|error| format!("{DIVERGED}, and cannot be set aside: {error}"))?;
+            return self.rebuild(assignment, DIVERGED).await;
+        }
         let others = assignment.holders().any(|node| node != self.env.node());
         let is_volatile = replica::is_volatile(&self.env, &assignment);
         convert_group(&self.env, &assignment).await?;
@@ -133,7 +142,7 @@ impl ReplicaRecovery {
         let replica = match opened {
             Ok(replica) => replica,
             Err(error) if error.is_corruption() && others => {
-                return self.rebuild(assignment).await;
+                return self.rebuild(assignment, CORRUPT).await;
             }
             Err(error) => return Err(error.into()),
         };
@@ -155,7 +164,7 @@ impl ReplicaRecovery {
                 // The other replicas have since removed the message, so the command cannot be applied here. Rebuild
                 // from their state.
                 drop(replica);
-                return self.rebuild(assignment).await;
+                return self.rebuild(assignment, CORRUPT).await;
             }
         }
         let start = start.unwrap_or_else(|| start_of(&self.env, &assignment));
@@ -225,11 +234,11 @@ impl ReplicaRecovery {
     }
 
     /// Deletes a replica's files and rejoins its group with an empty one.
-    async fn rebuild(&self, assignment: Assignment) -> Result<Arc<Replica>, Reason> {
+    async fn rebuild(&self, assignment: Assignment, why: &str) -> Result<Arc<Replica>, Reason> {
         let group = assignment.group_id();
-        let release = self.request_release( group)
-        .await
-        .ok_or("replica files are corrupt; waiting for a leader to remove this replica so that it can be rebuilt")?;
+        let release = self.request_release(group).await.ok_or_else(|| {
+            format!("{why}; waiting for a leader to remove this replica so that it can be rebuilt")
+        })?;
         let discarded = Replica::discard(&self.env, &assignment).await;
         discarded.map_err(|error| error.to_string())?;
         let replica = Replica::open(self.env.clone(), assignment)?;
@@ -265,11 +274,11 @@ impl ReplicaRecovery {
         let name = self.servers.server_name(node);
         match released {
             Ok(release) => {
-                tracing::warn!(group = %group.id(), server = name, "removed corrupt replica from its Raft group so that it can rejoin");
+                tracing::warn!(group = %group.id(), server = name, "removed a corrupt or diverged replica from its Raft group so that it can rejoin");
                 Some(release)
             }
             Err(error) => {
-                tracing::warn!(group = %group.id(), server = name, %error, "cannot remove corrupt replica from its Raft group");
+                tracing::warn!(group = %group.id(), server = name, %error, "cannot remove a corrupt or diverged replica from its Raft group");
                 None
             }
         }

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use jetstream::StreamMachine;
@@ -84,13 +85,20 @@ impl Sealed {
 
 impl Directory {
     pub(crate) fn new(store_dir: &Path, group: GroupId) -> Self {
-        let dir = store_dir.join("streams").join(format!("{:016x}", group.0));
+        Directory::at(store_dir.join("streams").join(format!("{:016x}", group.0)))
+    }
+
+    pub(super) fn at(dir: PathBuf) -> Self {
         Directory {
             pages: Pages::new(dir.clone()),
             dir,
             generations: Mutex::default(),
             seal_at_open: Mutex::new(None),
         }
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.dir
     }
 
     /// The seal that consensus asks for when the group is opened.
@@ -107,10 +115,36 @@ impl Directory {
     ) -> Result<StreamMachine, OpenError> {
         let generation = self.read_current(fs)?;
         self.generations.lock().in_force = generation;
-        let (store, seal, orphans) = self.open_store(env, assignment, generation)?;
+        let opened = self.open_store(env, assignment, generation)?;
+        self.load_machine(fs, opened, assignment, is_volatile(env, assignment))
+    }
+
+    /// Opens the current generation of a replica that was set aside, perhaps with its whole store. `fs` has that store's keys.
+    pub(super) fn load_set_aside(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        env: &Env,
+        assignment: &Assignment,
+    ) -> Result<StreamMachine, OpenError> {
+        let generation = self.read_current(&**fs)?;
+        self.generations.lock().in_force = generation;
+        let dir = self.generation_dir(generation);
+        let (mut store, orphans) = FileStore::open_untouched(fs.clone(), dir, env.options.files)?;
+        store.share_cache(env.memory.read_cache.clone());
+        let seal = store.take_seal();
+        self.load_machine(&**fs, (Box::new(store), seal, orphans), assignment, false)
+    }
+
+    fn load_machine(
+        &self,
+        fs: &dyn FileSystem,
+        (store, seal, orphans): OpenedStore,
+        assignment: &Assignment,
+        is_volatile: bool,
+    ) -> Result<StreamMachine, OpenError> {
         let Some(seal) = seal else {
             orphans.remove(fs)?;
-            let config = match is_volatile(env, assignment) {
+            let config = match is_volatile {
                 // A volatile stream has no log from which configuration changes could be replayed.
                 true => &assignment.config,
                 false => assignment.first_config(),

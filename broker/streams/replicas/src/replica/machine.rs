@@ -91,6 +91,22 @@ impl Machine for Replica {
         self.log.applied.notify_waiters();
     }
 
+    fn digest(&self, index: u64) -> Option<u64> {
+        let state = self.owner.read();
+        let machine = &state.machine;
+        // A snapshot may be ahead of its position in the log.
+        let is_exact = machine.applied_index() <= index && state.failure().is_none();
+        is_exact.then(|| {
+            let store = machine.store().state();
+            let consumers = machine.consumers().len() as u64;
+            consensus::digest(&[store.last_seq, store.messages, store.bytes, consumers])
+        })
+    }
+
+    fn diverged(&self) {
+        self.take_out_of_service(consensus::DIVERGED.to_owned());
+    }
+
     fn takes_space(&self, command: &Bytes) -> bool {
         Command::decode(command.clone()).is_ok_and(|it| LogGate::applies_to(&it.action))
     }

@@ -15,7 +15,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
-use openraft::EntryPayload;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -79,16 +78,9 @@ impl Unannounced {
         self.bytes += append
             .entries
             .iter()
-            .filter_map(command)
+            .filter_map(Entry::command)
             .map(Bytes::len)
             .sum::<usize>();
-    }
-}
-
-fn command(entry: &Entry) -> Option<&Bytes> {
-    match &entry.payload {
-        EntryPayload::Normal(command) => Some(&command.bytes),
-        _ => None,
     }
 }
 
@@ -116,7 +108,7 @@ pub(super) fn hold_back(
                         ..append
                     });
                     if let Some(last) = last {
-                        let lags = append.entries.iter().map(|it| command(it).map(&lag_max));
+                        let lags = append.entries.iter().map(|it| it.command().map(&lag_max));
                         let lag = lags.min().flatten().unwrap_or_default();
                         held.send_entries(
                             &mut append,

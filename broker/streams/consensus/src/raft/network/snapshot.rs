@@ -29,10 +29,10 @@ impl Peer {
         vote: Vote,
         snapshot: SnapshotOf,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let mut reader = match snapshot.snapshot {
-            SnapshotData::Out(Ok(reader)) => reader,
-            SnapshotData::Out(Err(error)) => return Err(machine_error(&error)),
-            SnapshotData::Stored | SnapshotData::In(_) => {
+        let (mut reader, checksum) = match snapshot.snapshot {
+            SnapshotData::Out(Ok(reader), checksum) => (reader, checksum),
+            SnapshotData::Out(Err(error), _) => return Err(machine_error(&error)),
+            SnapshotData::Stored | SnapshotData::In(..) => {
                 return Err(NetworkError::from_string("snapshot has no reader").into());
             }
         };
@@ -99,6 +99,7 @@ impl Peer {
         let seal = Seal {
             applied: snapshot.meta.last_log_id,
             membership: snapshot.meta.last_membership,
+            checksum,
         };
         match self
             .send_last_part(SnapshotPart {

@@ -3,8 +3,6 @@
 //! A member with a faulty disk does not lead while the others have a healthy quorum. Without one, another leader would do
 //! no better, so the present one stays.
 
-use openraft::EntryPayload;
-
 use super::*;
 
 impl Replica {
@@ -62,19 +60,19 @@ impl Replica {
         };
         let mut bytes = 0;
         for entry in &rpc.entries {
-            let EntryPayload::Normal(command) = &entry.payload else {
+            let Some(command) = entry.command() else {
                 continue;
             };
             let is_needed =
                 || Some(entry.log_id) > rpc.leader_commit && self.depends_on_full_disk();
             if entry.log_id.index >= self.log.next_index()
                 && !machine.is_followed_when_full()
-                && machine.takes_space(&command.bytes)
+                && machine.takes_space(command)
                 && !is_needed()
             {
                 return false;
             }
-            bytes += command.bytes.len();
+            bytes += command.len();
         }
         rpc.entries.is_empty() || wal.has_space(rpc.entries.len(), bytes)
     }

@@ -25,7 +25,9 @@ impl Replica {
         machine: Arc<dyn Machine>,
         stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
-        if resources.diverged.lock().contains(&group) {
+        if matches!(start, Start::Rejoin(_)) {
+            resources.divergences.forget(group);
+        } else if resources.divergences.contains(group) {
             let reason = DIVERGED.to_owned();
             return Err(StorageError::Inconsistent { group, reason }.into());
         }
@@ -100,7 +102,7 @@ impl Replica {
             gate: resources.gate.clone(),
             is_muted: AtomicBool::new(true),
             election_slots: resources.election_slots.clone(),
-            diverged: resources.diverged.clone(),
+            divergence: divergence::Divergence::new(&resources.divergences),
             follower_lease,
             lease_claim: network.lease_claim,
             unanswered: network.unanswered,

@@ -85,7 +85,7 @@ impl Replica {
             return false;
         }
         let mut contact = self.contact();
-        if contact.vote != Some(idle.vote) {
+        if contact.vote != Some(idle.vote) || self.refuses_leader(&idle.vote) {
             return false;
         }
         contact.confirmed_at = Some(Instant::now());

@@ -203,7 +203,8 @@ async fn a_replica_with_other_messages_takes_no_increment_and_keeps_them() {
         (0..removed).for_each(|n| apply(&[&leader], delete(5 - n, true)));
         let before = content(&follower);
         let error = resume(&leader, &follower, usize::MAX).unwrap_err();
-        assert_eq!(error.to_string(), consensus::DIVERGED, "{removed}");
+        let expected = consensus::MachineError::diverged();
+        assert_eq!(error.to_string(), expected.to_string(), "{removed}");
         assert!(content(&follower) == before);
     }
 }

@@ -2,6 +2,8 @@ use openraft::async_runtime::{Watch, WatchSender};
 use openraft::entry::RaftEntry;
 use proptest::prelude::*;
 
+use openraft::EntryPayload;
+
 use super::*;
 use crate::NodeId;
 use crate::raft::runtime::watch::CompactWatch;

@@ -1,0 +1,108 @@
+//! The files of replicas that are kept, but no longer belong to their groups.
+//!
+//! `<store>/set-aside/replica-<group>-<number>/` is the directory of a replica as it was, with its assignment in a file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use consensus::MachineError;
+use jetstream::StreamMachine;
+use storage::fs::{FileSystem, read_either_copy, write_file_twice};
+
+use super::directory::Directory;
+use super::{OpenError, Replica, has_files};
+use crate::env::{Env, StorageEnv};
+use crate::meta::Assignment;
+
+const DIR: &str = "set-aside";
+const ASSIGNMENT_FILE: &str = "assignment";
+const ASSIGNMENT_BYTES_MAX: u64 = 64 << 20;
+
+/// Moves the files of a closed replica that has diverged out of its way, together with everything in its log. Does nothing if
+/// that has been done.
+pub async fn move_aside(
+    env: &Arc<StorageEnv>,
+    assignment: &Assignment,
+) -> Result<(), MachineError> {
+    if !has_files(env, assignment.group) {
+        return Ok(());
+    }
+    let replica = Replica::open(env.clone(), assignment.clone()).map_err(MachineError::new)?;
+    let group = assignment.group_id();
+    let written = env
+        .consensus
+        .checkpoint_diverged(group, replica.clone())
+        .await;
+    replica.close().await;
+    drop(replica);
+    written.map_err(MachineError::new)?;
+    let files = env.clone();
+    let stream = assignment.clone();
+    let moved = move || rename(&files, &stream).map_err(MachineError::new);
+    let moved_to = env.consensus.blocking(moved).await?;
+    tracing::warn!(
+        account = assignment.account,
+        stream = assignment.config.name,
+        moved_to = %moved_to.display(),
+        "set aside a replica that differs from a majority; see `weir set-aside list`"
+    );
+    Ok(())
+}
+
+fn rename(env: &StorageEnv, assignment: &Assignment) -> io::Result<PathBuf> {
+    let fs = &*env.fs;
+    let store_dir = &env.options.store_dir;
+    let from = replica_dir(store_dir, assignment);
+    write_file_twice(
+        fs,
+        &from.join(ASSIGNMENT_FILE),
+        &serde_json::to_vec(assignment)?,
+    )?;
+    let parent = store_dir.join(DIR);
+    fs.create_dir_all(&parent)?;
+    let taken = list(fs, store_dir)?;
+    let name = |number| parent.join(format!("replica-{:016x}-{number}", assignment.group));
+    let to = (1..).map(name).find(|dir| !taken.contains(dir));
+    let to = to.unwrap_or_default();
+    fs.rename(&from, &to)?;
+    fs.sync_dir(&parent)?;
+    fs.sync_dir(from.parent().unwrap_or(store_dir))?;
+    Ok(to)
+}
+
+/// The directories of the replicas that a store has set aside.
+pub fn list(fs: &dyn FileSystem, store_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let parent = store_dir.join(DIR);
+    if !fs.exists(&parent)? {
+        return Ok(Vec::new());
+    }
+    let dirs = fs.read_dir(&parent)?.into_iter().filter(|it| it.is_dir);
+    Ok(dirs.map(|entry| parent.join(entry.name)).collect())
+}
+
+/// The assignment of a replica when it was set aside.
+pub fn assignment(fs: &dyn FileSystem, dir: &Path) -> io::Result<Assignment> {
+    let content = read_either_copy(fs, &dir.join(ASSIGNMENT_FILE), ASSIGNMENT_BYTES_MAX)?;
+    Ok(serde_json::from_slice(&content)?)
+}
+
+/// Where a store keeps a replica that it has not set aside.
+pub fn replica_dir(store_dir: &Path, assignment: &Assignment) -> PathBuf {
+    let directory = Directory::new(store_dir, assignment.group_id());
+    directory.path().to_owned()
+}
+
+/// Opens the last checkpoint in a replica's directory, and returns it with its consensus seal. What is applied to it is
+/// never checkpointed, so every opening finds the same.
+pub fn open(
+    fs: &Arc<dyn FileSystem>,
+    env: &Env,
+    dir: &Path,
+    assignment: &Assignment,
+) -> Result<(StreamMachine, Option<Bytes>), OpenError> {
+    let directory = Directory::at(dir.to_owned());
+    let machine = directory.load_set_aside(fs, env, assignment)?;
+    Ok((machine, directory.seal_at_open()))
+}
