@@ -35,6 +35,7 @@ use crate::{memory, routes, system_account};
 
 mod default_store;
 mod federation;
+mod fenced_stores;
 mod incomplete;
 mod verdict;
 
@@ -176,6 +177,7 @@ impl JetStream {
             log.close().await;
             bail!("forced recovery failed: {error}");
         }
+        engine.serve_set_aside(fenced_stores::beside(&store_dir, options));
         let mut jetstream = JetStream {
             engine: engine.clone(),
             log,

@@ -84,6 +84,22 @@ groups:
           summary: Replica {{ $labels.replica }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} is {{ $value }} log entries behind
           description: Fewer replicas are available for failover. Check the lagging broker's disk and network.
           runbook_url: docs/on-call/troubleshooting.md#weirreplicalag
+      - alert: WeirReplicasDiffer
+        # A replica that a majority outvotes is rebuilt within seconds, and raises WeirDataSetAside instead.
+        expr: max by (namespace, cluster, account, stream) (weir_replica_differs)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The replicas of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} differ
+          description: Weir could not repair this by itself, and has kept all of them (_meta_ is the meta group). Clients may read different messages.
+          runbook_url: docs/on-call/troubleshooting.md#weirreplicasdiffer
+      - alert: WeirDataSetAside
+        expr: weir_set_aside > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.pod }} has set aside a {{ $labels.kind }}
+          description: It may have the only copy of acknowledged messages, and takes disk space until you delete it. See weir set-aside list.
+          runbook_url: docs/on-call/troubleshooting.md#weirdatasetaside
       - alert: WeirStreamsUnderReplicated
         expr: max by (namespace, cluster) (weir_streams_under_replicated) > 0
         for: 30m

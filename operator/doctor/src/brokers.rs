@@ -59,6 +59,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
         found.extend(store(sample));
         found.extend(disk(sample));
         found.extend(archive(&sample.latest));
+        found.extend(differences(sample));
         found.extend(
             sample
                 .latest
@@ -110,6 +111,27 @@ fn archive(report: &Report) -> Option<Finding> {
             &suspension.reason,
         )
     })
+}
+
+fn differences(sample: &Sample) -> Vec<Finding> {
+    let report = &sample.latest;
+    let is_lasting = |name: &&String| sample.confirms(|earlier| earlier.differing.contains(name));
+    let differing = report.differing.iter().filter(is_lasting).map(|name| {
+        let evidence = format!("no majority confirms its replica of {name}");
+        (
+            Check::ReplicasDiffer,
+            "has a replica that differs",
+            evidence,
+        )
+    });
+    let set_aside = report.set_aside.iter().map(|item| {
+        let evidence = format!("{} takes {}", item.id, bytes(item.bytes));
+        (Check::DataSetAside, "has set data aside", evidence)
+    });
+    let finding = |(check, title, evidence): (Check, &str, String)| {
+        Finding::new(check, broker(&report.server), title, evidence)
+    };
+    differing.chain(set_aside).map(finding).collect()
 }
 
 fn members(report: &Report) -> impl Iterator<Item = &Member> {

@@ -52,6 +52,7 @@ checks! {
     RouteDown Critical "weirroutedown" "Repair the network between the brokers, and look for TLS errors in their logs.";
     StoreNotServing Critical "weirstorenotserving" "Keep its volume, and stop no other broker meanwhile.";
     NoQuorum Critical "weirnoquorum" "Bring back a majority of the replicas with their volumes. Delete no volume.";
+    ReplicasDiffer Critical "weirreplicasdiffer" "Start all brokers of the stream. If no majority agrees, let the replica that you trust lead, and add replicas.";
     StreamOffline Critical "weirbrokerunhealthy" "Look for I/O errors in the broker's log. A replicated stream is rebuilt; restore any other from a backup.";
     BrokerUnhealthy Critical "weirbrokerunhealthy" "Read the broker's log.";
     ArchiveObjectsLost Critical "weirarchiveobjectslost" "Put the objects back or restore a backup. Otherwise approve the loss.";
@@ -60,6 +61,7 @@ checks! {
     QuotaFull Critical "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
     DiskSlow Warning "weirdiskslow" "Move the broker to a faster volume or node, or reduce the writes.";
     ArchiveSuspended Warning "weirarchivesuspended" "Restore access to the archive before the volume fills. Approve a change only if the evidence names one.";
+    DataSetAside Warning "weirdatasetaside" "Export what you need with weir set-aside. Then delete it.";
     GatewayDown Warning "weirgatewaydown" "Check the gateway's addresses, credentials and CA on both sides.";
     LeafnodeRemoteDown Warning "weirleafnoderemotedown" "Check the remote's URL, credentials and CA.";
     LoginsFailing Warning "weirloginsfailing" "Give the client current credentials, and restart it.";

@@ -315,6 +315,19 @@ fn archive_findings_name_what_to_approve() {
 }
 
 #[test]
+fn lasting_differences_and_what_is_set_aside_are_reported() {
+    let report = json!({"differing": ["A/S"], "set_aside": [{"id": "replica-1-1", "bytes": 9}]});
+    assert_eq!(
+        lasting(&report),
+        [Check::ReplicasDiffer, Check::DataSetAside]
+    );
+    assert_eq!(
+        checks(&changing(&json!({}), &report)),
+        [Check::DataSetAside]
+    );
+}
+
+#[test]
 fn unreadable_entries_are_reported_as_not_examined() {
     let report = json!({"streams": [{"info": {}}], "consumers": [{"info": {"num_pending": -1}}]});
     assert_eq!(

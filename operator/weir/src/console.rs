@@ -12,6 +12,7 @@ use client::{Credentials, Flags};
 use console::Console;
 use reconcile::{Caller, Environment, Servers};
 
+use crate::forward::Forward;
 use crate::kubeconfig::Kubeconfig;
 use crate::lifetime;
 use crate::output::print;
@@ -54,12 +55,7 @@ struct Access {
 pub async fn run(options: &Options) -> anyhow::Result<()> {
     let system = options.system_creds.as_deref().map(Credentials::read);
     let system = system.transpose()?.map(Caller::Given);
-    let (mut access, forward) = if is_direct(options).await {
-        (direct(options)?, None)
-    } else {
-        let (access, forward) = cluster::access(options).await?;
-        (access, Some(forward))
-    };
+    let (mut access, forward) = access(options).await?;
     access.system = system.map_or(access.system, Ok);
     ensure!(
         access.system.is_ok() || !access.accounts.is_empty(),
@@ -98,6 +94,42 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
         "Open this address in a browser; anyone on this machine who has it can read what you can. Press Ctrl-C to stop."
     );
     Ok(stop.await?)
+}
+
+/// Connects to the system account, as the console would. The connection to a Cluster lasts as long as its forwarded port.
+pub async fn connect_system(
+    cluster: Option<String>,
+    namespace: Option<String>,
+    kubeconfig: Kubeconfig,
+    connection: Flags,
+) -> anyhow::Result<(async_nats::Client, Option<Forward>)> {
+    let options = &Options {
+        cluster,
+        namespace,
+        as_user: None,
+        system_creds: None,
+        port: None,
+        kubeconfig,
+        connection,
+    };
+    let (access, forward) = access(options).await?;
+    let caller = access.system.map_err(anyhow::Error::msg)?;
+    let prefix = access.inbox_prefix.filter(|_| forward.is_none());
+    let servers = Arc::new(access.servers);
+    let login = console_login(&servers, caller, prefix);
+    let client = (login.options)().connect(servers.urls()).await;
+    let urls = servers.urls().join(", ");
+    let client =
+        client.map_err(|error| anyhow!("cannot connect to the servers at {urls}: {error}"))?;
+    Ok((client, forward))
+}
+
+async fn access(options: &Options) -> anyhow::Result<(Access, Option<Forward>)> {
+    if is_direct(options).await {
+        return Ok((direct(options)?, None));
+    }
+    let (access, forward) = cluster::access(options).await?;
+    Ok((access, Some(forward)))
 }
 
 /// Whether to connect directly. Environment variables and the selected context count only if no Kubernetes cluster is

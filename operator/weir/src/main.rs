@@ -31,6 +31,7 @@ mod output;
 mod private_file;
 mod redrive;
 mod release;
+mod set_aside;
 mod status;
 mod system;
 mod table;
@@ -94,6 +95,13 @@ enum Command {
     },
     /// Verify a backup, then restore its streams or keys.
     Restore(Box<Reporting<backup::restore::Options>>),
+    /// List, export or delete the replicas and stores that brokers have set aside.
+    SetAside {
+        #[command(flatten)]
+        output: Output,
+        #[command(subcommand)]
+        command: Box<set_aside::Command>,
+    },
     /// Send dead letters back to the streams they came from.
     Redrive(Box<Reporting<redrive::Options>>),
     /// Let blocked keys of a consumer with per-key order continue.
@@ -161,6 +169,10 @@ async fn run(command: Command) -> anyhow::Result<()> {
             backup::run(*command).await
         }
         Command::Restore(options) => backup::restore::run(options.select()).await,
+        Command::SetAside { output, command } => {
+            output.select();
+            set_aside::run(*command).await
+        }
         Command::Redrive(options) => redrive::run(options.select()).await,
         Command::Release(options) => release::run(options.select()).await,
         Command::Completions { shell } => completions(shell),

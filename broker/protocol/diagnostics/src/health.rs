@@ -120,6 +120,9 @@ pub struct QuorumReport {
     /// Only the meta leader knows this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_quorum: Option<LostQuorum>,
+    /// The replicas and stores that this server has set aside.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<crate::set_aside::Item>,
 }
 
 /// What a server does with its store, and why.

@@ -4,6 +4,7 @@
 //! the broker's start. Any field may be missing in the report of another release.
 
 pub mod health;
+pub mod set_aside;
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,9 @@ pub struct Report {
     pub disk: Option<Disk>,
     /// Present while it may not change its archive.
     pub archive_suspension: Option<ArchiveSuspension>,
+    /// The streams whose replicas here differ from another, as `ACCOUNT/STREAM`, or `_meta_` for the meta group.
+    pub differing: Vec<String>,
+    pub set_aside: Vec<set_aside::Item>,
     /// Of `file_store`, `memory_store`, `memory` and `open_files`.
     pub capacities: Vec<Usage>,
     pub links_down: Vec<Link>,

@@ -46,6 +46,15 @@ pub fn diagz(sources: &Arc<Sources>, options: &DiagzOptions) -> Report {
         report.cluster = cluster(sources, &engine);
         report.disk = Some(disk(&engine));
         report.archive_suspension = archive_suspension(&engine);
+        let name = |(account, stream): (String, String)| {
+            format!("{}/{stream}", sources.account_name(&account))
+        };
+        let differing = engine.differing_replicas().into_iter();
+        report.differing =
+            Vec::from_iter(differing.map(|key| key.map_or("_meta_".to_owned(), name)));
+        limit(&mut report.differing, &mut report.omitted);
+        report.set_aside = engine.set_aside();
+        limit(&mut report.set_aside, &mut report.omitted);
     }
     report.metrics = options
         .metrics

@@ -9,6 +9,7 @@ mod leaving;
 mod mqtt;
 mod peer_service;
 mod running;
+mod set_aside;
 
 mod view;
 
@@ -71,6 +72,7 @@ pub struct Engine {
     witness: Arc<Witness>,
     uplinks: Arc<uplinks::Uplinks>,
     mqtt_capture: Arc<Capture>,
+    set_aside: Arc<crate::recovery::set_aside::Inventory>,
     import: Arc<import::ImportDocuments>,
     /// Notified when streams are updated or removed.
     streams_changed: Arc<Notify>,
@@ -95,6 +97,7 @@ impl Engine {
             cluster,
             api,
             uplinks: Arc::default(),
+            set_aside: Arc::default(),
             import: Arc::default(),
             streams_changed: Arc::default(),
         };

@@ -32,6 +32,7 @@ pub use engine::{
 pub use federation::Membership;
 pub use health::{APPLY_LAG_MAX, ReplicaProblem};
 pub use identity::{load_identity, read_identity};
+pub use recovery::set_aside::FencedStores;
 pub use replicas::blocking::hand_off;
 pub use replicas::encrypt::{encrypt_files, open_keys};
 pub use replicas::leader::LocalStream;

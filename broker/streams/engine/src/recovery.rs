@@ -2,7 +2,8 @@
 //!
 //! | Situation | Module |
 //! |---|---|
-//! | A replica on this server has failed or is corrupt | [`replica`] |
+//! | A replica on this server has failed, is corrupt or has diverged | [`replica`] |
+//! | A replica or a store was set aside, and is to be exported or deleted | [`set_aside`] |
 //! | This store may have been restored, or be a copy | [`witness`] finds out |
 //! | It was rolled back | [`rollback`] |
 //! | A crash left files of a removed replica | [`orphans`] |
@@ -19,6 +20,7 @@ pub(crate) mod orphans;
 pub(crate) mod replica;
 pub(crate) mod rescue;
 pub(crate) mod rollback;
+pub(crate) mod set_aside;
 pub(crate) mod standalone;
 pub(crate) mod streams;
 pub(crate) mod witness;

@@ -360,6 +360,14 @@ definitions! {
         "1 for what this broker does with its store: serve, wait, rebuild, set_aside or refuse. /healthz gives the reason.";
     STORE_ROLLBACK: GAUGE "weir_store_rollback_timestamp_seconds" []
         "When this store last found that it was restored or had lost writes; 0 if it never has.";
+    REPLICA_DIFFERS: GAUGE "weir_replica_differs" ["account", "stream"]
+        "1 while this server's replica differs from another one, until a majority confirms it or it is rebuilt.";
+    REPLICA_DIFFERENCES: COUNTER "weir_replica_differences_total" []
+        "Replicas on this server that were found to differ from another one.";
+    SET_ASIDE: GAUGE "weir_set_aside" ["kind"]
+        "Replicas and whole stores that were set aside, and wait to be exported or deleted.";
+    SET_ASIDE_BYTES: GAUGE "weir_set_aside_bytes" ["kind"]
+        "Size of the files of the replicas and stores that were set aside.";
     LOG_REVERSIONS: COUNTER "weir_raft_log_reversions_total" []
         "Followers found to have lost acknowledged entries. Without a sync interval, a disk does not honour fsync.";
 }

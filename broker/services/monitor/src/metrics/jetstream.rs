@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consensus::Group;
+use diagnostics::set_aside::Kind;
 use engine::level::Level;
 use engine::{ConsumerNumbers, Engine, LocalStream};
 use jetstream::config::Storage;
@@ -78,6 +79,7 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
         sheet.count(&ARCHIVE_FAILURES, &[], numbers.failures);
     }
     fill_zones(engine, sheet);
+    fill_differences(engine, sheet);
     fill_streams(&assets, sheet);
     fill_origins(engine, &assets, sheet);
     fill_consumers(engine, &assets, sheet);
@@ -100,6 +102,24 @@ pub(super) fn fill(engine: &Engine, sheet: &mut Sheet) {
                 sheet,
             );
         }
+    }
+}
+
+fn fill_differences(engine: &Engine, sheet: &mut Sheet) {
+    for key in engine.differing_replicas().into_iter().take(MAX_STREAMS) {
+        let (account, stream) = key.unwrap_or_else(|| (String::new(), META.to_owned()));
+        sheet.count(&REPLICA_DIFFERS, &[&account, &stream], 1);
+    }
+    sheet.count(
+        &REPLICA_DIFFERENCES,
+        &[],
+        engine.env().consensus.differences(),
+    );
+    let items = engine.set_aside();
+    for (kind, label) in [(Kind::Replica, "replica"), (Kind::Store, "store")] {
+        let items = items.iter().filter(|item| item.kind == kind);
+        sheet.count(&SET_ASIDE, &[label], items.clone().count() as u64);
+        sheet.count(&SET_ASIDE_BYTES, &[label], items.map(|it| it.bytes).sum());
     }
 }
 

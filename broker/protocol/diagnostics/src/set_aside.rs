@@ -1,0 +1,88 @@
+//! The replicas and stores that a broker has set aside, and the system account's requests about them.
+//!
+//! A response with the status 400 has the text of an error as its payload.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Every broker responds to a [`Request::List`] on this subject.
+pub const LIST_SUBJECT: &str = "$SYS.REQ.SERVER.PING.SET_ASIDE";
+/// In a chunk of an export, the number of messages that have been left out so far.
+pub const SKIPPED_HEADER: &str = "Weir-Lost-Messages";
+
+/// The subject of one broker's requests.
+pub fn subject_of(server_id: &str) -> String {
+    format!("$SYS.REQ.SERVER.{server_id}.SET_ASIDE")
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    #[default]
+    Replica,
+    Store,
+}
+
+/// A replica or a store that is set aside.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Item {
+    /// Unique on its broker.
+    pub id: String,
+    pub kind: Kind,
+    /// The account and the stream are empty for a store, and for a replica that cannot be read.
+    pub account: String,
+    pub stream: String,
+    /// The size of its files.
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "snake_case")]
+pub enum Request {
+    /// A [`Listing`] of everything, or of the streams in the store `id`.
+    List {
+        id: Option<String>,
+        #[serde(default)]
+        offset: usize,
+    },
+    /// Begins the export of a replica, or of a stream in a store. The response is [`Begun`].
+    Export {
+        id: String,
+        #[serde(default)]
+        skip_unreadable: bool,
+    },
+    /// The next chunk of an export, which is empty at its end.
+    Read { handle: u64 },
+    /// The response is a [`Deletion`].
+    Delete {
+        id: String,
+        #[serde(default)]
+        approval: String,
+    },
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Listing {
+    pub server: String,
+    pub server_id: String,
+    /// One page of `total` items.
+    pub items: Vec<Item>,
+    pub total: usize,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Begun {
+    pub handle: u64,
+    /// The stream's `config` and `state`, as a restore needs them.
+    pub backup: Value,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Deletion {
+    pub item: Item,
+    /// The value that a request needs to delete the item.
+    pub approval: String,
+    pub is_deleted: bool,
+}

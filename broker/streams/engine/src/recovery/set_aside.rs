@@ -1,0 +1,259 @@
+//! The replicas and whole stores that this server has set aside. Only [`Shelf::delete`] removes them.
+//!
+//! An ID is the name of a directory. That of a stream in a store is the store's, a slash, and the name of the stream's
+//! directory. A request's ID is only ever compared with those that were found, so it cannot name another path.
+
+mod export;
+pub(crate) mod service;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use coordination::meta_group::MetaGroup;
+use diagnostics::set_aside::{Deletion, Item, Kind};
+use parking_lot::Mutex;
+use replicas::env::StorageEnv;
+use replicas::meta::{Assignment, META_GROUP};
+use replicas::replica::set_aside;
+use storage::fs::{FileSystem, LockGuard, OpenMode};
+use storage::wal::{self, Peek};
+
+/// Begins the name of a directory that holds a store in its subdirectory [`STORE_DIR`].
+const FENCED_PREFIX: &str = "fenced-";
+const STORE_DIR: &str = "jetstream";
+const WAL_DIR: &str = "wal";
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+type Opener = Box<dyn Fn(&Path) -> io::Result<Arc<dyn FileSystem>> + Send + Sync>;
+
+/// The result of the last [`Shelf::scan`].
+pub(crate) type Inventory = Mutex<Vec<Item>>;
+
+/// Where the server moves whole stores.
+pub struct FencedStores {
+    /// Holds them as `fenced-*/jetstream`.
+    pub dir: PathBuf,
+    /// Returns the file system with the keys of the store in a directory.
+    pub open: Opener,
+}
+
+/// Everything that is set aside. Its methods wait for the disk.
+pub(crate) struct Shelf {
+    pub env: Arc<StorageEnv>,
+    pub fenced: FencedStores,
+    /// The directory of the meta group's checkpoint in a store.
+    pub meta_dir: &'static str,
+    pub inventory: Arc<Inventory>,
+}
+
+/// One stream that can be exported.
+struct Source {
+    id: String,
+    fs: Arc<dyn FileSystem>,
+    dir: PathBuf,
+    assignment: Assignment,
+    /// The WAL with its entries after its checkpoint, unless that has everything.
+    wal_dir: Option<PathBuf>,
+}
+
+impl Shelf {
+    /// Brings the inventory up to date. Only what is new is measured.
+    fn scan(&self) -> io::Result<Vec<Item>> {
+        let known = self.inventory.lock().clone();
+        let mut items = Vec::new();
+        for (kind, dir) in self.dirs()? {
+            items.push(match known.iter().find(|it| it.id == name_of(&dir)) {
+                Some(item) => item.clone(),
+                None => self.discover(kind, &dir)?,
+            });
+        }
+        self.inventory.lock().clone_from(&items);
+        Ok(items)
+    }
+
+    fn dirs(&self) -> io::Result<Vec<(Kind, PathBuf)>> {
+        let fs = &*self.env.fs;
+        let replicas = set_aside::list(fs, &self.env.options.store_dir)?;
+        let mut dirs = Vec::from_iter(replicas.into_iter().map(|dir| (Kind::Replica, dir)));
+        for entry in fs.read_dir(&self.fenced.dir)? {
+            let dir = self.fenced.dir.join(&entry.name);
+            if entry.is_dir
+                && entry.name.starts_with(FENCED_PREFIX)
+                && fs.exists(&dir.join(STORE_DIR))?
+            {
+                dirs.push((Kind::Store, dir));
+            }
+        }
+        Ok(dirs)
+    }
+
+    fn discover(&self, kind: Kind, dir: &Path) -> io::Result<Item> {
+        let mut item = Item {
+            id: name_of(dir),
+            kind,
+            bytes: size_of_dir(&*self.env.fs, dir)?,
+            ..Item::default()
+        };
+        // Opening a store also gives it the present key, while the previous one is still configured.
+        let readable = match kind {
+            Kind::Store => (self.fenced.open)(&dir.join(STORE_DIR)).map(drop),
+            Kind::Replica => set_aside::assignment(&*self.env.fs, dir)
+                .map(|assignment| (item.account, item.stream) = assignment.key()),
+        };
+        if let Err(error) = readable {
+            tracing::warn!(id = item.id, %error, "cannot read what was set aside");
+        }
+        Ok(item)
+    }
+
+    fn find(&self, id: &str) -> Result<(Kind, PathBuf), Failure> {
+        let found = self.dirs()?.into_iter().find(|(_, dir)| name_of(dir) == id);
+        Ok(found.ok_or_else(|| unknown(id))?)
+    }
+
+    /// Keeps a server from opening a store while it is used here, and the reverse.
+    fn lock(&self, kind: Kind, dir: &Path) -> Result<Option<LockGuard>, Failure> {
+        let wal_dir = dir.join(STORE_DIR).join(WAL_DIR);
+        if kind == Kind::Replica || !self.env.fs.exists(&wal_dir)? {
+            return Ok(None);
+        }
+        match self.env.fs.lock(&wal_dir.join(wal::LOCK_NAME)) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                Err("the store is in use, by an export or by another server".into())
+            }
+            lock => Ok(Some(lock?)),
+        }
+    }
+
+    /// The streams in a replica or a store, ordered by account and name.
+    fn sources(&self, kind: Kind, dir: &Path) -> Result<Vec<Source>, Failure> {
+        let replica = |fs: &Arc<dyn FileSystem>, id: String, dir: PathBuf| {
+            set_aside::assignment(&**fs, &dir).map(|assignment| Source {
+                id,
+                fs: fs.clone(),
+                dir,
+                assignment,
+                wal_dir: None,
+            })
+        };
+        if kind == Kind::Replica {
+            return Ok(vec![replica(&self.env.fs, name_of(dir), dir.to_owned())?]);
+        }
+        let store_dir = dir.join(STORE_DIR);
+        let fs = (self.fenced.open)(&store_dir)?;
+        let id_of = |inner: &Path| format!("{}/{}", name_of(dir), name_of(inner));
+        let mut sources = Vec::new();
+        for assignment in self.assignments(&fs, &store_dir)? {
+            let dir = set_aside::replica_dir(&store_dir, &assignment);
+            if fs.exists(&dir)? {
+                sources.push(Source {
+                    id: id_of(&dir),
+                    fs: fs.clone(),
+                    dir,
+                    assignment,
+                    wal_dir: Some(store_dir.join(WAL_DIR)),
+                });
+            }
+        }
+        for dir in set_aside::list(&*fs, &store_dir)? {
+            sources.push(replica(&fs, id_of(&dir), dir)?);
+        }
+        sources.sort_by_cached_key(|source| source.assignment.key());
+        Ok(sources)
+    }
+
+    /// The streams that the meta group of a closed store knows.
+    fn assignments(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        store_dir: &Path,
+    ) -> Result<Vec<Assignment>, Failure> {
+        let (meta, _) = MetaGroup::open(fs.clone(), &store_dir.join(self.meta_dir))?;
+        let log = Peek::open(fs.clone(), &store_dir.join(WAL_DIR), META_GROUP)?;
+        consensus::stored_commands(&log, consensus::Machine::seal(&*meta), |index, command| {
+            meta.apply(index, command);
+            Ok::<_, Failure>(())
+        })?;
+        Ok(meta.streams(|_| true))
+    }
+
+    fn streams(&self, id: &str) -> Result<Vec<Item>, Failure> {
+        let (kind, dir) = self.find(id)?;
+        let describe = |source: Source| {
+            let (account, stream) = source.assignment.key();
+            Ok(Item {
+                bytes: size_of_dir(&*source.fs, &source.dir)?,
+                id: source.id,
+                kind: Kind::Replica,
+                account,
+                stream,
+            })
+        };
+        self.sources(kind, &dir)?
+            .into_iter()
+            .map(describe)
+            .collect()
+    }
+
+    /// Deletes a replica or a store if `approval` is the one that this returns for it. That names its size, so that a
+    /// repeated request is unlikely to match a later one with the same ID.
+    fn delete(&self, id: &str, approval: &str) -> Result<Deletion, Failure> {
+        let (kind, dir) = self.find(id)?;
+        let item = self.scan()?.into_iter().find(|item| item.id == id);
+        let item = item.ok_or_else(|| unknown(id))?;
+        let expected = format!("{}:{id}:{}", self.env.options.server_name, item.bytes);
+        let is_deleted = approval == expected;
+        if is_deleted {
+            let _lock = self.lock(kind, &dir)?;
+            self.inventory.lock().retain(|item| item.id != id);
+            self.env.fs.remove_dir_all(&dir)?;
+            self.env.fs.sync_dir(dir.parent().unwrap_or(&dir))?;
+            tracing::warn!(
+                id,
+                bytes = item.bytes,
+                "deleted what was set aside, as approved"
+            );
+        }
+        Ok(Deletion {
+            item,
+            approval: expected,
+            is_deleted,
+        })
+    }
+}
+
+fn unknown(id: &str) -> String {
+    format!("nothing with the ID {id:?} is set aside on this broker")
+}
+
+fn name_of(dir: &Path) -> String {
+    let name = dir.file_name().unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
+/// The length of all files below a directory. One with several names counts once.
+fn size_of_dir(fs: &dyn FileSystem, dir: &Path) -> io::Result<u64> {
+    let mut dirs = vec![dir.to_owned()];
+    let mut linked = BTreeSet::new();
+    let mut bytes = 0;
+    while let Some(dir) = dirs.pop() {
+        for entry in fs.read_dir(&dir)? {
+            let path = dir.join(entry.name);
+            if entry.is_dir {
+                dirs.push(path);
+                continue;
+            }
+            // A file that cannot be opened must not hide the rest.
+            let Ok(file) = fs.open(&path, OpenMode::Read) else {
+                continue;
+            };
+            let inode = file.inode()?;
+            if inode.links == 1 || linked.insert(inode.number) {
+                bytes += file.len()?;
+            }
+        }
+    }
+    Ok(bytes)
+}
