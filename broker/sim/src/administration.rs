@@ -82,6 +82,7 @@ pub(crate) async fn play(plan: &Plan) -> Report {
             .check_orderings(&mut cluster, has_converged)
             .await,
     );
+    violations.extend(crate::invariants::false_alarms(plan, &cluster));
     let trace = &cluster.world.trace;
     Report {
         seed: plan.seed,

@@ -113,6 +113,8 @@ pub struct Broker {
     pub clock: SimClock,
     /// The feature level at which it is pinned from its next start.
     pub max_feature_level: Level,
+    /// How often its replicas were reported to differ in its former lives.
+    past_differences: u64,
     /// Where old segments go.
     pub archive: SimArchive,
     /// The Kubernetes namespace of its next start.
@@ -161,6 +163,7 @@ impl Broker {
             pace,
             clock: SimClock::new(0),
             max_feature_level: Level::NEWEST,
+            past_differences: 0,
             archive,
             namespace: "production",
             name_prefix: "",
@@ -185,6 +188,7 @@ impl Broker {
         Broker {
             clock: self.clock.clone(),
             archive: self.archive.clone(),
+            past_differences: self.differences(),
             ..Broker::new(setup, self.world.clone())
         }
     }
@@ -202,6 +206,12 @@ impl Broker {
 
     pub fn node(&self) -> NodeId {
         self.setup.node
+    }
+
+    /// How often one of its replicas was reported to differ from another, in all its lives.
+    pub fn differences(&self) -> u64 {
+        let present = self.engine().map(|it| it.env().consensus.differences());
+        self.past_differences + present.unwrap_or(0)
     }
 
     pub fn is_up(&self) -> bool {
@@ -377,6 +387,7 @@ impl Broker {
             // Halting waits for work on files, but a real crash waits for no disk.
             self.pace.finish_despite_hang(up.engine.halt()).await;
         }
+        self.past_differences = self.differences();
         if let Some(up) = self.up.take() {
             drop(up.wal);
             up.writer.abort();

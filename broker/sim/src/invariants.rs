@@ -9,6 +9,7 @@ mod copies;
 mod done_once;
 mod fresh_reads;
 mod message_ids;
+mod no_false_alarm;
 mod one_cluster;
 mod one_order;
 mod work;
@@ -16,6 +17,7 @@ mod work;
 use std::collections::BTreeMap;
 
 use consensus::NodeId;
+pub use no_false_alarm::false_alarms;
 
 use crate::bus::Deliveries;
 use crate::history::History;

@@ -57,6 +57,8 @@ pub struct Plan {
     pub forgets_votes: bool,
     /// False for brokers that take each other for the release before, which trusts every store and counts group IDs.
     pub has_witnesses: bool,
+    /// Whether a majority may lose what it acknowledged. Otherwise no replica may be reported to differ.
+    pub may_diverge: bool,
 }
 
 impl Plan {
@@ -80,6 +82,7 @@ impl Plan {
             is_ordering: ORDERING_REMAINDERS.contains(&(seed % COPYING_SHARE)),
             forgets_votes: false,
             has_witnesses: true,
+            may_diverge: false,
         }
     }
 
@@ -135,6 +138,7 @@ impl Plan {
             faults: fault::POWER,
             sync: SyncPolicy::Interval(Duration::from_secs(1)),
             is_ordering: false,
+            may_diverge: true,
             ..Plan::new(seed)
         }
     }
@@ -153,6 +157,7 @@ impl Plan {
                 ..Timing::default()
             },
             forgets_votes: true,
+            may_diverge: true,
             is_ordering: false,
             ..Plan::new(seed)
         }

@@ -96,6 +96,7 @@ async fn play(plan: &Plan) -> Report {
             violations.extend(delete_streams(&mut cluster).await);
         }
     }
+    violations.extend(invariants::false_alarms(plan, &cluster));
     let known = history.copy();
     Report {
         seed: plan.seed,

@@ -45,6 +45,8 @@ pub fn play_plan(plan: &Plan, scenario: impl AsyncFnOnce(&mut Cluster)) {
     runtime.block_on(async {
         let mut cluster = Cluster::new(plan);
         scenario(&mut cluster).await;
+        let alarms = crate::invariants::false_alarms(plan, &cluster);
+        assert!(alarms.is_empty(), "seed {}: {alarms:?}", plan.seed);
     });
 }
 

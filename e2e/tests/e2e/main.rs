@@ -49,6 +49,7 @@ mod reference;
 mod refusals;
 mod restart;
 mod rolling;
+mod set_aside;
 mod sick_disks;
 mod stream_recovery;
 mod super_cluster;

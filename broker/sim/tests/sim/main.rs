@@ -9,6 +9,7 @@ mod damage;
 mod dead_letters;
 mod deletion;
 mod disk_work;
+mod divergence;
 mod exclusion;
 mod file_errors;
 mod founders;

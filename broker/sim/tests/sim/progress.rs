@@ -93,6 +93,10 @@ async fn create_stream(cluster: &Cluster, mut config: Value) {
     (config["name"], config["subjects"]) = (json!("S"), json!(["s"]));
     perform(&mut client(cluster, "admin"), "STREAM.CREATE.S", &config).await;
     until_serving(cluster, "S").await;
+    // The scenarios count entries, so the one that begins the checksum must come before them.
+    let is_confirmed = |engine: &engine::Engine| engine.env().consensus.unconfirmed().is_empty();
+    let all = || cluster.engines_at(0).all(is_confirmed).then_some(());
+    sim::scenario::until("the replicas have compared their checksums", all).await;
 }
 
 fn applied_index(cluster: &Cluster) -> u64 {
