@@ -125,7 +125,7 @@ async fn until_differs(cluster: &Cluster, node: NodeId) {
 }
 
 /// The payloads of each replica that a broker has set aside, as the system account exports them.
-async fn set_aside(cluster: &Cluster, node: NodeId) -> Vec<Vec<Bytes>> {
+pub(crate) async fn set_aside(cluster: &Cluster, node: NodeId) -> Vec<Vec<Bytes>> {
     engine(cluster, node).serve_set_aside(FencedStores {
         dir: Path::new("/store").to_owned(),
         open: Box::new(|_| unreachable!("no store is fenced")),

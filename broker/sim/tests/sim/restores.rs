@@ -1,11 +1,19 @@
 //! Restored and cloned volumes.
 
 use std::ops::Range;
+use std::time::Duration;
 
+use engine::bus::Outgoing;
+use engine::verdict::Verdict;
+use serde_json::{Value, json};
 use sim::mix::{self, Summary};
 use sim::plan::Plan;
 use sim::report::Report;
 use sim::restores::{DIFFERENT, FOREIGN, LOST, TWICE};
+use sim::scenario::{client, perform, play_plan, store, until, until_ready};
+use tokio::time::sleep;
+
+use crate::divergence::set_aside;
 
 /// Runs with restored volumes, unless `SIM_RESTORE_SEEDS` says otherwise.
 const SEEDS: u64 = 300;
@@ -31,6 +39,40 @@ fn expect_no_violation(seeds: Range<u64>) -> Summary {
 fn a_few_restores_lose_nothing() {
     let summary = expect_no_violation(1..4);
     assert!(summary.count("stores rebuilt") > 0);
+}
+
+#[test]
+fn a_restored_replica_of_a_deleted_stream_is_set_aside() {
+    for (seed, storage) in [(1, "file"), (2, "memory")] {
+        play_plan(&Plan::new(seed), async |cluster| {
+            (cluster.nodes().into_iter()).for_each(|node| cluster.start(node));
+            until_ready(cluster).await;
+            let config = |name| json!({ "name": name, "storage": storage, "num_replicas": 3 });
+            let mut admin = client(cluster, "admin");
+            perform(&mut admin, "STREAM.CREATE.S", &config("S")).await;
+            for _ in 0..5 {
+                store(&mut admin, Outgoing::new("S", "kept")).await;
+            }
+            sleep(Duration::from_secs(1)).await;
+            let node = cluster.nodes()[0];
+            let snapshot = cluster.brokers[&node].snapshot();
+            perform(&mut admin, "STREAM.DELETE.S", &Value::Null).await;
+            // The snapshot has nothing of this one.
+            perform(&mut admin, "STREAM.CREATE.NEW", &config("NEW")).await;
+            store(&mut admin, Outgoing::new("NEW", "gone")).await;
+            perform(&mut admin, "STREAM.DELETE.NEW", &Value::Null).await;
+            sleep(Duration::from_secs(5)).await;
+
+            cluster.crash(node).await;
+            cluster.broker(node).expect("it is there").restore(snapshot);
+            cluster.start(node);
+            let engine = cluster.brokers[&node].engine().expect("it runs");
+            let has_caught_up =
+                || engine.rolled_back_ns() != 0 && engine.verdict() == Verdict::Serve;
+            until("it has caught up", || has_caught_up().then_some(())).await;
+            assert_eq!(set_aside(cluster, node).await, [["kept"; 5]], "{storage}");
+        });
+    }
 }
 
 #[test]

@@ -263,9 +263,9 @@ impl Consensus {
         self.shared.resources.divergences.contains(group)
     }
 
-    /// Applies the whole log of a closed replica that [has diverged](Consensus::has_diverged), and writes a checkpoint. The
+    /// Applies the whole log of a closed replica that will not take part in its group again, and writes a checkpoint. The
     /// machine's files then have everything, and no longer need the log.
-    pub async fn checkpoint_diverged(
+    pub async fn checkpoint_whole_log(
         &self,
         group: GroupId,
         machine: Arc<dyn Machine>,

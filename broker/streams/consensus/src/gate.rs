@@ -80,6 +80,10 @@ impl Gate {
         self.0.groups.borrow().floors.get(&group).copied()
     }
 
+    pub fn is_muted(&self, group: GroupId) -> bool {
+        self.release_of(group).is_none()
+    }
+
     /// Records a peer's logs. For a while, replicas support no candidate that lacks what those have.
     pub fn hint(&self, peer: NodeId, reports: &[(u64, LogReport)]) {
         let mut hints = self.0.hints.write();

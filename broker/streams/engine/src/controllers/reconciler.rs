@@ -36,6 +36,7 @@ use super::usage::Quotas;
 use crate::api::Api;
 use crate::recovery::orphans;
 use crate::recovery::replica::ReplicaRecovery;
+use crate::recovery::rollback::last_copy;
 
 /// The interval at which active, drifting and offline replicas are compared.
 const TICK: Duration = Duration::from_millis(500);
@@ -381,6 +382,10 @@ impl Reconciler {
         registry.remove(key);
         // End the replica at once, because a later stream may take its subjects.
         local.replica.end();
+        if !stream_remains && last_copy::is_one(&self.env, GroupId(group)) {
+            let set_aside = last_copy::set_aside(self.env.clone(), local.replica.clone());
+            return self.clean_up(key, set_aside);
+        }
         self.clean_up(key, async move {
             local.replica.remove(stream_remains).await;
             // After the response, a publish must find no responders rather than time out.

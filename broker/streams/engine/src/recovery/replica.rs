@@ -131,7 +131,7 @@ impl ReplicaRecovery {
     ) -> Result<Arc<Replica>, Reason> {
         let group = assignment.group_id();
         if self.env.consensus.has_diverged(group) {
-            let moved = set_aside::move_aside(&self.env, &assignment).await;
+            let moved = set_aside::move_aside(&self.env, &assignment, DIVERGED).await;
             moved.map_err(|error| format!("{DIVERGED}, and cannot be set aside: {error}"))?;
             return self.rebuild(assignment, DIVERGED).await;
         }

@@ -5,6 +5,7 @@
 //! floor. So each group continues from its newest log, however many of its stores were rolled back. The meta group
 //! comes first, because only a current meta state shows what the store holds.
 
+pub(crate) mod last_copy;
 pub(crate) mod repair;
 mod rules;
 
@@ -112,9 +113,21 @@ impl Rebuild {
                 sleep(ROUND_PAUSE.delay(idle_rounds)).await;
             }
         }
+        while self.has_replica_of_deleted_stream() {
+            sleep(ROUND_PAUSE.delay(0)).await;
+        }
         self.env.consensus.gate().release_from(GroupId(0));
         self.witness.finish_rebuild();
         tracing::warn!("this store has caught up after its rollback");
+    }
+
+    /// Such a replica is only known as a [last copy](last_copy) while it is muted.
+    fn has_replica_of_deleted_stream(&self) -> bool {
+        let existing = self.meta.streams(|_| true);
+        let existing = BTreeSet::from_iter(existing.iter().map(|it| it.group));
+        let gate = self.env.consensus.gate();
+        let mut open = self.registry.all().into_iter().map(|it| it.replica.id());
+        open.any(|group| !existing.contains(&group) && gate.is_muted(GroupId(group)))
     }
 
     /// False if the store has entered its cluster without a rollback.

@@ -20,11 +20,12 @@ const DIR: &str = "set-aside";
 const ASSIGNMENT_FILE: &str = "assignment";
 const ASSIGNMENT_BYTES_MAX: u64 = 64 << 20;
 
-/// Moves the files of a closed replica that has diverged out of its way, together with everything in its log. Does nothing if
-/// that has been done.
+/// Moves the files of a closed replica out of its way, together with everything in its log. Does nothing if that has been
+/// done. `reason` is for the log.
 pub async fn move_aside(
     env: &Arc<StorageEnv>,
     assignment: &Assignment,
+    reason: &str,
 ) -> Result<(), MachineError> {
     if !has_files(env, assignment.group) {
         return Ok(());
@@ -33,7 +34,7 @@ pub async fn move_aside(
     let group = assignment.group_id();
     let written = env
         .consensus
-        .checkpoint_diverged(group, replica.clone())
+        .checkpoint_whole_log(group, replica.clone())
         .await;
     replica.close().await;
     drop(replica);
@@ -46,7 +47,8 @@ pub async fn move_aside(
         account = assignment.account,
         stream = assignment.config.name,
         moved_to = %moved_to.display(),
-        "set aside a replica that differs from a majority; see `weir set-aside list`"
+        reason,
+        "set a replica aside; see `weir set-aside list`"
     );
     Ok(())
 }
