@@ -239,19 +239,21 @@ async fn a_transfer_waits_for_its_target_to_open_the_replica() {
                 cluster.found(next).await;
             });
             let timeout = Duration::from_millis(timing(Blocking::Inline).election_min_ms);
-            let expected = if delay < timeout / 2 {
-                next
-            } else {
-                next % 3 + 1
+            let third = next % 3 + 1;
+            // The target has half the timeout to open the replica and to catch up.
+            let expected = match delay {
+                _ if delay < timeout / 4 => vec![next],
+                _ if delay < timeout / 2 => vec![next, third],
+                _ => vec![third],
             };
-            assert_eq!(
-                (elected.ok(), group.term()),
-                (Some(node(expected)), term + 1),
-                "missed {missed} entries, opened after {delay:?}"
+            let elected = elected.expect("a leader is elected").0;
+            assert!(
+                expected.contains(&elected) && group.term() == term + 1,
+                "missed {missed} entries, opened after {delay:?}: {elected} leads"
             );
             // Without the transfer, the target may win too, but only after an election timeout.
             assert!(begun.elapsed() < delay + timeout, "{missed}, {delay:?}");
-            leader = cluster.leader_among(&[expected]).await;
+            leader = cluster.leader_among(&[elected]).await;
             cluster.commit(leader, 3).await;
             sleep(REST).await;
         }
