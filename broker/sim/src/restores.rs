@@ -23,6 +23,7 @@ pub use audit::{DIFFERENT, FOREIGN, LOST, TWICE};
 use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::fault::Fault;
+use crate::invariants;
 use crate::nemesis;
 use crate::plan::Plan;
 use crate::report::Report;
@@ -68,7 +69,7 @@ pub(crate) async fn play(plan: &Plan) -> Report {
     let snapshots = run.take_snapshots().await;
     let holdings = run.strike(snapshots).await;
     run.bring_back().await;
-    run.check(holdings).await;
+    run.check(plan, holdings).await;
     let trace = &run.cluster.world.trace;
     Report {
         seed: plan.seed,
@@ -143,6 +144,12 @@ impl Run {
                     .say(format!("volume {} is snapshotted", node.0));
                 snapshots.insert(node, (self.cluster.brokers[&node].snapshot(), holdings));
             }
+        }
+        if let Some(node) = self.disaster.cut_off {
+            self.cluster
+                .world
+                .network
+                .isolate(node, &self.cluster.nodes());
         }
         self.live(self.disaster.age).await;
         snapshots
@@ -236,7 +243,7 @@ impl Run {
         self.live(Duration::from_secs(10)).await;
     }
 
-    async fn check(&mut self, mut holdings: BTreeMap<NodeId, Holdings>) {
+    async fn check(&mut self, plan: &Plan, mut holdings: BTreeMap<NodeId, Holdings>) {
         self.tenants.stop().await;
         let deadline = Instant::now() + HEALING_MAX;
         while let Some(problem) = audit::unsettled(&self.cluster) {
@@ -260,6 +267,12 @@ impl Run {
         let engines = self.cluster.brokers.values().filter_map(|it| it.engine());
         for _ in engines.filter(|engine| engine.rolled_back_ns() != 0) {
             trace.count("stores rebuilt");
+        }
+        let alarms = invariants::false_alarms(plan, &self.cluster);
+        if absent.is_empty() {
+            alarms
+                .into_iter()
+                .for_each(|alarm| self.audit.report(alarm));
         }
         holdings.retain(|node, _| !absent.contains(node));
         self.audit.finish(

@@ -27,6 +27,8 @@ pub(super) enum Fate {
 pub(super) struct Disaster {
     /// The volumes that are snapshotted together, each time after a pause.
     pub snapshots: Vec<(Duration, Vec<NodeId>)>,
+    /// A broker that is cut off from the last snapshot on, so that it witnesses nothing newer.
+    pub cut_off: Option<NodeId>,
     /// The time from the last snapshot to the disaster.
     pub age: Duration,
     /// Each broker's fate, and when it is back.
@@ -75,11 +77,15 @@ impl Disaster {
             true => millis(&mut dice, 0, 1_000),
             false => millis(&mut dice, 1_000, 10_000),
         };
+        let has_volume_ids = dice.percent(30);
+        let is_isolated = |(_, (fate, _)): &(&NodeId, &(Fate, Duration))| *fate == Fate::Isolated;
+        let isolated = fates.iter().find(is_isolated).map(|(node, _)| *node);
         Disaster {
             snapshots,
+            cut_off: isolated.filter(|_| !has_clones && dice.percent(50)),
             age: if has_clones { age + CLONE_AGE_MIN } else { age },
             fates,
-            has_volume_ids: dice.percent(30),
+            has_volume_ids,
         }
     }
 

@@ -4,7 +4,7 @@
 //! mark than the store does, unless the store was rolled back or is the lesser of two copies. See "Restored stores" in
 //! `docs/internals/replication.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeId;
 use consensus::formation::ClusterId;
@@ -133,6 +133,11 @@ impl Record {
             && (self.leaves_unconfirmed(other) || other.leaves_unconfirmed(self))
     }
 
+    /// Whether this record is from the side of a fork that was rolled back, and `other` from the side that was not.
+    pub fn is_restored_from(&self, other: &Record) -> bool {
+        self.forks_from(other) && !other.leaves_unconfirmed(self)
+    }
+
     /// Whether the first start that `other` lacks was unconfirmed.
     fn leaves_unconfirmed(&self, other: &Record) -> bool {
         let is_new =
@@ -179,6 +184,12 @@ pub struct Statement {
     pub stage: Stage,
     /// It leads the meta group, and a majority responds to it.
     pub leads: bool,
+    /// The voters of the meta group, as it knows them.
+    pub voters: BTreeSet<NodeId>,
+    /// The peers with which it last had a majority. It may have been cut off from them, and have missed what they did.
+    pub companions: BTreeSet<NodeId>,
+    /// This is its last statement before an orderly stop.
+    pub is_stopping: bool,
     /// Its store had another server name before this start.
     pub is_renamed: bool,
     /// Its own record, as far as that is in its WAL.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use consensus::NodeId;
 use replicas::foreign::StoreState;
+use replicas::meta::META_GROUP;
 
 use super::LocalMember;
 use crate::verdict::{self, Facts, Verdict};
@@ -39,11 +40,7 @@ impl LocalMember {
             twins: env.peers.twins(),
             former_name: witnessed.former_name,
             exclusion: self.exclusion(),
-            has_diverged: self
-                .servers
-                .meta
-                .group()
-                .is_some_and(|it| it.has_diverged()),
+            has_diverged: env.consensus.has_diverged(META_GROUP),
             witnessed: witnessed.verdict,
             ..Facts::default()
         })

@@ -292,3 +292,110 @@ fn an_old_copy_under_another_name_is_set_aside_unless_all_are_copies() {
     (inquiry.testimonies.values_mut()).for_each(|it| it.statement.is_renamed = true);
     assert!(matches!(assess(&inquiry).verdict, Verdict::RolledBack(..)));
 }
+
+fn statement(inquiry: &mut Inquiry, node: u64) -> &mut Statement {
+    &mut inquiry
+        .testimonies
+        .get_mut(&NodeId(node))
+        .unwrap()
+        .statement
+}
+
+#[test]
+fn a_peer_that_may_have_been_cut_off_does_not_vouch() {
+    let stores = [Store::Restarted, Store::Running, Store::Away];
+    for (companions, vouches) in [(vec![0], true), (vec![2], true), (vec![0, 2], false)] {
+        for waited in [Duration::ZERO, MAJORITY_WAIT] {
+            let mut inquiry = inquiry(&stores, waited);
+            statement(&mut inquiry, 1).companions =
+                companions.iter().copied().map(NodeId).collect();
+            let expected = match vouches {
+                true => Some(Entry::Confirmed),
+                false => (waited == MAJORITY_WAIT).then_some(Entry::Unconfirmed),
+            };
+            assert_eq!(assess(&inquiry).entry, expected, "{companions:?}");
+        }
+    }
+}
+
+#[test]
+fn a_store_from_before_a_scale_up_waits_for_the_new_servers() {
+    for members in [1, 3] {
+        let grown = |formerly, waited| Inquiry {
+            configured: members + 2,
+            formerly_configured: Some(formerly),
+            ..inquiry(&vec![Store::Restored; members], waited)
+        };
+        let briefly = Duration::from_secs(10);
+        let unconfirmed = Some(Entry::Unconfirmed);
+        assert_eq!(assess(&grown(members, briefly)).entry, None);
+        assert_eq!(assess(&grown(members, MAJORITY_WAIT)).entry, unconfirmed);
+        assert_eq!(assess(&grown(members + 2, briefly)).entry, unconfirmed);
+
+        let mut restored = grown(members, MAJORITY_WAIT * 100);
+        restored.suspicion = Some(Rollback::NewVolume);
+        assert!(restored.awaits_strangers());
+        let reason = assess(&restored).verdict.to_string();
+        assert!(reason.contains("2 more of the servers"), "{reason}");
+
+        let mut with_empty_stores = grown(members, Duration::ZERO);
+        for node in [NodeId(8), NodeId(9)] {
+            with_empty_stores
+                .testimonies
+                .insert(node, Testimony::default());
+        }
+        assert_eq!(assess(&with_empty_stores).entry, Some(Entry::Confirmed));
+    }
+}
+
+#[test]
+fn of_two_histories_with_leaders_the_restored_one_yields() {
+    let mut restored = inquiry(
+        &[Store::Restored, Store::Running, Store::Running],
+        MAJORITY_WAIT,
+    );
+    restored.own.own.begin("n0", 99, Entry::Unconfirmed);
+    restored.own.stage = Stage::Serving;
+    restored.own.leads = true;
+    restored.own.voters = [HERE].into();
+    statement(&mut restored, 1).leads = true;
+    statement(&mut restored, 1).voters = (0..3).map(NodeId).collect();
+    assert_eq!(assess(&restored).verdict, Verdict::Forked("n1".to_owned()));
+
+    let theirs = restored.testimonies[&NodeId(1)].clone();
+    let ours = Testimony {
+        statement: restored.own.clone(),
+        witnessed: restored.witnessed.clone(),
+    };
+    let original = Inquiry {
+        node: NodeId(1),
+        own: theirs.statement,
+        witnessed: theirs.witnessed,
+        testimonies: [(HERE, ours)].into(),
+        online: [HERE].into(),
+        ..restored.clone()
+    };
+    assert_eq!(assess(&original).verdict, Verdict::Serve);
+
+    // A leader that needs this side for its majority is about to notice that it has none.
+    statement(&mut restored, 1).voters = (0..2).map(NodeId).collect();
+    assert_eq!(assess(&restored).verdict, Verdict::Serve);
+}
+
+#[test]
+fn a_standalone_store_yields_to_the_cluster_that_has_grown_from_it() {
+    let mut inquiry = inquiry(&[Store::Restored], MAJORITY_WAIT);
+    inquiry.is_new = true;
+    inquiry.foreign = vec![Statement {
+        name: "n1".to_owned(),
+        ..Statement::default()
+    }];
+    assert_eq!(assess(&inquiry).verdict, Verdict::Serve);
+    inquiry.foreign[0].voters = (0..3).map(NodeId).collect();
+    assert!(matches!(
+        assess(&inquiry).verdict,
+        Verdict::AwaitsMajority(_)
+    ));
+    inquiry.foreign[0].leads = true;
+    assert_eq!(assess(&inquiry).verdict, Verdict::Forked("n1".to_owned()));
+}

@@ -12,7 +12,7 @@ use super::{Rollback, Verdict};
 /// How long a majority that starts together waits for the other members. They may show that it was restored.
 pub const MAJORITY_WAIT: Duration = Duration::from_secs(30);
 /// How long a start waits for servers that are configured or connected, but that the store does not know as members.
-/// The store may be from before they joined.
+/// The store may be from before they joined. It waits longer if the configuration has grown since its last start.
 const STRANGER_WAIT: Duration = Duration::from_secs(3);
 
 /// A store's own records, and what its peers have said.
@@ -26,6 +26,8 @@ pub struct Inquiry {
     pub suspicion: Option<Rollback>,
     /// The peers of this cluster, and those of none.
     pub testimonies: BTreeMap<NodeId, Testimony>,
+    /// The online peers of other clusters that this store's cluster does not fence.
+    pub foreign: Vec<Statement>,
     pub online: BTreeSet<NodeId>,
     /// The online peers whose release has no witnesses.
     pub older: BTreeSet<NodeId>,
@@ -33,6 +35,8 @@ pub struct Inquiry {
     pub members: Option<BTreeMap<NodeId, String>>,
     /// The number of servers that the configuration lists.
     pub configured: usize,
+    /// The same at the store's last start.
+    pub formerly_configured: Option<usize>,
     /// The store has joined its cluster in this start.
     pub is_new: bool,
     /// While it rebuilds with a current meta state: how many streams remain, and the servers that some wait for.
@@ -132,29 +136,79 @@ impl Inquiry {
         online.map(|it| &it.statement).find(|it| it.leads)
     }
 
-    /// Of two histories, the one with a meta leader continues, if the other can no longer have a majority.
     fn objection(&self, agreeing: &BTreeSet<NodeId>) -> Option<Verdict> {
-        let is_led = self.own.leads || self.leader(|peer| agreeing.contains(peer)).is_some();
-        let rival = self.leader(|peer| !agreeing.contains(peer))?;
-        let members = self.members.as_ref()?;
-        let remains = |(node, name): &(&NodeId, &String)| {
-            **node == self.node || !self.is_lost(**node, name, agreeing)
-        };
-        let may_be_led = members.iter().filter(remains).count() * 2 > members.len();
+        let rival = self.claimants().find(|it| it.leads);
+        let rival = rival.or_else(|| self.prevailing_leader(agreeing))?;
         let mut online = self.of(|peer| self.online.contains(peer));
         match online.any(|peer| peer.statement.name == self.own.name) {
-            _ if is_led || may_be_led => None,
             // With an empty store, it would replace its namesake when that restarts.
             true => Some(Verdict::Excluded(Exclusion::Replaced)),
             false => Some(Verdict::Forked(rival.name.clone())),
         }
     }
 
+    /// The servers of another cluster in which this store votes, while it is a cluster of one. It has then been restored
+    /// from its time as a standalone store.
+    fn claimants(&self) -> impl Iterator<Item = &Statement> {
+        let foreign = self.foreign.iter();
+        foreign.filter(|it| self.is_alone() && it.voters.contains(&self.node))
+    }
+
+    fn is_alone(&self) -> bool {
+        let members = self.members.as_ref();
+        members.is_some_and(|members| members.keys().eq([&self.node]))
+    }
+
+    /// The meta leader of another history, if this one has to yield. It does once it can no longer have a majority.
+    /// Histories with different members can both have one, and then the one that was rolled back yields.
+    fn prevailing_leader(&self, agreeing: &BTreeSet<NodeId>) -> Option<&Statement> {
+        let is_ours = |node: &NodeId| *node == self.node || agreeing.contains(node);
+        let mut online = self
+            .testimonies
+            .iter()
+            .filter(|(peer, _)| self.online.contains(peer));
+        let (peer, rival) = online.find(|(peer, it)| !is_ours(peer) && it.statement.leads)?;
+        let own_leader = self.own.leads.then_some(&self.own);
+        let yields = match own_leader.or_else(|| self.leader(is_ours)) {
+            Some(own_leader) => {
+                let voters = &rival.statement.voters;
+                let theirs = voters.iter().filter(|voter| !is_ours(voter));
+                let (is_restored, is_rival_restored) = self.restored_sides(*peer, rival);
+                theirs.count() * 2 > voters.len()
+                    && (is_restored, &own_leader.name) > (is_rival_restored, &rival.statement.name)
+            }
+            None => {
+                let members = self.members.as_ref()?;
+                let remains = |(node, name): &(&NodeId, &String)| {
+                    **node == self.node || !self.is_lost(**node, name, agreeing)
+                };
+                members.iter().filter(remains).count() * 2 <= members.len()
+            }
+        };
+        yields.then_some(&rival.statement)
+    }
+
+    /// Whether this side of a fork has a store that was rolled back, and whether the peer's side has.
+    fn restored_sides(&self, peer: NodeId, testimony: &Testimony) -> (bool, bool) {
+        let ours = |node| match node == self.node {
+            true => Some(&self.own.own),
+            false => self.witnessed.get(&node),
+        };
+        let pairs = || {
+            let records = testimony.records(peer);
+            records.filter_map(|(node, theirs)| Some((ours(node)?, theirs)))
+        };
+        (
+            pairs().any(|(ours, theirs)| ours.is_restored_from(theirs)),
+            pairs().any(|(ours, theirs)| theirs.is_restored_from(ours)),
+        )
+    }
+
     fn rebuild(&self) -> Verdict {
-        match self.remaining.clone() {
-            Some((streams, awaited)) => Verdict::CatchingUp(streams, awaited),
-            None => Verdict::RolledBack(Rollback::Unfinished, Vec::new()),
+        if let Some((streams, awaited)) = self.remaining.clone() {
+            return Verdict::CatchingUp(streams, awaited);
         }
+        Verdict::RolledBack(Rollback::Unfinished, self.silent_members(&self.online))
     }
 
     fn has_majority(&self, agreeing: &BTreeSet<NodeId>) -> bool {
@@ -167,7 +221,14 @@ impl Inquiry {
     }
 
     fn start(&self, agreeing: &BTreeSet<NodeId>, has_majority: bool) -> (Verdict, Option<Entry>) {
-        let silent = self.silent_members(agreeing);
+        let mut silent = self.silent_members(agreeing);
+        let has_all = self.members.is_some() && silent.is_empty();
+        let strangers = self.silent_strangers();
+        if has_all && strangers > 0 {
+            silent.push(format!(
+                "{strangers} more of the servers in the cluster's routes"
+            ));
+        }
         if let Some(rollback) = self.rollback(agreeing) {
             let verdict = self.copy(agreeing);
             return (
@@ -175,15 +236,21 @@ impl Inquiry {
                 None,
             );
         }
-        let has_all = self.members.is_some() && silent.is_empty();
+        let claimants = Vec::from_iter(self.claimants().map(|it| it.name.clone()));
+        if self.is_new && !claimants.is_empty() {
+            return (Verdict::AwaitsMajority(claimants), None);
+        }
         let is_contested = self.testimonies.keys().any(|peer| !agreeing.contains(peer));
         let is_complete = has_all && (has_majority || !is_contested);
         let needs_no_more = self.is_new || is_complete || !self.older.is_empty();
         let is_confirmed = self.is_vouched_for(agreeing)
             || self.leader(|peer| agreeing.contains(peer)).is_some()
-            || needs_no_more && !self.awaits_strangers();
+            || needs_no_more && strangers == 0 && !self.awaits_connected();
         if is_confirmed {
             return (Verdict::Serve, Some(Entry::Confirmed));
+        }
+        if needs_no_more && !self.has_grown() && self.since_start >= STRANGER_WAIT {
+            return (Verdict::Serve, Some(Entry::Unconfirmed));
         }
         if has_majority && self.since_majority >= MAJORITY_WAIT {
             return (Verdict::Serve, Some(Entry::Unconfirmed));
@@ -193,7 +260,8 @@ impl Inquiry {
             let names = rivals.map(|it| it.statement.name.clone());
             return (Verdict::AwaitsMajority(names.collect()), None);
         }
-        let seconds = (has_majority && !has_all).then_some(MAJORITY_WAIT.as_secs());
+        let seconds =
+            (has_majority && (!has_all || self.has_grown())).then_some(MAJORITY_WAIT.as_secs());
         (Verdict::AwaitsMembers(silent, seconds), None)
     }
 
@@ -207,22 +275,61 @@ impl Inquiry {
         silent.map(|(_, name)| name.clone()).collect()
     }
 
-    /// Whether a server that the store does not know as a member may still answer.
-    pub fn awaits_strangers(&self) -> bool {
-        let has_responded = |peer| self.testimonies.contains_key(peer) || self.older.contains(peer);
+    /// The number of configured servers that have not answered. It is 0 once a server of this cluster has answered that
+    /// the store does not know, because that one knows the members better.
+    fn silent_strangers(&self) -> usize {
+        let is_member =
+            |peer: &NodeId| self.members.as_ref().is_none_or(|it| it.contains_key(peer));
+        let mut strangers = self.of(|peer| !is_member(peer));
+        let has_served = self.own.own.number() > 0 || self.is_alone();
+        if !has_served || strangers.any(|it| it.statement.cluster.is_some()) {
+            return 0;
+        }
         let responses = self.testimonies.len() + self.older.len();
-        let has_served = self.own.own.number() > 0;
-        let is_short = has_served && responses + 1 < self.configured;
-        self.since_start < STRANGER_WAIT && (is_short || !self.online.iter().all(has_responded))
+        self.configured.saturating_sub(responses + 1)
     }
 
-    /// Whether a peer that is serving has seen this store to its end.
-    fn is_vouched_for(&self, agreeing: &BTreeSet<NodeId>) -> bool {
-        let unknown = Record::default();
-        let mut peers = self.of(|peer| agreeing.contains(peer) && self.online.contains(peer));
-        peers.any(|peer| {
+    /// Whether the configuration lists more servers than the store has ever known of.
+    fn has_grown(&self) -> bool {
+        let members = self.members.as_ref().map_or(0, BTreeMap::len);
+        let former = self.formerly_configured;
+        former.is_some_and(|former| self.configured > former.max(members))
+    }
+
+    /// Whether a peer that has just connected is about to answer.
+    fn awaits_connected(&self) -> bool {
+        let has_responded = |peer| self.testimonies.contains_key(peer) || self.older.contains(peer);
+        self.since_start < STRANGER_WAIT && !self.online.iter().all(has_responded)
+    }
+
+    /// Whether a store that was rolled back waits for servers that it does not know as members.
+    pub fn awaits_strangers(&self) -> bool {
+        let patience = match self.suspicion {
+            // A power cut takes no change of the members back.
+            Some(Rollback::Unsynced) => STRANGER_WAIT,
+            _ if self.has_grown() => Duration::MAX,
+            _ => MAJORITY_WAIT,
+        };
+        self.awaits_connected() || self.silent_strangers() > 0 && self.since_start < patience
+    }
+
+    /// The serving peers that have seen this store to its end, as far as the store knows that.
+    fn close_witnesses(&self, agreeing: &BTreeSet<NodeId>) -> impl Iterator<Item = &Statement> {
+        let peers = self.of(|peer| agreeing.contains(peer) && self.online.contains(peer));
+        let close = peers.filter(|peer| {
+            let unknown = Record::default();
             let seen = peer.witnessed.get(&self.node).unwrap_or(&unknown);
             peer.statement.stage == Stage::Serving && seen.is_close_to(&self.own.own)
+        });
+        close.map(|peer| &peer.statement)
+    }
+
+    /// A peer that lost this store together with its other companions cannot vouch for it: they may have continued
+    /// without that peer.
+    fn is_vouched_for(&self, agreeing: &BTreeSet<NodeId>) -> bool {
+        let has_responded = |node| node == &self.node || agreeing.contains(node);
+        self.close_witnesses(agreeing).any(|peer| {
+            !peer.companions.contains(&self.node) || peer.companions.iter().all(has_responded)
         })
     }
 
@@ -242,7 +349,9 @@ impl Inquiry {
             return Some(Rollback::Witnessed(objector.statement.name.clone()));
         }
         // A peer that kept running has seen the marks that were never synced, too.
-        let is_refuted = |it: &Rollback| *it == Rollback::Unsynced && self.is_vouched_for(agreeing);
+        let is_refuted = |it: &Rollback| {
+            *it == Rollback::Unsynced && self.close_witnesses(agreeing).next().is_some()
+        };
         self.suspicion.clone().filter(|it| !is_refuted(it))
     }
 

@@ -292,10 +292,10 @@ impl Rebuild {
         let here = self.env.node();
         // Founders are listed until the first move has ended.
         let was_never_here = !stream.founders.is_empty() && !stream.founders.contains(&here);
+        self.release(stream.group, logs.maximum());
         if was_never_here && logs.end(here).is_none() {
             return;
         }
-        self.release(stream.group, logs.maximum());
         // This fails only if the WAL has, and then the server stops.
         self.env
             .consensus

@@ -3,6 +3,7 @@
 //! The rules are in [`coordination::verdict::witnesses`]. This task gathers their inputs, and opens the consensus
 //! [gate](consensus::Gate). [`super::rollback`] continues with a store that was rolled back.
 
+mod companions;
 mod progress;
 mod stored;
 
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use companions::Companions;
 use consensus::{GroupId, NodeId};
 use coordination::meta_group::MetaGroup;
 use coordination::verdict::Verdict;
@@ -57,6 +59,7 @@ struct State {
     /// `None` until the store belongs to a cluster.
     progress: Option<Progress>,
     peers: BTreeMap<NodeId, Peer>,
+    companions: Companions,
     serial: u64,
     started: Option<Instant>,
     majority_since: Option<Instant>,
@@ -145,7 +148,7 @@ impl Witness {
 
     /// Handles [`rpc::Testify`].
     pub(crate) fn receive(&self, from: NodeId, request: &rpc::Testify) -> bool {
-        let mut state = self.state.lock();
+        let state = &mut *self.state.lock();
         let peer = state.peers.entry(from).or_default();
         let statement = request.statement.clone();
         let known = peer
@@ -173,6 +176,9 @@ impl Witness {
         if is_news || request.witnessed.is_some() {
             self.changed.notify_one();
         }
+        if let Some((_, testimony)) = &peer.received {
+            Companions::hear(&mut state.inquiry, from, &testimony.statement);
+        }
         peer.received.is_some()
     }
 
@@ -198,7 +204,10 @@ impl Witness {
         let committed = progress.close(&self.env, &mut state.inquiry);
         let request = rpc::Testify {
             serial: state.serial + 1,
-            statement: state.inquiry.own.clone(),
+            statement: Statement {
+                is_stopping: true,
+                ..state.inquiry.own.clone()
+            },
             witnessed: None,
         };
         Some((committed, request))
@@ -273,6 +282,7 @@ impl Witness {
                 self.meta.is_listed(node) || self.servers.is_online(node)
             });
             progress.advance(&self.env, inquiry);
+            state.companions.update(inquiry);
             self.env.consensus.gate().expire_hints();
         }
         self.env.consensus.allow_peers(assessment.agreeing.clone());
@@ -305,6 +315,13 @@ impl Witness {
         let group = self.meta.group();
         inquiry.own.leads = group.is_some_and(|it| it.hears_majority() == Some(true));
         inquiry.members = self.members();
+        inquiry.own.voters = inquiry
+            .members
+            .iter()
+            .flatten()
+            .map(|(node, _)| *node)
+            .collect();
+        inquiry.foreign = self.foreign_statements(&state.peers);
         if !inquiry.own.stage.has_entered() {
             inquiry.configured = peers.expected_servers().unwrap_or(inquiry.configured);
         }
@@ -315,6 +332,21 @@ impl Witness {
         let since = state.majority_since.unwrap_or_else(Instant::now);
         state.majority_since = assessment.has_majority.then_some(since);
         assessment
+    }
+
+    fn foreign_statements(&self, peers: &BTreeMap<NodeId, Peer>) -> Vec<Statement> {
+        let online = self.env.peers.online();
+        let lineage = self.member.lineage.borrow();
+        let is_foreign =
+            |cluster| Some(cluster) != lineage.cluster && !lineage.fenced.contains(&cluster);
+        let testimonies = online
+            .iter()
+            .filter_map(|node| peers.get(node)?.received.as_ref());
+        let statements = testimonies.map(|(_, testimony)| &testimony.statement);
+        statements
+            .filter(|it| it.cluster.is_some_and(is_foreign))
+            .cloned()
+            .collect()
     }
 
     fn members(&self) -> Option<BTreeMap<NodeId, String>> {
@@ -334,7 +366,7 @@ impl Witness {
             return false;
         }
         if entry == Entry::Unconfirmed {
-            tracing::warn!("starting with a majority, although not all members have answered");
+            tracing::warn!("starting with a majority, although not all servers have answered");
         }
         progress.enter(&self.env, entry, &mut state.inquiry, agreeing);
         state.entered = Some(Instant::now());

@@ -42,6 +42,7 @@ impl Progress {
             own.is_unsynced.then_some(Rollback::Unsynced)
         };
         inquiry.witnessed = witnessed;
+        inquiry.formerly_configured = own.configured;
         inquiry.own.cluster = Some(cluster);
         inquiry.own.is_renamed = own.record.number() > 0 && own.record.name != inquiry.own.name;
         inquiry.own.own = own.record.clone();
@@ -79,6 +80,7 @@ impl Progress {
         own.record
             .begin(&inquiry.own.name, inquiry.own.start, entry);
         own.volume_id = env.options.volume_id.clone().or(own.volume_id.take());
+        own.configured = Some(inquiry.configured);
         own.is_unsynced = env.wal.has_sync_interval();
         own.is_rebuilding = entry == Entry::Rebuilt;
         if own.is_rebuilding {

@@ -28,6 +28,8 @@ const WITNESSED_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct Own {
     pub record: Record,
     pub volume_id: Option<String>,
+    /// The number of servers that the configuration listed at the last start.
+    pub configured: Option<usize>,
     /// It is running with a sync interval, or was when it stopped.
     pub is_unsynced: bool,
     /// It was rolled back, and has not caught up yet.
