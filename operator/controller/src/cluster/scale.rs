@@ -261,7 +261,8 @@ fn has_no_place(cluster: &ValidCluster, sizes: &Sizes, server: &str) -> bool {
     })
 }
 
-/// Servers that are being evacuated but are no longer leaving.
+/// Servers that are being evacuated but are no longer leaving. An offline one is left alone until it returns, because an
+/// administrator's removal of it may be waiting for an approval.
 fn kept(observed: &Observed, leaving: Option<&str>) -> Vec<String> {
     let evacuating = observed
         .stop_safety
@@ -269,6 +270,6 @@ fn kept(observed: &Observed, leaving: Option<&str>) -> Vec<String> {
         .filter(|(_, stop_safety)| stop_safety.evacuating)
         .map(|(server, _)| server.clone());
     evacuating
-        .filter(|server| Some(server.as_str()) != leaving)
+        .filter(|server| Some(server.as_str()) != leaving && !observed.offline.contains(server))
         .collect()
 }

@@ -318,6 +318,13 @@ fn an_obsolete_evacuation_is_cancelled() {
 }
 
 #[test]
+fn the_removal_of_an_offline_broker_is_not_cancelled() {
+    let mut observed = holding(2, true);
+    observed.offline.push("shop-4".to_owned());
+    assert!(plan(&cluster(5), &has(5, 5), &observed).keep.is_empty());
+}
+
+#[test]
 fn a_hibernated_cluster_does_not_scale_down() {
     let mut cluster = cluster(3);
     cluster.spec.hibernated = true;
