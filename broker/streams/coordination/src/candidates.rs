@@ -324,7 +324,7 @@ fn survey(
 
 #[cfg(test)]
 mod tests {
-    use jetstream::config::Placement;
+    use jetstream::config::{Compression, Placement};
     use replicas::meta::{MetaCommand, ServerFacts};
 
     use replicas::peer::Space;
@@ -506,6 +506,18 @@ mod tests {
         let mut in_memory = stream.clone();
         in_memory.config.storage = Storage::Memory;
         assert_eq!(with_space(500, 500).relocate(&in_memory, &[]), lacking);
+    }
+
+    #[test]
+    fn compressed_streams_need_their_raw_size_one_at_a_time() {
+        for (free, fits) in [(50, true), (49, false)] {
+            let mut candidates = with_space(free, 0);
+            for group in 0..4 {
+                let mut stream = unlimited(group, &[1]);
+                stream.config.compression = Compression::S2;
+                assert_eq!(candidates.relocate(&stream, &[]).is_ok(), fits);
+            }
+        }
     }
 
     #[test]

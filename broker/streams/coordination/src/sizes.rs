@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::NodeId;
 use futures::future::join_all;
-use jetstream::config::Storage;
+use jetstream::config::{Compression, Storage};
 use replicas::disk::usable_bytes;
 use replicas::env::Env;
 use replicas::meta::Assignment;
@@ -82,8 +82,13 @@ impl Sizes {
         }
     }
 
-    /// Takes a new replica from a server's free space.
+    /// Takes a new replica from a server's free space. A compressed one has its reported size only while it arrives, and
+    /// the receiver reserves that.
     pub(crate) fn charge(&mut self, node: NodeId, stream: &Assignment) {
+        let config = &stream.config;
+        if config.storage == Storage::File && config.compression != Compression::None {
+            return;
+        }
         let bytes = self.lacking_bytes(node, stream.group);
         if let Some(space) = self.0.get_mut(&node) {
             space.free_file_bytes = space.free_file_bytes.saturating_sub(bytes);
