@@ -81,7 +81,7 @@ impl ServerRequests {
         Err(ApiError::raft_general(format_args!(
             "server {:?} is offline, and stream '{account} > {stream}' cannot continue without it; it will be removed \
              once it has returned and handed over its replicas. If its store is lost, approve the loss under \
-             lost_quorum on the meta leader's /quorumz",
+             lost_quorum on the meta leader's /quorumz, or delete the stream and repeat this request",
             self.servers.server_name(node)
         ))
         .into())

@@ -147,7 +147,8 @@ impl Drop for Reservation {
 /// Why a snapshot is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the snapshot needs {needed_bytes} bytes, and the volume has {available_bytes} for it; enlarge it or delete messages"
+    "the snapshot needs {needed_bytes} bytes, and the volume has {available_bytes} for it; enlarge it, or delete \
+     messages or what `weir set-aside list` shows"
 )]
 pub(crate) struct Shortfall {
     pub(crate) needed_bytes: u64,
