@@ -304,13 +304,13 @@ impl Inquiry {
 
     /// Whether a store that was rolled back waits for servers that it does not know as members.
     pub fn awaits_strangers(&self) -> bool {
-        let patience = match self.suspicion {
+        let timeout = match self.suspicion {
             // A power cut takes no change of the members back.
             Some(Rollback::Unsynced) => STRANGER_WAIT,
             _ if self.has_grown() => Duration::MAX,
             _ => MAJORITY_WAIT,
         };
-        self.awaits_connected() || self.silent_strangers() > 0 && self.since_start < patience
+        self.awaits_connected() || self.silent_strangers() > 0 && self.since_start < timeout
     }
 
     /// The serving peers that have seen this store to its end, as far as the store knows that.
