@@ -92,8 +92,16 @@ impl Inquiry {
     /// is from another history.
     pub fn is_lost(&self, member: NodeId, name: &str, agreeing: &BTreeSet<NodeId>) -> bool {
         let has_forked = self.testimonies.contains_key(&member) && !agreeing.contains(&member);
+        // A muted replica of the meta group may not have applied the member's name yet.
+        let records = self
+            .testimonies
+            .values()
+            .filter_map(|it| it.witnessed.get(&member));
+        let names = BTreeSet::from_iter(records.map(|it| it.name.as_str()).chain([name]));
         let is_replacement = |(peer, testimony): (&NodeId, &Testimony)| {
-            *peer != member && testimony.statement.name == name && self.online.contains(peer)
+            *peer != member
+                && names.contains(testimony.statement.name.as_str())
+                && self.online.contains(peer)
         };
         has_forked || !self.online.contains(&member) && self.testimonies.iter().any(is_replacement)
     }
@@ -147,11 +155,11 @@ impl Inquiry {
         }
     }
 
-    /// The servers of another cluster in which this store votes, while it is a cluster of one. It has then been restored
-    /// from its time as a standalone store.
+    /// The servers of another cluster in which this store votes, if it has just founded a cluster of one. It has then
+    /// been restored from its time as a standalone store.
     fn claimants(&self) -> impl Iterator<Item = &Statement> {
         let foreign = self.foreign.iter();
-        foreign.filter(|it| self.is_alone() && it.voters.contains(&self.node))
+        foreign.filter(|it| self.is_new && self.is_alone() && it.voters.contains(&self.node))
     }
 
     fn is_alone(&self) -> bool {
@@ -237,14 +245,13 @@ impl Inquiry {
             );
         }
         let claimants = Vec::from_iter(self.claimants().map(|it| it.name.clone()));
-        if self.is_new && !claimants.is_empty() {
+        if !claimants.is_empty() {
             return (Verdict::AwaitsMajority(claimants), None);
         }
         let is_contested = self.testimonies.keys().any(|peer| !agreeing.contains(peer));
         let is_complete = has_all && (has_majority || !is_contested);
         let needs_no_more = self.is_new || is_complete || !self.older.is_empty();
         let is_confirmed = self.is_vouched_for(agreeing)
-            || self.leader(|peer| agreeing.contains(peer)).is_some()
             || needs_no_more && strangers == 0 && !self.awaits_connected();
         if is_confirmed {
             return (Verdict::Serve, Some(Entry::Confirmed));
@@ -324,11 +331,12 @@ impl Inquiry {
         close.map(|peer| &peer.statement)
     }
 
-    /// A peer that lost this store together with its other companions cannot vouch for it: they may have continued
-    /// without that peer.
+    /// The meta leader vouches too. But a peer that lost this store together with its other companions cannot: they may
+    /// have continued without it, and a leader takes seconds to notice that.
     fn is_vouched_for(&self, agreeing: &BTreeSet<NodeId>) -> bool {
         let has_responded = |node| node == &self.node || agreeing.contains(node);
-        self.close_witnesses(agreeing).any(|peer| {
+        let leader = self.leader(|peer| agreeing.contains(peer));
+        self.close_witnesses(agreeing).chain(leader).any(|peer| {
             !peer.companions.contains(&self.node) || peer.companions.iter().all(has_responded)
         })
     }
