@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use consensus::GroupId;
+use consensus::{GroupId, MachineError};
 use coordination::Registry;
 use coordination::meta_group::MetaGroup;
 use replicas::env::StorageEnv;
+use replicas::meta::Assignment;
 use replicas::replica::{Replica, groups_with_files};
 
 /// Deletes all orphaned files and logs. The meta state must be current.
@@ -46,5 +47,18 @@ pub(crate) async fn delete(env: &Arc<StorageEnv>, group: GroupId, stream_remains
     let log = Replica::discard_log(env, group, stream_remains).map_err(|error| error.to_string());
     if let Err(error) = files.map_err(|error| error.to_string()).and(log) {
         tracing::warn!(%group, error, "cannot delete all stream data");
+    }
+}
+
+/// Deletes the files that a crash has left of a former replica, when its stream moves back. They may be ahead of a
+/// stream that has been restored since, and have no log that would show it.
+pub(crate) async fn delete_leftovers(
+    env: &Arc<StorageEnv>,
+    stream: &Assignment,
+) -> Result<(), MachineError> {
+    let is_former = env.consensus.is_retired(stream.group_id()) && env.wal.damaged().is_empty();
+    match is_former && stream.holders().any(|node| node != env.node()) {
+        true => Replica::discard(env, stream).await,
+        false => Ok(()),
     }
 }

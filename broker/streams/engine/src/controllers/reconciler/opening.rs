@@ -64,6 +64,8 @@ async fn register(
     stream: &Assignment,
 ) -> Result<Arc<LocalStream>, Reason> {
     let group = stream.group_id();
+    let deleted = recovery::orphans::delete_leftovers(env, stream).await;
+    deleted.map_err(|error| error.to_string())?;
     recovery::replica::convert_group(env, stream).await?;
     let replica = {
         let share = env.memory.pool.share(&stream.account);
