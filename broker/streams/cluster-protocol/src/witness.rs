@@ -21,7 +21,7 @@ const UNSEEN_MARKS_MAX: u64 = 3;
 pub enum Entry {
     /// All members had answered, or a serving one had vouched for the store.
     Confirmed,
-    /// A majority had waited for the others in vain. It may all have been restored.
+    /// It went on without servers that may have seen it further ahead.
     Unconfirmed,
     /// The store had been rolled back, and has learned from its peers what it had forgotten.
     Rebuilt,

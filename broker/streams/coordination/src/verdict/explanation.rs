@@ -9,7 +9,7 @@ use super::{Rollback, Verdict};
 const JOINS_EMPTY: &str = "The server joins with an empty store. The former one is kept in a fenced-* directory \
     beside it, and may have messages that the cluster lacks; see `weir set-aside list`";
 const START_OR_RECOVER: &str = "Start them with their stores. If they are lost for good, start them with empty \
-    stores, or approve a forced recovery";
+    stores, or approve a forced recovery. If they never were members, take them out of the routes and restart";
 
 impl Verdict {
     pub fn action(&self) -> StoreAction {

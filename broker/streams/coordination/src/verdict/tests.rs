@@ -362,6 +362,15 @@ fn of_two_histories_with_leaders_the_restored_one_yields() {
     statement(&mut restored, 1).voters = (0..3).map(NodeId).collect();
     assert_eq!(assess(&restored).verdict, Verdict::Forked("n1".to_owned()));
 
+    // The real history may have an unconfirmed start too. The smaller side then yields, whatever the names.
+    let mut tied = restored.clone();
+    let witnessed = &mut tied.testimonies.get_mut(&NodeId(1)).unwrap().witnessed;
+    witnessed
+        .get_mut(&HERE)
+        .unwrap()
+        .begin("n0", 98, Entry::Unconfirmed);
+    assert_eq!(assess(&tied).verdict, Verdict::Forked("n1".to_owned()));
+
     let theirs = restored.testimonies[&NodeId(1)].clone();
     let ours = Testimony {
         statement: restored.own.clone(),
@@ -386,16 +395,25 @@ fn of_two_histories_with_leaders_the_restored_one_yields() {
 fn a_standalone_store_yields_to_the_cluster_that_has_grown_from_it() {
     let mut inquiry = inquiry(&[Store::Restored], MAJORITY_WAIT);
     inquiry.is_new = true;
-    inquiry.foreign = vec![Statement {
-        name: "n1".to_owned(),
-        ..Statement::default()
-    }];
+    inquiry.foreign = vec![Testimony::default()];
+    inquiry.foreign[0].statement.name = "n1".to_owned();
     assert_eq!(assess(&inquiry).verdict, Verdict::Serve);
-    inquiry.foreign[0].voters = (0..3).map(NodeId).collect();
+    inquiry.foreign[0].witnessed = [(HERE, record(0, Store::Running))].into();
     assert!(matches!(
         assess(&inquiry).verdict,
         Verdict::AwaitsMajority(_)
     ));
-    inquiry.foreign[0].leads = true;
+    inquiry.foreign[0].statement.leads = true;
     assert_eq!(assess(&inquiry).verdict, Verdict::Forked("n1".to_owned()));
+}
+
+#[test]
+fn a_cluster_of_one_that_nobody_has_answered_is_not_confirmed() {
+    let mut inquiry = inquiry(&[Store::Restored], Duration::ZERO);
+    assert_eq!(assess(&inquiry).entry, Some(Entry::Unconfirmed));
+    inquiry.suspicion = Some(Rollback::NewVolume);
+    assert!(inquiry.awaits_strangers());
+    inquiry.since_start = MAJORITY_WAIT;
+    assert!(!inquiry.awaits_strangers());
+    assert_eq!(inquiry.rebuild_entry(&BTreeSet::new()), Entry::Unconfirmed);
 }

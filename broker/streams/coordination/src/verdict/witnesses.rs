@@ -1,5 +1,6 @@
 //! The part of the verdict that rests on what peers have witnessed. No I/O.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ pub struct Inquiry {
     /// The peers of this cluster, and those of none.
     pub testimonies: BTreeMap<NodeId, Testimony>,
     /// The online peers of other clusters that this store's cluster does not fence.
-    pub foreign: Vec<Statement>,
+    pub foreign: Vec<Testimony>,
     pub online: BTreeSet<NodeId>,
     /// The online peers whose release has no witnesses.
     pub older: BTreeSet<NodeId>,
@@ -35,7 +36,9 @@ pub struct Inquiry {
     pub members: Option<BTreeMap<NodeId, String>>,
     /// The number of servers that the configuration lists.
     pub configured: usize,
-    /// The same at the store's last start.
+    /// How many of them are known to have no JetStream.
+    pub without_jetstream: usize,
+    /// The number that the configuration listed at the store's last start.
     pub formerly_configured: Option<usize>,
     /// The store has joined its cluster in this start.
     pub is_new: bool,
@@ -155,11 +158,17 @@ impl Inquiry {
         }
     }
 
-    /// The servers of another cluster in which this store votes, if it has just founded a cluster of one. It has then
-    /// been restored from its time as a standalone store.
+    /// The servers of another cluster that know this store as a member, if it has just founded a cluster of one. It has
+    /// then been restored from its time as a standalone store.
     fn claimants(&self) -> impl Iterator<Item = &Statement> {
-        let foreign = self.foreign.iter();
-        foreign.filter(|it| self.is_new && self.is_alone() && it.voters.contains(&self.node))
+        let knows = |it: &&Testimony| {
+            it.statement.voters.contains(&self.node) || it.witnessed.contains_key(&self.node)
+        };
+        let foreign = self
+            .foreign
+            .iter()
+            .filter(|_| self.is_new && self.is_alone());
+        foreign.filter(knows).map(|it| &it.statement)
     }
 
     fn is_alone(&self) -> bool {
@@ -168,7 +177,8 @@ impl Inquiry {
     }
 
     /// The meta leader of another history, if this one has to yield. It does once it can no longer have a majority.
-    /// Histories with different members can both have one, and then the one that was rolled back yields.
+    /// Histories with different members can both have one, and then the one that was rolled back yields. If that
+    /// cannot be told, the smaller one does.
     fn prevailing_leader(&self, agreeing: &BTreeSet<NodeId>) -> Option<&Statement> {
         let is_ours = |node: &NodeId| *node == self.node || agreeing.contains(node);
         let mut online = self
@@ -182,8 +192,15 @@ impl Inquiry {
                 let voters = &rival.statement.voters;
                 let theirs = voters.iter().filter(|voter| !is_ours(voter));
                 let (is_restored, is_rival_restored) = self.restored_sides(*peer, rival);
+                let rank = |is_restored, leader: &Statement| {
+                    (
+                        is_restored,
+                        Reverse(leader.voters.len()),
+                        leader.name.clone(),
+                    )
+                };
                 theirs.count() * 2 > voters.len()
-                    && (is_restored, &own_leader.name) > (is_rival_restored, &rival.statement.name)
+                    && rank(is_restored, own_leader) > rank(is_rival_restored, &rival.statement)
             }
             None => {
                 let members = self.members.as_ref()?;
@@ -254,7 +271,11 @@ impl Inquiry {
         let is_confirmed = self.is_vouched_for(agreeing)
             || needs_no_more && strangers == 0 && !self.awaits_connected();
         if is_confirmed {
-            return (Verdict::Serve, Some(Entry::Confirmed));
+            let entry = match self.is_unheard() {
+                true => Entry::Unconfirmed,
+                false => Entry::Confirmed,
+            };
+            return (Verdict::Serve, Some(entry));
         }
         if needs_no_more && !self.has_grown() && self.since_start >= STRANGER_WAIT {
             return (Verdict::Serve, Some(Entry::Unconfirmed));
@@ -293,7 +314,23 @@ impl Inquiry {
             return 0;
         }
         let responses = self.testimonies.len() + self.older.len();
-        self.configured.saturating_sub(responses + 1)
+        self.configured
+            .saturating_sub(self.without_jetstream + responses + 1)
+    }
+
+    /// Whether this is a cluster of one that no peer has answered. It may have grown since this store's snapshot, with
+    /// this server as the only route.
+    fn is_unheard(&self) -> bool {
+        self.is_alone() && self.testimonies.is_empty()
+    }
+
+    /// How a store that was rolled back enters its cluster. Servers that it has not heard may be another history.
+    pub fn rebuild_entry(&self, agreeing: &BTreeSet<NodeId>) -> Entry {
+        let is_led = self.leader(|peer| agreeing.contains(peer)).is_some();
+        match self.is_unheard() || self.silent_strangers() > 0 && !is_led {
+            true => Entry::Unconfirmed,
+            false => Entry::Rebuilt,
+        }
     }
 
     /// Whether the configuration lists more servers than the store has ever known of.
@@ -317,7 +354,9 @@ impl Inquiry {
             _ if self.has_grown() => Duration::MAX,
             _ => MAJORITY_WAIT,
         };
-        self.awaits_connected() || self.silent_strangers() > 0 && self.since_start < timeout
+        let may_be_dialled = self.is_unheard() && self.suspicion == Some(Rollback::NewVolume);
+        let is_short = may_be_dialled || self.silent_strangers() > 0;
+        self.awaits_connected() || is_short && self.since_start < timeout
     }
 
     /// The serving peers that have seen this store to its end, as far as the store knows that.

@@ -231,7 +231,8 @@ impl Witness {
         let Verdict::RolledBack(rollback, _) = &assessment.verdict else {
             return false;
         };
-        let has_entered = self.enter(state, Entry::Rebuilt, &assessment.agreeing);
+        let entry = state.inquiry.rebuild_entry(&assessment.agreeing);
+        let has_entered = self.enter(state, entry, Stage::Rebuilding, &assessment.agreeing);
         if has_entered {
             tracing::warn!("{rollback}; catching up with the other servers");
             self.changed.notify_one();
@@ -262,7 +263,7 @@ impl Witness {
         self.request_hints(state, &assessment.agreeing);
         let has_hints = state.peers.values().all(|it| it.hints != Hints::Requested);
         if let Some(entry) = assessment.entry {
-            if has_hints && self.enter(state, entry, &assessment.agreeing) {
+            if has_hints && self.enter(state, entry, Stage::Serving, &assessment.agreeing) {
                 self.env.consensus.gate().release_from(GroupId(0));
             } else {
                 assessment.verdict = Verdict::AwaitsMembers(Vec::new(), None);
@@ -321,9 +322,10 @@ impl Witness {
             .flatten()
             .map(|(node, _)| *node)
             .collect();
-        inquiry.foreign = self.foreign_statements(&state.peers);
+        inquiry.foreign = self.foreign_testimonies(&state.peers);
         if !inquiry.own.stage.has_entered() {
-            inquiry.configured = peers.expected_servers().unwrap_or(inquiry.configured);
+            let expected = peers.expected_servers().unwrap_or(inquiry.configured);
+            inquiry.without_jetstream = inquiry.configured.saturating_sub(expected);
         }
         let elapsed = |since: Option<Instant>| since.map(|it| it.elapsed()).unwrap_or_default();
         inquiry.since_start = elapsed(state.started);
@@ -334,17 +336,17 @@ impl Witness {
         assessment
     }
 
-    fn foreign_statements(&self, peers: &BTreeMap<NodeId, Peer>) -> Vec<Statement> {
+    fn foreign_testimonies(&self, peers: &BTreeMap<NodeId, Peer>) -> Vec<Testimony> {
         let online = self.env.peers.online();
         let lineage = self.member.lineage.borrow();
         let is_foreign =
             |cluster| Some(cluster) != lineage.cluster && !lineage.fenced.contains(&cluster);
-        let testimonies = online
+        let received = online
             .iter()
             .filter_map(|node| peers.get(node)?.received.as_ref());
-        let statements = testimonies.map(|(_, testimony)| &testimony.statement);
-        statements
-            .filter(|it| it.cluster.is_some_and(is_foreign))
+        let testimonies = received.map(|(_, testimony)| testimony);
+        testimonies
+            .filter(|it| it.statement.cluster.is_some_and(is_foreign))
             .cloned()
             .collect()
     }
@@ -358,17 +360,23 @@ impl Witness {
         Some(voters.into_iter().map(named).collect())
     }
 
-    fn enter(&self, state: &mut State, entry: Entry, agreeing: &BTreeSet<NodeId>) -> bool {
+    fn enter(
+        &self,
+        state: &mut State,
+        entry: Entry,
+        stage: Stage,
+        agreeing: &BTreeSet<NodeId>,
+    ) -> bool {
         let Some(progress) = &mut state.progress else {
             return false;
         };
         if state.entered.is_some() || self.member.verdict().ends_store() {
             return false;
         }
-        if entry == Entry::Unconfirmed {
+        if entry == Entry::Unconfirmed && state.inquiry.own.voters.len() > 1 {
             tracing::warn!("starting with a majority, although not all servers have answered");
         }
-        progress.enter(&self.env, entry, &mut state.inquiry, agreeing);
+        progress.enter(&self.env, entry, stage, &mut state.inquiry, agreeing);
         state.entered = Some(Instant::now());
         true
     }

@@ -72,6 +72,7 @@ impl Progress {
         &mut self,
         env: &StorageEnv,
         entry: Entry,
+        stage: Stage,
         inquiry: &mut Inquiry,
         agreeing: &BTreeSet<NodeId>,
     ) {
@@ -82,15 +83,12 @@ impl Progress {
         own.volume_id = env.options.volume_id.clone().or(own.volume_id.take());
         own.configured = Some(inquiry.configured);
         own.is_unsynced = env.wal.has_sync_interval();
-        own.is_rebuilding = entry == Entry::Rebuilt;
+        own.is_rebuilding = stage == Stage::Rebuilding;
         if own.is_rebuilding {
             own.rolled_back_ns = env.now_ns();
         }
         inquiry.own.own = own.record.clone();
-        inquiry.own.stage = match own.is_rebuilding {
-            true => Stage::Rebuilding,
-            false => Stage::Serving,
-        };
+        inquiry.own.stage = stage;
         self.stored.write_own(&self.own);
     }
 
