@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use companions::Companions;
+use consensus::formation::ClusterId;
 use consensus::{GroupId, NodeId};
 use coordination::meta_group::MetaGroup;
 use coordination::verdict::Verdict;
@@ -23,6 +24,7 @@ use parking_lot::Mutex;
 use progress::{MARK_INTERVAL, Progress};
 use replicas::env::StorageEnv;
 use replicas::level::Feature;
+use replicas::meta::META_GROUP;
 use replicas::peer::rpc;
 use replicas::tasks::Tasks;
 use replicas::witness::{Entry, Stage, Statement, Testimony};
@@ -56,6 +58,8 @@ pub(crate) struct Witness {
 #[derive(Default)]
 struct State {
     inquiry: Inquiry,
+    /// The cluster that the store has left for standalone operation. It is about to found another.
+    former_cluster: Option<ClusterId>,
     /// `None` until the store belongs to a cluster.
     progress: Option<Progress>,
     peers: BTreeMap<NodeId, Peer>,
@@ -107,6 +111,8 @@ impl Witness {
     pub(crate) fn start(self: &Arc<Self>, configured: usize) {
         self.env.consensus.gate().close();
         let mut state = self.state.lock();
+        let cluster = self.member.lineage.borrow().cluster;
+        state.former_cluster = cluster.filter(|_| self.env.consensus.is_local(META_GROUP));
         state.started = Some(Instant::now());
         state.inquiry = Inquiry {
             node: self.env.node(),
@@ -116,7 +122,7 @@ impl Witness {
                 ..Statement::default()
             },
             configured,
-            is_new: self.member.lineage.borrow().cluster.is_none(),
+            is_new: cluster.is_none(),
             ..Inquiry::default()
         };
         drop(state);
@@ -294,6 +300,7 @@ impl Witness {
 
     fn assess(&self, state: &mut State) -> Assessment {
         let cluster = self.member.lineage.borrow().cluster;
+        let cluster = cluster.filter(|it| Some(*it) != state.former_cluster);
         let inquiry = &mut state.inquiry;
         if let Some(cluster) = cluster.filter(|_| cluster != inquiry.own.cluster) {
             state.progress = Some(Progress::open(&self.env, cluster, inquiry));
