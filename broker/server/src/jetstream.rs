@@ -58,7 +58,7 @@ pub struct JetStream {
 
 /// The outcome of a start.
 pub enum Started {
-    Running(JetStream),
+    Running(Box<JetStream>),
     /// Nothing runs, and nothing was written.
     Waiting(OldStore),
 }
@@ -195,7 +195,7 @@ impl JetStream {
             jetstream.shutdown().await;
             return Err(error.into());
         }
-        Ok(Started::Running(jetstream))
+        Ok(Started::Running(Box::new(jetstream)))
     }
 
     /// Whether the verdict on the store has changed so that JetStream must restart on this server.

@@ -160,7 +160,7 @@ impl Switch {
         let error = started.as_ref().err();
         *self.refusal.lock() = error.and_then(|error| error.downcast_ref().cloned());
         let jetstream = match started? {
-            Started::Running(jetstream) => jetstream,
+            Started::Running(jetstream) => *jetstream,
             Started::Waiting(store) => {
                 store.announce(&self.hub);
                 self.waiting.send_replace(Some(store));

@@ -107,7 +107,7 @@ async fn administer(
     memory: Arc<Mutex<Memory>>,
 ) {
     let mut created = 0;
-    for attempt in 0.. {
+    for attempt in 0..u64::MAX {
         sleep(Duration::from_millis(client.dice().between(100, 2500))).await;
         let limit = STREAMS_MAX * (1 + usize::from(memory.lock().is_after_disaster));
         let scaled = pick_stream(&mut client, account, &memory);
@@ -130,7 +130,7 @@ async fn administer(
 }
 
 async fn publish(mut client: Client, account: &'static str, memory: Arc<Mutex<Memory>>) {
-    for number in 0.. {
+    for number in 0..u64::MAX {
         sleep(Duration::from_millis(client.dice().between(20, 300))).await;
         client.turn_away();
         let (Some(stream), Some(broker)) =
