@@ -271,3 +271,45 @@ async fn two_restored_stores_wait_for_the_third_and_catch_up_with_it() {
         assert!(since > Some(0));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_store_from_before_its_cluster_grew_does_not_lead_a_second_one() {
+    tokio::join!(restore_first_store(true), restore_first_store(false));
+}
+
+async fn restore_first_store(was_standalone: bool) {
+    let files = tempfile::tempdir().unwrap();
+    let copy = files.path().join("copy");
+    let setups = Cluster::setups(3, files.path());
+    let mut alone = setups[0].clone();
+    let own_route = |(port, routes): (u16, Vec<String>)| (port, routes[..1].to_vec());
+    alone.routes = alone.routes.map(own_route).filter(|_| !was_standalone);
+    let mut first = Cluster::start_with(vec![alone]).await;
+    create_stream(&first.jetstream().await, &stream_config("SINGLE", 1)).await;
+    first.stop(0).await;
+    let store = setups[0].store_dir.clone();
+    copy_store(&store, &copy);
+
+    let mut cluster = Cluster::start_with(setups).await;
+    let context = cluster.jetstream().await;
+    create_stream(&context, &stream_config("TRIPLE", 3)).await;
+    let ledger = Ledger::default();
+    ledger.publish_all(&context, "triple", 50).await;
+    cluster.settled(&context, "TRIPLE").await;
+
+    cluster.stop(0).await;
+    std::fs::remove_dir_all(&store).unwrap();
+    copy_store(&copy, &store);
+    cluster.restart(0).await;
+    let outcome = match was_standalone {
+        true => "joining with an empty store",
+        false => "this store has caught up",
+    };
+    cluster.broker(0).logs(outcome).await;
+    cluster.serves().await;
+    cluster.settled(&context, "TRIPLE").await;
+    cluster.lead("TRIPLE", 0).await;
+    ledger.publish_all(&context, "triple", 50).await;
+    ledger.check(&read_stream(&context, "TRIPLE").await);
+}
