@@ -157,6 +157,8 @@ impl Plan {
                 ..Timing::default()
             },
             forgets_votes: true,
+            // Comparing logs at a start would hide the mistake.
+            has_witnesses: false,
             may_diverge: true,
             is_ordering: false,
             ..Plan::new(seed)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use consensus::NodeId;
 use engine::meta::Assignment;
+use engine::verdict::witnesses::MAJORITY_WAIT;
 use sim::administration::{Administrator, Change, Operation, steps};
 use sim::broker::ACCOUNT;
 use sim::cluster::Cluster;
@@ -112,6 +113,10 @@ fn interrupt(
             None => true,
         };
         if let Some(node) = begun.removed.filter(|_| !is_acknowledged) {
+            // A leader that crashed together with the removed broker waits for that one first.
+            if cluster.meta_leader(0).is_none() {
+                tokio::time::sleep(MAJORITY_WAIT).await;
+            }
             until("there is a meta leader", || cluster.meta_leader(0)).await;
             let mut groups = cluster
                 .engines_at(0)
