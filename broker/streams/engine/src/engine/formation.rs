@@ -277,7 +277,8 @@ impl Driver {
         let known = meta.read(|meta| meta.servers().get(&here) == Some(&facts));
         // A server with a record is given streams, and would miss their creation before it is ready.
         let is_too_early = !is_recorded && !*self.engine.cluster.member.ready.borrow();
-        if known || is_too_early {
+        // A muted store may be an old copy. With its name, the empty store that follows it would replace the original.
+        if known || is_too_early || group.is_muted() {
             return;
         }
         if self.engine.meta().is_leader() {
