@@ -240,8 +240,9 @@ async fn two_restored_stores_wait_for_the_third_and_catch_up_with_it() {
         cluster.settled(&context, stream).await;
     }
 
+    // A stop announces a last mark. The snapshots may be less than a second old.
     for number in 0..3 {
-        cluster.kill(number).await;
+        cluster.stop(number).await;
     }
     for number in 0..2 {
         let store = cluster.setup_mut(number).store_dir.clone();

@@ -99,7 +99,12 @@ async fn a_missing_member_blocks_nothing_and_catches_up_later() {
         let mut setups = fixture::setups("clustered", dir.path());
         let late = setups.remove(missing);
         let mut cluster = Cluster::start_with(setups).await;
-        level_is_raised(&cluster).await;
+        // The levels above the floor wait for every member.
+        until("the floor is reached", async || {
+            let level = cluster.broker(0).metric("weir_feature_level").await;
+            level.filter(|it| *it == FLOOR).ok_or(level)
+        })
+        .await;
         let client = cluster.client().await;
         let expected = read_inventory(&dir, INVENTORY);
         let events = e2e::upgrade::api(&client, "STREAM.INFO.EVENTS", json!({})).await;
