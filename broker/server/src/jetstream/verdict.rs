@@ -92,7 +92,7 @@ pub fn set_aside(store_dir: &Path, identity: &Identity) -> anyhow::Result<()> {
     })?;
     tracing::warn!(
         moved_to = %aside.display(),
-        "fenced: the cluster has continued without this store; joining with an empty store"
+        "fenced: this store no longer belongs to its cluster; joining with an empty store"
     );
     Ok(())
 }
