@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use engine::verdict::witnesses::MAJORITY_WAIT;
 use serde_json::json;
 use sim::broker::{ACCOUNT, OFFERED_BYTES};
 use sim::plan::Plan;
@@ -60,7 +61,7 @@ fn the_last_server_goes_on_alone_with_its_replicas_once_a_person_said_so() {
         for node in &nodes {
             cluster.start(*node);
         }
-        tokio::time::sleep(LEADERLESS).await;
+        tokio::time::sleep(MAJORITY_WAIT + LEADERLESS).await;
         for node in nodes {
             let engine = cluster.brokers[&node].engine().expect("it runs");
             let members = engine.meta().group().expect("it is open").members().voters;
