@@ -54,6 +54,8 @@ async fn expect_refusal(clone: Broker) -> Broker {
     assert_ne!(health["status"], "ok", "{health}");
 
     // It cannot take the original's place by starting first.
+    let mark = clone.setup.store_dir.join("jetstream/duplicate");
+    until("the refusal is stored", async || std::fs::metadata(&mark)).await;
     let clone = Broker::spawn(clone.kill().await);
     clone.logs(REFUSAL).await;
     assert!(!clone.log().contains("Route connection created"));
