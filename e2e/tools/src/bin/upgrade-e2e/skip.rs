@@ -77,7 +77,14 @@ pub async fn run_after_replacements(released: &Path) {
     }
     crate::released::stop(cluster).await;
     let cluster = Cluster::start_with(upgraded[..2].to_vec()).await;
-    level_is_raised(&cluster).await;
+    // The streams open at the floor. The levels above it wait for the third broker.
+    for broker in cluster.brokers.iter().flatten() {
+        e2e::until("the broker is healthy", async || {
+            let health = broker.setup.json("/healthz").await;
+            (health["status"] == "ok").then_some(()).ok_or(health)
+        })
+        .await;
+    }
     content::publish(&cluster.client().await, "events.1", &[], "more").await;
 }
 
