@@ -269,7 +269,7 @@ impl Run {
             trace.count("stores rebuilt");
         }
         let alarms = invariants::false_alarms(plan, &self.cluster);
-        if absent.is_empty() {
+        if absent.is_empty() && self.disaster.is_noticeable() {
             alarms
                 .into_iter()
                 .for_each(|alarm| self.audit.report(alarm));

@@ -8,6 +8,8 @@ use engine::verdict::witnesses::MAJORITY_WAIT;
 
 use crate::dice::Dice;
 
+/// How old the last announced mark is at most, under load.
+const MARK_AGE_MAX: Duration = Duration::from_secs(1);
 /// A copy that is older than this is known to be behind, because the original has announced another mark since.
 const CLONE_AGE_MIN: Duration = Duration::from_secs(3);
 
@@ -87,6 +89,11 @@ impl Disaster {
             fates,
             has_volume_ids,
         }
+    }
+
+    /// Whether the witnesses have seen a later mark than every snapshot has. Otherwise a difference may be real.
+    pub(super) fn is_noticeable(&self) -> bool {
+        self.has_volume_ids || self.age >= MARK_AGE_MAX
     }
 
     /// The brokers that a majority may start without, unaware of its rollback. They have not taken part.
