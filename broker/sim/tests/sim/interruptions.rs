@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use consensus::NodeId;
 use engine::meta::Assignment;
+use engine::verdict::Verdict;
 use engine::verdict::witnesses::MAJORITY_WAIT;
 use sim::administration::{Administrator, Change, Operation, steps};
 use sim::broker::ACCOUNT;
@@ -114,7 +115,8 @@ fn interrupt(
         };
         if let Some(node) = begun.removed.filter(|_| !is_acknowledged) {
             // A leader that crashed together with the removed broker waits for that one first.
-            if cluster.meta_leader(0).is_none() {
+            let waits = |verdict| matches!(verdict, Verdict::AwaitsMembers(..));
+            if cluster.engines_at(0).any(|engine| waits(engine.verdict())) {
                 tokio::time::sleep(MAJORITY_WAIT).await;
             }
             until("there is a meta leader", || cluster.meta_leader(0)).await;
