@@ -28,6 +28,8 @@ const LINK: &str = "Nmqtt-Link";
 pub const PIECE: &str = "Nmqtt-Piece";
 /// On a journal record: the size of the store's state, which is what counts towards storage quotas.
 pub const LIVE_BYTES: &str = "Nmqtt-Live";
+/// On a journal record: the memory of the store, which every replica keeps free so that it can lead.
+pub const MEMORY_BYTES: &str = "Nmqtt-Memory";
 /// What all these names begin with.
 pub const HEADER_PREFIX: &str = "Nmqtt-";
 

@@ -118,6 +118,8 @@ pub struct Round {
     pub record: Vec<u8>,
     /// About the size that the journal would have without its superseded records.
     pub live_bytes: u64,
+    /// About the memory of the store.
+    pub memory_bytes: u64,
     /// This record begins a checkpoint.
     pub begins_checkpoint: bool,
     /// With this record, those before the last one that began a checkpoint are obsolete.
@@ -372,6 +374,7 @@ impl Store {
         Round {
             record: self.record.take(self.state.has_tickets),
             live_bytes: self.checkpoint_bytes() as u64,
+            memory_bytes: self.stats.state_bytes,
             interest: self.subscriptions.take_interest(),
             ..std::mem::take(&mut self.round)
         }

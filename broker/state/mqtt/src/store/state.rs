@@ -20,7 +20,7 @@ const FORMAT_WITH_TICKETS: u16 = 2;
 pub(super) const FORMAT_OF_PIECE: u16 = 3;
 
 /// About what the stream adds to each record: a subject, headers and metadata.
-const RECORD_OVERHEAD_BYTES: usize = 116;
+const RECORD_OVERHEAD_BYTES: usize = 138;
 
 /// Deliveries of a session take the packet identifiers in rotation.
 const PACKET_IDS: u64 = u16::MAX as u64;

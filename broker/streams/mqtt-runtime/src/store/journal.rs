@@ -110,6 +110,7 @@ impl<'a> Journal<'a> {
     async fn append_message(&mut self, payload: Vec<u8>, round: &Round) -> Result<(), Failure> {
         let headers = Builder::new().add_number("Nats-Expected-Last-Sequence", self.last_seq);
         let headers = headers.add_number(wire::mqtt::LIVE_BYTES, round.live_bytes);
+        let headers = headers.add_number(wire::mqtt::MEMORY_BYTES, round.memory_bytes);
         let message = Publish {
             subject: Bytes::from_static(wire::mqtt::STATE.as_bytes()),
             headers: headers.build().into(),
