@@ -54,10 +54,8 @@ pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
         // The charges include the kernel's sockets, so the measurement must too.
         let socket_bytes = hub.router.clients.lock().len() as u64 * SOCKET_BYTES;
         let resident_bytes = process_bytes + socket_bytes;
-        // The overflow explains only sockets. The rest of it has to fit into the slack.
-        let overflow_bytes = pool.overflow().min(socket_bytes);
-        pool.charge_unexplained(|used| excess.update(resident_bytes, used + overflow_bytes));
-        pool.set_process_short(resident_bytes >= limit_bytes / 8 * 7);
+        // The sessions that overflow the pool have to fit into the slack.
+        pool.charge_unexplained(|used| excess.update(resident_bytes, used));
         // State can grow quickly into memory that idle backlogs hold.
         pool.reclaim();
         let is_small = resident_bytes < limit_bytes / 4;

@@ -174,7 +174,7 @@ groups:
           runbook_url: docs/on-call/troubleshooting.md#weirvolumenearlyfull
       - alert: WeirMemoryNearlyFull
         # An account's state, unless WeirQuotaNearlyFull reports it; or the pool, without the queues and caches that free themselves.
-        # State is first refused at about 85% of the pool. Queues lower the accounts' limits, so the alert waits for bursts to pass.
+        # State is first refused at about 83% of the pool. Queues lower the accounts' limits, so the alert waits for bursts to pass.
         expr: |
           max by (namespace, cluster, pod, account) (
             weir_account_memory_bytes{purpose="state"} / weir_account_memory_limit_bytes > 0.8

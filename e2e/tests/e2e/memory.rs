@@ -1,5 +1,7 @@
 //! The account that grows is the one that is refused, and every refusal is visible. See `docs/reference/limits.md#memory`.
 
+mod tenants;
+
 use e2e::raw::Client;
 use e2e::{Broker, Cluster, Setup};
 use serde_json::{Value, json};
@@ -98,7 +100,7 @@ async fn a_large_account_works_on_after_a_growing_one_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: .ci/full test-slow"]
-async fn pending_messages_are_no_overdraft_for_a_new_leader() {
+async fn a_follower_is_charged_for_what_it_needs_to_lead() {
     const CONSUMERS: u64 = 16;
     const MESSAGES: u64 = 20_000;
     let files = TempDir::new().unwrap();
@@ -128,14 +130,16 @@ async fn pending_messages_are_no_overdraft_for_a_new_leader() {
 
     let leader = cluster.settled(&cluster.jetstream().await, "JOBS").await;
     let successor = (leader + 1) % 3;
+    let charge = async |broker: usize| {
+        let name = r#"weir_account_memory_bytes{account="B",purpose="state"}"#;
+        cluster.broker(broker).metric(name).await.unwrap()
+    };
+    let as_follower = charge(successor).await;
+    assert!(as_follower > CONSUMERS * MESSAGES * 150, "{as_follower}");
     cluster.lead("JOBS", successor).await;
     neighbour.api("CONSUMER.INFO.JOBS.C0", json!({})).await;
-    let state = async |name: &str| {
-        let name = format!(r#"weir_account_memory_{name}{{account="B",purpose="state"}}"#);
-        cluster.broker(successor).metric(&name).await.unwrap()
-    };
-    let (used, limit) = (state("bytes").await, state("limit_bytes").await);
-    assert!(used + MIB < limit, "{used} {limit}");
+    let as_leader = charge(successor).await;
+    assert!(as_leader < as_follower + 2 * MIB, "{as_leader}");
     assert!(stores(&neighbour, "job.new").await);
 }
 
@@ -486,7 +490,6 @@ async fn an_account_far_above_its_quota_overwrites_in_batches_and_adds_readers()
         client.create_consumer("KEYS", &format!("C{number}")).await;
     }
     assert_eq!(refusals(&broker, "A", "state_quota").await, None);
-    // The periodic recount misses a consumer whose creation is in flight, so a few more may fit.
     let mut answer = Value::Null;
     for name in (88..120).map(|number| format!("C{number}")) {
         let request = json!({"stream_name": "KEYS", "config": {"durable_name": name}});

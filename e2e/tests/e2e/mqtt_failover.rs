@@ -40,6 +40,27 @@ async fn resume(connect: Connect, ports: &[u16], first: usize) -> (Client, bool)
     .await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn every_replica_keeps_the_memory_of_the_session_store_free() {
+    const TOPICS: usize = 20;
+    const PAYLOAD_BYTES: usize = 100_000;
+    let (cluster, ports, _files) = start().await;
+    let (mut device, _) = resume(Connect::new(V311, "device"), &ports, 0).await;
+    for topic in 0..TOPICS {
+        let message = Message::new(&topic.to_string(), vec![b'x'; PAYLOAD_BYTES], 1);
+        assert_eq!(device.publish(message.retained()).await, 0);
+    }
+    for broker in 0..3 {
+        until("the store is charged", async || {
+            let name = r#"weir_account_memory_bytes{account="$G",purpose="state"}"#;
+            let bytes = cluster.broker(broker).metric(name).await;
+            let is_charged = |bytes: &u64| *bytes as usize > TOPICS * PAYLOAD_BYTES;
+            bytes.filter(is_charged).ok_or(bytes)
+        })
+        .await;
+    }
+}
+
 /// Publishes numbers until told to stop, and then `end`. Returns the last number, and counts those that are complete.
 async fn write(
     ports: &[u16],

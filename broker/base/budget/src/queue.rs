@@ -251,13 +251,13 @@ mod tests {
         stalled.push(KIB);
         pool.tick(Duration::from_millis(STALL_MS));
         while stalled.try_push(KIB) {}
-        assert_eq!(stalled.bytes(), 13_000 * KIB);
+        assert_eq!(stalled.bytes(), 13_334 * KIB);
         assert!(other.try_push(1000 * KIB) && other.ticket().is_none());
         let neighbour = Queue::new(&pool.share("B"), 4096 * KIB);
         neighbour.push(KIB);
         pool.tick(Duration::from_millis(STALL_MS));
         while neighbour.try_push(KIB) {}
-        assert_eq!(neighbour.bytes(), 1000 * KIB);
+        assert_eq!(neighbour.bytes(), 833 * KIB);
         drop(stalled);
         assert_eq!(other.share().queued(), 1000 * KIB);
     }

@@ -146,8 +146,7 @@ fn archive_suspension(engine: &Engine) -> Option<ArchiveSuspension> {
 fn capacities(sources: &Sources) -> Vec<Usage> {
     let pool = sources.hub.router.memory();
     // Queues and caches free themselves.
-    let retained =
-        |share: &Arc<budget::Share>| share.used(Purpose::State) + share.used(Purpose::Sessions);
+    let retained = |share: &Arc<budget::Share>| share.state_bytes() + share.used(Purpose::Sessions);
     let mut all = vec![(
         "memory",
         pool.shares().iter().map(retained).sum(),

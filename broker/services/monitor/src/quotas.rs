@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use budget::{Purpose, Share};
+use budget::Share;
 use engine::QuotaUse;
 
 use crate::Sources;
@@ -18,7 +18,7 @@ pub(crate) fn fullest_first(sources: &Sources, shares: &[Arc<Share>]) -> Vec<Quo
     };
     let mut quotas = sources.engine().map_or(Vec::new(), |it| it.quota_uses());
     quotas.extend(shares.iter().filter_map(|share| {
-        let (used, limit) = (share.used(Purpose::State), share.state_quota()?);
+        let (used, limit) = (share.state_bytes(), share.state_quota()?);
         Some(untiered(share.account(), "state_bytes", used, limit))
     }));
     quotas.extend(sources.hub.router.accounts().iter().filter_map(|account| {

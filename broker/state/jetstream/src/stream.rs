@@ -318,15 +318,14 @@ impl StreamMachine {
         message_id(headers).is_some_and(|id| self.dedupe.seen(id).is_none())
     }
 
-    /// An estimate of the memory that grows with the stream's contents.
+    /// An estimate of the memory that grows with the stream's contents, on its leader.
     pub fn memory_bytes(&self) -> u64 {
         self.store.memory_bytes()
             + self.archive.memory_bytes()
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
             + self.config_bytes
-            + self.consumers.config_bytes()
-            + self.consumers.state_bytes()
+            + self.consumers.memory_bytes()
     }
 
     /// Index of the last command applied, 0 if there was none.

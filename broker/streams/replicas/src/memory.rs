@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Pool, Pressure, Purpose, Reason, Share, Slots};
+use budget::{Holding, Pool, Pressure, Purpose, Reason, Share};
 use consensus::NodeId;
 use jetstream::ApiError;
 pub use messages::ReadCache;
@@ -40,6 +40,23 @@ const ARCHIVE_ACCOUNT: &str = "(archive)";
 /// A peer's report holds for this long, unless another replaces it.
 pub const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 
+/// The accounts of one server that are short of memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shortages {
+    pub state: PressureReport,
+    pub consumers: PressureReport,
+}
+
+impl Shortages {
+    pub fn is_empty(&self) -> bool {
+        self.state.is_empty() && self.consumers.is_empty()
+    }
+}
+
+fn is_short(share: &Share) -> bool {
+    share.headroom() == 0 || share.consumer_headroom() == 0
+}
+
 pub struct Memory {
     pub pool: Arc<Pool>,
     /// Caches decoded frames of encrypted and compressed streams, and regions of plain streams on a slow disk.
@@ -47,8 +64,6 @@ pub struct Memory {
     cache_charge: Holding,
     /// Counts the part of each account's state that consumers use for lanes.
     pub(crate) lanes: Arc<Pool>,
-    /// Counts the consumers that each account has added while it was overdrawn.
-    pub(crate) emergency_consumers: Slots,
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
@@ -59,7 +74,7 @@ pub struct Memory {
     watched: Mutex<BTreeMap<String, Arc<Share>>>,
     pub has_watched: Notify,
     /// The latest report of each peer, if it is not empty, and when it arrived.
-    reports: RwLock<BTreeMap<NodeId, (Instant, PressureReport)>>,
+    reports: RwLock<BTreeMap<NodeId, (Instant, Shortages)>>,
 }
 
 impl Memory {
@@ -73,7 +88,6 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             lanes: Pool::unlimited(),
-            emergency_consumers: Slots::default(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),
@@ -96,7 +110,7 @@ impl Memory {
 
     /// Includes the account in this server's reports whenever it is short of memory.
     pub(crate) fn watch(&self, share: &Arc<Share>) {
-        if share.pressure() >= Pressure::Exhausted {
+        if is_short(share) {
             let account = share.account().to_owned();
             self.watched.lock().insert(account, share.clone());
             self.has_watched.notify_one();
@@ -104,16 +118,22 @@ impl Memory {
     }
 
     /// This server's report of memory pressure, for its peers.
-    pub fn own_report(&self) -> PressureReport {
+    pub fn own_report(&self) -> Shortages {
         let mut watched = self.watched.lock();
-        watched.retain(|_, share| share.pressure() >= Pressure::Exhausted);
-        let pressures = watched
-            .iter()
-            .map(|(name, it)| (name.clone(), it.pressure()));
-        pressures.collect()
+        watched.retain(|_, share| is_short(share));
+        let report = |pressure_of: fn(&Share) -> Pressure| {
+            let all = watched
+                .iter()
+                .map(|(name, it)| (name.clone(), pressure_of(it)));
+            all.filter(|(_, it)| *it > Pressure::None).collect()
+        };
+        Shortages {
+            state: report(Share::pressure),
+            consumers: report(Share::consumer_pressure),
+        }
     }
 
-    pub fn set_report(&self, peer: NodeId, report: PressureReport) {
+    pub fn set_report(&self, peer: NodeId, report: Shortages) {
         let mut reports = self.reports.write();
         match report.is_empty() {
             true => reports.remove(&peer),
@@ -121,17 +141,42 @@ impl Memory {
         };
     }
 
-    /// The highest pressure on an account, here and on the peers that `counts` selects, and the limit that causes it.
+    /// The highest pressure on an account's state, here and on the peers that `counts` selects, and the limit that causes
+    /// it.
     pub fn pressure(&self, share: &Share, counts: impl Fn(NodeId) -> bool) -> (Pressure, Reason) {
+        let here = share.pressure();
+        match self.reported(share, counts, |it| &it.state) {
+            elsewhere if elsewhere > here => (elsewhere, Reason::ReplicaMemory),
+            _ => (here, share.state_limit()),
+        }
+    }
+
+    /// Like [`Memory::pressure`], for the account's consumers.
+    pub(crate) fn consumer_pressure(
+        &self,
+        share: &Share,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> (Pressure, Reason) {
+        let here = share.consumer_pressure();
+        match self.reported(share, counts, |it| &it.consumers) {
+            elsewhere if elsewhere > here => (elsewhere, Reason::ReplicaMemory),
+            _ if here == Pressure::None => (here, Reason::Memory),
+            _ => (here, share.consumer_limit()),
+        }
+    }
+
+    fn reported(
+        &self,
+        share: &Share,
+        counts: impl Fn(NodeId) -> bool,
+        part: impl Fn(&Shortages) -> &PressureReport,
+    ) -> Pressure {
         let reports = self.reports.read();
-        let reported = reports.iter().filter_map(|(peer, (at, report))| {
-            let pressure = *report.get(share.account())?;
+        let pressures = reports.iter().filter_map(|(peer, (at, report))| {
+            let pressure = *part(report).get(share.account())?;
             (at.elapsed() < REPORT_LIFETIME && counts(*peer)).then_some(pressure)
         });
-        match (share.pressure(), reported.max()) {
-            (here, Some(elsewhere)) if elsewhere > here => (elsewhere, Reason::ReplicaMemory),
-            (here, _) => (here, share.state_limit()),
-        }
+        pressures.max().unwrap_or_default()
     }
 
     /// Waits until a checkpoint that needs this much memory may be written or read. A small one never waits. The wait
@@ -293,7 +338,13 @@ mod tests {
     async fn only_a_current_report_of_a_replicas_server_counts() {
         let memory = Memory::default();
         let [full, other] = ["full", "other"].map(|account| memory.pool.share(account));
-        memory.set_report(NodeId(2), [("full".to_owned(), Pressure::Exhausted)].into());
+        let report = Shortages {
+            state: [("full".to_owned(), Pressure::Exhausted)].into(),
+            consumers: [("other".to_owned(), Pressure::Critical)].into(),
+        };
+        memory.set_report(NodeId(2), report);
+        let of_consumers = [&full, &other].map(|it| memory.consumer_pressure(it, |_| true).0);
+        assert_eq!(of_consumers, [Pressure::None, Pressure::Critical]);
         let on = |share, node| memory.pressure(share, |peer| peer == NodeId(node));
         assert_eq!(on(&full, 2), (Pressure::Exhausted, Reason::ReplicaMemory));
         assert_eq!([on(&full, 3).0, on(&other, 2).0], [Pressure::None; 2]);

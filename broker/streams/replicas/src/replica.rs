@@ -110,12 +110,9 @@ impl Replica {
         let directory = Directory::new(&env.options.store_dir, assignment.group_id());
         let machine = directory.load(&*env.fs, &env, &assignment)?;
         let activity = Arc::<Activity>::default();
-        let next_index = env.wal.log(assignment.group_id()).next_index();
-        let replay_end = next_index.max(directory.seal_at_open().is_some().into());
-        let name = assignment.config.name.clone();
         let replica = Arc::new_cyclic(|this| Replica {
             this: this.clone(),
-            admission: Admission::new(&env, &assignment.account, name, replay_end),
+            admission: Admission::new(&env, &assignment),
             acks: PubAckWriter::new(&assignment.config.name, &env.options.domain),
             assignment: Assigned::new(assignment),
             owner: Owner::new(machine, activity.clone()),

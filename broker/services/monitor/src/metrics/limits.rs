@@ -28,7 +28,7 @@ pub(super) fn fill(sources: &Sources, sheet: &mut Sheet) {
 /// The values of the label `purpose`, and what each covers.
 const PURPOSES: [(&str, &[Purpose]); 4] = [
     ("sessions", &[Purpose::Sessions]),
-    ("state", &[Purpose::State]),
+    ("state", &[Purpose::State, Purpose::Consumers]),
     ("queues", &[Purpose::Queues, Purpose::Backlogs]),
     ("caches", &[Purpose::Caches]),
 ];
@@ -47,7 +47,7 @@ fn fill_memory(mut shares: Vec<Arc<Share>>, sheet: &mut Sheet) {
         for (label, purposes) in PURPOSES {
             sheet.count(&ACCOUNT_MEMORY, &[account, label], used(share, purposes));
         }
-        let state_limit = share.used(Purpose::State) + share.headroom();
+        let state_limit = share.state_bytes() + share.headroom();
         sheet.count(&ACCOUNT_MEMORY_LIMIT, &[account, "state"], state_limit);
         let queue_limit = share.used(Purpose::Backlogs) + share.queue_limit() / 2;
         sheet.count(&ACCOUNT_MEMORY_LIMIT, &[account, "queues"], queue_limit);

@@ -57,9 +57,6 @@ pub const MAX_RUN_MESSAGES: usize = 256;
 /// Bytes after which one call stops sending.
 pub const MAX_RUN_BYTES: u64 = 256 * 1024;
 
-/// Estimated memory of an unacknowledged message's deadline.
-const DEADLINE_BYTES: u64 = 32;
-
 /// The arguments of [`Delivery::new`].
 pub struct Setup<'a> {
     /// The stream's name in ack and flow control subjects, after the domain and account hash if they are included.
@@ -106,7 +103,7 @@ pub struct Delivery {
     recorded: deferral::Recorded,
     scheduler: Scheduler,
     budget: Budget,
-    overdraft: Option<memory::Overdraft>,
+    freeze: Option<memory::Freeze>,
     is_memory_exhausted: bool,
     lane_memory: LaneMemory,
     redelivery: Redelivery,
@@ -149,7 +146,7 @@ impl Delivery {
             recorded: deferral::Recorded::default(),
             scheduler: Scheduler::new(&state),
             budget: Budget::new(),
-            overdraft: None,
+            freeze: None,
             is_memory_exhausted: false,
             lane_memory: LaneMemory::UNLIMITED,
             redelivery: Redelivery::new(&config, &state),
@@ -209,28 +206,6 @@ impl Delivery {
         if let Some(lanes) = self.scheduler.lanes_mut() {
             lanes.barrier_committed(number);
         }
-    }
-
-    /// An estimate of the memory that grows with the undelivered and unacknowledged messages.
-    pub fn memory_bytes(&self) -> u64 {
-        // Dead letters count twice, because the replicated state also holds them.
-        let dead = self
-            .state
-            .dead_letters()
-            .map_or(0, |dead| 2 * dead.memory_bytes());
-        let pulls = match &self.mode {
-            Mode::Pull(pulls) => pulls.memory_bytes() as u64,
-            Mode::Push(_) => 0,
-        };
-        self.scheduler.memory_bytes()
-            + self.state.memory_bytes()
-            + self.state.pending().len() as u64 * DEADLINE_BYTES
-            + self
-                .throttle
-                .as_ref()
-                .map_or(0, |throttle| throttle.memory_bytes())
-            + dead
-            + pulls
     }
 
     /// The last sequence that the consumer's filters have skipped. The log records only long skips.
@@ -320,7 +295,7 @@ impl Delivery {
                     payload,
                     reply,
                     available,
-                    is_short_of_memory: self.overdraft.is_some(),
+                    is_short_of_memory: self.freeze.is_some(),
                 };
                 pulls.arrive(now_ns, arrival, &self.config, source, out);
             }
@@ -366,7 +341,7 @@ impl Delivery {
                 Err(Wait::Acks | Wait::Time) => return Ok(rest),
                 Err(wait @ (Wait::Input | Wait::Memory)) => {
                     if wait == Wait::Memory {
-                        self.report_overdraft(out);
+                        self.report_freeze(out);
                         self.pace.back_off(now_ns);
                     }
                     self.end_impatient_pulls(now_ns, out);

@@ -198,6 +198,11 @@ impl Scheduler {
             || (self.lanes()).is_some_and(|lanes| lanes.is_waiting(stream_seq, source))
     }
 
+    /// The memory that scheduling settings add to a delivery which starts from this state.
+    pub(super) fn takeover_bytes(state: &State) -> u64 {
+        LaneScheduler::takeover_bytes(state)
+    }
+
     pub(super) fn memory_bytes(&self) -> u64 {
         self.cursor.memory_bytes() + self.lanes().map_or(0, LaneScheduler::memory_bytes)
     }

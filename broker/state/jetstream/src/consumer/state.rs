@@ -256,6 +256,11 @@ impl State {
         self.pending.len() as u64 * State::PENDING_BYTES + lanes
     }
 
+    /// An estimate of the memory of the dead letters that wait to be copied.
+    pub(crate) fn dead_letter_bytes(&self) -> u64 {
+        self.dead_letters().map_or(0, |dead| dead.memory_bytes())
+    }
+
     /// Removes the pending messages beyond the first `count`, and returns them in parts of that many. Dead letters and
     /// held messages stay, because the rest of the state refers to them.
     pub(crate) fn split_off_pending(&mut self, count: usize) -> Vec<BTreeMap<u64, Pending>> {

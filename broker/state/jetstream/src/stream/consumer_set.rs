@@ -8,7 +8,7 @@ use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
-use crate::consumer::{ConsumerConfig, Fact, Pending, Progress, Scheduling, State};
+use crate::consumer::{ConsumerConfig, Delivery, Fact, Pending, Progress, Scheduling, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
 
@@ -81,6 +81,38 @@ pub(super) fn filters_of(config: &ConsumerConfig) -> Filters {
     )
 }
 
+/// The memory of all consumers' states.
+#[derive(Debug, Default)]
+struct StateSizes {
+    replicated: u64,
+    /// Including what a leader builds from them.
+    on_leader: u64,
+}
+
+impl StateSizes {
+    fn of(consumer: &Consumer) -> StateSizes {
+        let state = &consumer.state;
+        let replicated = state.memory_bytes();
+        let takeover = Delivery::takeover_bytes(state, consumer.scheduling.is_some());
+        StateSizes {
+            replicated,
+            on_leader: replicated + state.dead_letter_bytes() + takeover,
+        }
+    }
+
+    fn add(&mut self, consumer: &Consumer) {
+        let sizes = StateSizes::of(consumer);
+        self.replicated += sizes.replicated;
+        self.on_leader += sizes.on_leader;
+    }
+
+    fn remove(&mut self, consumer: &Consumer) {
+        let sizes = StateSizes::of(consumer);
+        self.replicated -= sizes.replicated;
+        self.on_leader -= sizes.on_leader;
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct ConsumerSet {
     all: Registry<String, Consumer>,
@@ -93,8 +125,7 @@ pub struct ConsumerSet {
     by_replicas: BTreeMap<(i64, bool), BTreeSet<u32>>,
     /// The consumer that most recently needed a message. It is checked first, because it probably needs the next one too.
     slowest: u32,
-    /// The memory of all consumers' states.
-    state_bytes: u64,
+    sizes: StateSizes,
     config_bytes: u64,
     /// The first invariant that a consumer broke.
     pub(super) violation: Option<Violation>,
@@ -212,7 +243,12 @@ impl ConsumerSet {
 
     /// An estimate of the memory that unacknowledged messages and lanes take.
     pub fn state_bytes(&self) -> u64 {
-        self.state_bytes
+        self.sizes.replicated
+    }
+
+    /// An estimate of all the memory that the consumers take on a leader. Any replica may have to lead.
+    pub fn memory_bytes(&self) -> u64 {
+        self.config_bytes + self.sizes.on_leader
     }
 
     /// [`State::apply`] for the consumer of this name, if there is one.
@@ -240,7 +276,7 @@ impl ConsumerSet {
                 _ => {}
             }
         }
-        self.state_bytes -= consumer.state.memory_bytes();
+        self.sizes.remove(consumer);
         let applied = consumer
             .state
             .apply(progress, consumer.config.ack_policy, done);
@@ -248,22 +284,22 @@ impl ConsumerSet {
             self.violation
                 .get_or_insert_with(|| violation.of_consumer(name));
         }
-        self.state_bytes += consumer.state.memory_bytes();
+        self.sizes.add(consumer);
     }
 
     /// [`State::add_pending`] for the consumer of this name, if there is one.
     pub(super) fn add_pending(&mut self, name: &str, part: &BTreeMap<u64, Pending>, by_ns: i64) {
         if let Some((_, consumer)) = self.all.id(name).and_then(|id| self.all.get_mut(id)) {
-            self.state_bytes -= consumer.state.memory_bytes();
+            self.sizes.remove(consumer);
             consumer.state.add_pending(part, by_ns);
-            self.state_bytes += consumer.state.memory_bytes();
+            self.sizes.add(consumer);
         }
     }
 
     /// Adds a consumer, or replaces the one of this name.
     pub(super) fn insert(&mut self, name: String, consumer: Consumer) {
         self.remove(&name);
-        self.state_bytes += consumer.state.memory_bytes();
+        self.sizes.add(&consumer);
         let (id, config, filters) = (self.all.next_id(), &consumer.config, &consumer.filters);
         filters
             .each()
@@ -285,7 +321,7 @@ impl ConsumerSet {
             .filters
             .each()
             .for_each(|filter| self.by_filter.remove(filter, id));
-        self.state_bytes -= consumer.state.memory_bytes();
+        self.sizes.remove(&consumer);
         self.copying.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
         self.config_bytes -= super::config_memory::of_consumer(&consumer.config);

@@ -163,6 +163,14 @@ impl StreamMachine {
         self.last_write_ns.saturating_add(delay_ns)
     }
 
+    /// The stream time at which the next message or message id expires.
+    pub(super) fn next_removal_ns(&self) -> Option<i64> {
+        let window_ns = self.config.duplicate_window_ns;
+        let id_ns = (self.dedupe.oldest_ns()).map(|it| it.saturating_add(window_ns));
+        let all = [id_ns, self.next_aged_ns(), self.next_ttl_ns()];
+        all.into_iter().flatten().min()
+    }
+
     /// When a stream without other commands should free the message ids that have expired.
     fn next_id_sweep_ns(&self) -> Option<i64> {
         let oldest_ns = self

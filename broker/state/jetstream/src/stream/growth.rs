@@ -5,12 +5,15 @@ use super::headers::PublishHeaders;
 use super::limits::limit;
 use super::publish::Rollup;
 use crate::Publish;
-use crate::config::Discard;
+use crate::config::{Discard, Retention};
 
 /// The headers of the marker that deletes a key fit into this.
 const MARKER_BYTES_MAX: usize = 128;
 /// A value in memory that grows by more than this counts as new state.
 const SMALL_GROWTH_BYTES: u64 = 1024;
+
+/// The weight of a subject or a message id in [`StreamMachine::content_size`].
+const ITEM_BYTES: u64 = 128;
 
 /// The net effect of a message on memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,6 +46,22 @@ impl StreamMachine {
             Growth::None | Growth::Turnover => Growth::Entry,
             Growth::Entry | Growth::State => Growth::State,
         }
+    }
+
+    /// A measure of what [`Growth::State`] adds. Unlike the memory itself, it does not depend on checkpoints or on the sizes
+    /// of hash tables, so it is level while a stream replaces what it removes.
+    pub fn content_size(&self, is_in_memory: bool) -> u64 {
+        let state = self.store.state();
+        let payload_bytes = if is_in_memory { state.bytes } else { 0 };
+        (state.num_subjects + self.dedupe.len() as u64) * ITEM_BYTES + payload_bytes
+    }
+
+    /// Whether the stream's messages are being consumed, have all been removed, or expire by this stream time, as its ids may.
+    pub fn is_removing_by(&self, time_ns: i64) -> bool {
+        let state = self.store.state();
+        let is_drained = self.config.retention != Retention::Limits || state.messages == 0;
+        (is_drained && state.messages < state.last_seq)
+            || self.next_removal_ns().is_some_and(|due| due <= time_ns)
     }
 
     /// The growth apart from the message's id.

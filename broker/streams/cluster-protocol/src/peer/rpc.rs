@@ -169,7 +169,11 @@ rpcs! {
         accounts: BTreeMap<String, TierUsage>,
     } -> bool;
     /// Reports the accounts that are short of memory on the caller, in place of its last such report.
-    "pressure": ReportPressure { accounts: PressureReport } -> ();
+    "pressure": ReportPressure {
+        accounts: PressureReport,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        consumers: PressureReport,
+    } -> ();
     /// Reports the fault of the caller's disk. It is repeated while it lasts.
     "disk": ReportDisk { fault: Option<DiskFault> } -> ();
     /// The recent peak delay of the callee's disk, if that is known.

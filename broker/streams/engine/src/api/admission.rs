@@ -106,7 +106,7 @@ impl changes::StreamChanges {
         let needed =
             (unopened + 1) * memory::idle_stream_bytes(env.is_clustered()) + own * STATE_BYTES;
         match pressure {
-            Pressure::Exhausted | Pressure::Overdrawn => Err(limit),
+            Pressure::Exhausted | Pressure::Critical => Err(limit),
             _ if needed > share.headroom() => Err(share.state_limit()),
             _ => Ok(()),
         }
@@ -116,7 +116,7 @@ impl changes::StreamChanges {
 /// MQTT devices need their stream to connect, so the pool admits it for as long as it admits their sessions.
 fn admits_devices(env: &Env, share: &Share) -> bool {
     let (pressure, limit) = env.memory.pressure(share, |_| true);
-    pressure < Pressure::Overdrawn && limit != Reason::StateQuota
+    pressure < Pressure::Critical && limit != Reason::StateQuota
 }
 
 /// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are

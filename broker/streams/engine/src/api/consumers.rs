@@ -281,7 +281,7 @@ fn prepare(
                 validated => validated?,
             };
             let admitted = match config_fits(replica.memory_share(), &config, None) {
-                true => replica.admit_consumer(&name),
+                true => replica.admit_consumer(facts.consumer_count as usize),
                 false => Err(replica.memory_share().state_limit()),
             };
             admitted.map_err(|limit| replica.refusal(limit, 1))?;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replicas::env::Env;
-use replicas::memory::REPORT_LIFETIME;
-use replicas::peer::{PressureReport, rpc};
+use replicas::memory::{REPORT_LIFETIME, Shortages};
+use replicas::peer::rpc;
 use tokio::time::{Instant, sleep};
 
 /// Short, so that a follower's report arrives before it has applied much more.
@@ -16,15 +16,18 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const REPEAT_INTERVAL: Duration = REPORT_LIFETIME.checked_div(5).unwrap();
 
 pub(crate) async fn run(env: Arc<Env>) {
-    let (mut sent, mut sent_at) = (PressureReport::new(), Instant::now());
+    let (mut sent, mut sent_at) = (Shortages::default(), Instant::now());
     loop {
-        let accounts = env.memory.own_report();
-        if is_due(&accounts, &sent, sent_at.elapsed()) {
-            let request = rpc::ReportPressure { accounts };
+        let report = env.memory.own_report();
+        if is_due(&report, &sent, sent_at.elapsed()) {
+            let request = rpc::ReportPressure {
+                accounts: report.state.clone(),
+                consumers: report.consumers.clone(),
+            };
             for peer in env.peers.online() {
                 tokio::spawn(rpc::call(&*env.peers, peer, &request, REPEAT_INTERVAL));
             }
-            (sent, sent_at) = (request.accounts, Instant::now());
+            (sent, sent_at) = (report, Instant::now());
         }
         match sent.is_empty() {
             true => env.memory.has_watched.notified().await,
@@ -33,7 +36,7 @@ pub(crate) async fn run(env: Arc<Env>) {
     }
 }
 
-fn is_due(report: &PressureReport, sent: &PressureReport, age: Duration) -> bool {
+fn is_due(report: &Shortages, sent: &Shortages, age: Duration) -> bool {
     report != sent || !report.is_empty() && age >= REPEAT_INTERVAL
 }
 
@@ -43,8 +46,11 @@ mod tests {
 
     #[test]
     fn changes_are_sent_at_once_and_only_pressure_is_repeated() {
-        let none = PressureReport::new();
-        let some = PressureReport::from([("A".into(), budget::Pressure::Exhausted)]);
+        let none = Shortages::default();
+        let some = Shortages {
+            consumers: [("A".into(), budget::Pressure::Exhausted)].into(),
+            ..Shortages::default()
+        };
         assert!(is_due(&some, &none, Duration::ZERO) && is_due(&none, &some, Duration::ZERO));
         assert!(!is_due(&some, &some, Duration::ZERO) && is_due(&some, &some, REPORT_LIFETIME / 2));
         assert!(!is_due(&none, &none, Duration::MAX));

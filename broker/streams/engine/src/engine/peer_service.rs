@@ -74,7 +74,11 @@ impl Engine {
                 rpc.reply(self.quotas.amend_report(from, rpc.serial, &rpc.accounts))
             }
             Request::ReportPressure(rpc) => {
-                env.memory.set_report(from, rpc.accounts.clone());
+                let report = replicas::memory::Shortages {
+                    state: rpc.accounts.clone(),
+                    consumers: rpc.consumers.clone(),
+                };
+                env.memory.set_report(from, report);
                 rpc.reply(())
             }
             Request::ReportDisk(rpc) => {

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Pressure, Purpose};
+use budget::Pressure;
 use mqtt::limits::Stats;
 use mqtt::store::{Input, Resources, Round, State, Store, TICK_MS};
 use replicas::env::Env;
@@ -36,7 +36,6 @@ pub(super) struct Rounds {
     inbox: Arc<Inbox>,
     inputs: VecDeque<Input>,
     listings: mpsc::Receiver<ListingRequest>,
-    memory: Holding,
     next_tick: Instant,
 }
 
@@ -57,7 +56,6 @@ impl Rounds {
             inbox,
             inputs: VecDeque::new(),
             listings,
-            memory: replica.memory_share().holding(Purpose::State),
             next_tick: Instant::now() + TICK,
         }
     }
@@ -76,11 +74,10 @@ impl Rounds {
     }
 
     async fn run(mut self, rounds: &mpsc::Sender<Computed>) -> Option<Infallible> {
-        self.replica.takeover_charge()(&self.memory, self.store.stats().state_bytes);
         loop {
             let round = self.finish();
             let stats = self.store.stats();
-            self.memory.set(stats.state_bytes);
+            self.replica.session_store_memory().set(stats.state_bytes);
             let (sent, congested) = oneshot::channel();
             rounds.send(Computed { round, stats, sent }).await.ok()?;
             // Wait for work before waiting for the commit, so that the commit does not wake an idle store.
@@ -135,7 +132,7 @@ impl Rounds {
             self.next_tick = Instant::now() + TICK;
             self.store.tick();
         }
-        let share = self.memory.share();
+        let share = self.replica.session_store_memory().share();
         let account_bytes = share
             .state_quota()
             .unwrap_or(u64::MAX)
@@ -163,12 +160,12 @@ impl Rounds {
         };
         Resources {
             memory_bytes: match pressure {
-                Pressure::None => self.memory.ceiling() as usize,
+                Pressure::None => self.replica.session_store_memory().ceiling() as usize,
                 _ => 0,
             },
             storage_bytes,
             journal_bytes,
-            is_overdrawn: pressure == Pressure::Overdrawn,
+            is_overdrawn: pressure == Pressure::Critical,
         }
     }
 

@@ -95,7 +95,7 @@ impl AtomicBatches {
         let is_too_large = self.staging.bytes() > STAGED_BYTES_WHEN_EXHAUSTED
             || replica.memory_share().has_overrun_pool();
         let checked = match replica.memory_pressure() {
-            (Pressure::Exhausted | Pressure::Overdrawn, limit) if is_too_large => {
+            (Pressure::Exhausted | Pressure::Critical, limit) if is_too_large => {
                 Err(replica.refusal(limit, 1))
             }
             _ => replica.read(|machine| machine.check_stream(&message)),

@@ -133,7 +133,7 @@ struct Consumer {
     last_cost: usize,
     /// The cost of its runs since the archive last read ahead for it.
     cost_since_read_ahead: usize,
-    /// The delivery's share of the server's memory budget for state.
+    /// The part of the delivery's memory that the replica is not charged for.
     memory: Holding,
     /// The consumer's part of its account's lanes, once it has run with scheduling settings.
     lane_memory: Option<lane_memory::LaneCharges>,
@@ -163,7 +163,7 @@ impl Consumers {
         let names: Vec<String> =
             replica.read(|machine| machine.consumers().keys().cloned().collect());
         for name in names {
-            self.open(replica, &name, replica.takeover_charge());
+            self.open(replica, &name);
             if let Some((_, consumer)) = self.all.id(&name).and_then(|id| self.all.get_mut(id)) {
                 consumer.delivery.take_over(replica.now_ns());
             }
@@ -206,7 +206,7 @@ impl Consumers {
                         consumer.is_some_and(|one| one.config.has_wildcards())
                     });
                     crate::blocking::run(is_wide && replica.is_large(), || {
-                        self.open(replica, &name, Holding::set)
+                        self.open(replica, &name)
                     });
                     self.announce_pause(replica, &name, before, &mut out);
                 }
@@ -234,10 +234,10 @@ impl Consumers {
         }
     }
 
-    fn open(&mut self, replica: &Replica, name: &str, charge: fn(&Holding, u64)) {
+    fn open(&mut self, replica: &Replica, name: &str) {
         let now_ns = replica.now_ns();
         let Some(id) = self.with_machine(replica, |this, machine| {
-            this.attach(replica, machine, name, now_ns, charge)
+            this.attach(replica, machine, name, now_ns)
         }) else {
             return;
         };

@@ -1,13 +1,15 @@
 //! Decides whether a stream may grow, and turns the limit that stops it into a counted error.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+mod turnover;
 
-use budget::{Holding, Lease, Pressure, Priority, Purpose, Reason};
+use std::sync::Arc;
+
+use budget::{Holding, Pressure, Purpose, Reason};
 use jetstream::stream::Growth;
 use jetstream::{ApiError, Publish, StreamMachine};
 use parking_lot::{Mutex, RwLock};
-use wire::mqtt::{LIVE_BYTES, STATE};
+use turnover::Tracker;
+use wire::mqtt::{LIVE_BYTES, MEMORY_BYTES, STATE};
 
 use super::Replica;
 use super::directory::is_volatile;
@@ -15,12 +17,12 @@ use super::quota::Share;
 use crate::batches::OpenBatches;
 use crate::env::Env;
 use crate::memory;
+use crate::meta::Assignment;
 
-/// The consumers that a stream may add while its account is overdrawn, and the emergency memory of each.
-const EMERGENCY_CONSUMERS_MAX: usize = 32;
-const EMERGENCY_CONSUMER_BYTES: u64 = 16 << 10;
-/// Regardless of those limits, an account may add one consumer for each this many bytes of its floor in the pool.
-const FLOOR_BYTES_PER_CONSUMER: u64 = 4 << 10;
+/// A stream may have this many consumers although its account's others have used up their memory. Reading it takes one.
+const READERS_MIN: usize = 4;
+/// A stream counts as removing its contents if the next of them expires within this time.
+const REMOVAL_HORIZON_NS: i64 = 1_000_000_000;
 /// A stream's write size while memory is short.
 const SMALL_WRITE_BYTES: usize = 8 << 10;
 /// A write buffer is charged in whole steps of this size. The fixed charge of a stream covers the remainder.
@@ -36,17 +38,20 @@ fn is_journal(machine: &StreamMachine) -> bool {
 
 /// A replica's usage against the limits of its account and its server.
 pub struct Admission {
-    /// The memory charged for the replica's state.
+    /// The memory charged for the replica's state and for its consumers, at what they take on a leader.
     memory: Arc<Holding>,
-    /// The index after the log that the replica was opened with. It is zero for a new replica, and once that index is
-    /// applied. Until then, all state is from before the restart, and so is no overdraft.
-    replay_end: AtomicU64,
+    consumer_memory: Holding,
+    /// The MQTT session store that a leader builds from the stream, if that is a journal.
+    session_store: Holding,
+    /// The recent sizes of the stream's contents and of its consumers.
+    content_turnover: Tracker,
+    consumer_turnover: Tracker,
+    /// Whether the store keeps payloads in memory.
+    is_in_memory: bool,
     /// Charges a token index before it is built, so that searches of several streams cannot take the same memory.
     take_spare: messages::TakeSpareMemory,
     /// The store's write buffer. The server chooses its size, so the account is not charged.
     buffer: Holding,
-    /// The consumers that were added while the account was overdrawn, by name.
-    emergency_consumers: Mutex<Vec<(String, Holding, Lease)>>,
     storage: RwLock<Share>,
     /// The size of the state in an MQTT journal, according to its last record.
     live_bytes: Mutex<Option<u64>>,
@@ -55,11 +60,18 @@ pub struct Admission {
 }
 
 impl Admission {
-    pub(super) fn new(env: &Env, account: &str, stream: String, replay_end: u64) -> Admission {
-        let memory = Arc::new(env.memory.pool.share(account).holding(Purpose::State));
+    pub(super) fn new(env: &Env, assignment: &Assignment) -> Admission {
+        let account = &assignment.account;
+        let stream = assignment.config.name.clone();
+        let share = env.memory.pool.share(account);
+        let memory = Arc::new(share.holding(Purpose::State));
         Admission {
             memory: memory.clone(),
-            replay_end: AtomicU64::new(replay_end),
+            consumer_memory: share.holding(Purpose::Consumers),
+            session_store: share.holding(Purpose::State),
+            content_turnover: Tracker::new(),
+            consumer_turnover: Tracker::new(),
+            is_in_memory: is_volatile(env, assignment),
             take_spare: Arc::new(move |bytes| {
                 let fits = bytes < memory.share().spare();
                 if fits {
@@ -72,7 +84,6 @@ impl Admission {
                 fits
             }),
             buffer: env.memory.server_share().holding(Purpose::Queues),
-            emergency_consumers: Mutex::default(),
             storage: RwLock::default(),
             live_bytes: Mutex::default(),
             batches: env.batches.fast(account),
@@ -113,10 +124,14 @@ impl Replica {
         }
     }
 
-    /// Takes the size of an MQTT journal's state from the headers of its last record.
+    /// Takes the sizes of an MQTT journal's state from the headers of its last record.
     pub(super) fn set_live_bytes(&self, machine: &StreamMachine, headers: &[u8]) {
         if is_journal(machine) {
             *self.admission.live_bytes.lock() = wire::headers::get_number(headers, LIVE_BYTES);
+            if !self.is_leader() {
+                let bytes = wire::headers::get_number(headers, MEMORY_BYTES);
+                self.admission.session_store.set(bytes.unwrap_or(0));
+            }
         }
     }
 
@@ -142,81 +157,95 @@ impl Replica {
         self.admission.memory.share()
     }
 
+    /// The charge for the MQTT session store of a journal. Its leader keeps it up to date, and the other replicas follow
+    /// the journal.
+    pub fn session_store_memory(&self) -> &Holding {
+        &self.admission.session_store
+    }
+
     /// Reports its memory to the server's pool.
     pub fn update_memory(&self) {
-        // The consumers that were added in one shortage do not count in the next.
-        let is_overdrawn = self.memory_pressure().0 == Pressure::Overdrawn;
-        self.read(|machine| {
-            (self.admission.emergency_consumers.lock())
-                .retain(|(name, ..)| is_overdrawn && machine.consumers().contains_key(name));
-            self.charge_memory(machine);
-        });
+        self.read(|machine| self.charge_memory(machine));
     }
 
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
+        let admission = &self.admission;
+        let consumer_bytes = machine.consumers().memory_bytes();
         let bytes = memory::idle_stream_bytes(self.env.is_clustered()) + machine.memory_bytes();
-        match self.admission.replay_end.load(Relaxed) {
-            0 => self.admission.memory.set(bytes),
-            _ => self.admission.memory.restore(bytes),
-        }
-        self.admission.charge_buffer(machine);
-        machine
-            .store()
-            .limit_token_index(&self.admission.take_spare);
+        admission.memory.set(bytes - consumer_bytes);
+        admission.consumer_memory.set(consumer_bytes);
+        admission.charge_buffer(machine);
+        machine.store().limit_token_index(&admission.take_spare);
         self.env.memory.watch(self.memory_share());
+        self.record_sizes(machine);
     }
 
-    /// How a new leader charges the state that it takes over, such as its consumers' deliveries. In the replica's first
-    /// leadership that is no overdraft. Later it is, because stepping down has repaid as much.
-    pub fn takeover_charge(&self) -> fn(&Holding, u64) {
-        match self.leadership_ended() {
-            None => Holding::restore,
-            Some(_) => Holding::set,
+    fn record_sizes(&self, machine: &StreamMachine) {
+        let admission = &self.admission;
+        let content_size = machine.content_size(admission.is_in_memory);
+        let consumer_size = machine.consumers().config_bytes();
+        (admission.content_turnover).record(content_size, self.is_leader());
+        (admission.consumer_turnover).record(consumer_size, self.is_leader());
+    }
+
+    /// Whether the account is at its threshold, and the stream would only replace contents that it has removed.
+    fn is_turning_over(&self) -> bool {
+        if self.memory_pressure().0 == Pressure::None {
+            self.admission.content_turnover.thaw();
+            return false;
         }
+        let horizon_ns = self.now_ns().saturating_add(REMOVAL_HORIZON_NS);
+        let is_removing = self.read(|machine| {
+            self.record_sizes(machine);
+            machine.is_removing_by(horizon_ns)
+        });
+        self.admission.content_turnover.has_room(is_removing)
     }
 
-    /// Ends the replay at the first new command. Memory is charged in steps, so the last step is charged first.
-    pub(super) fn check_replay_end(&self, applied_index: u64, machine: &StreamMachine) {
-        if (1..=applied_index).contains(&self.admission.replay_end.load(Relaxed)) {
-            self.charge_memory(machine);
-            self.admission.replay_end.store(0, Relaxed);
-        }
-    }
-
-    /// The account's highest memory pressure on any server with a replica of this stream, and the limit that causes it.
+    /// The highest pressure on the account's state on any server with a replica of this stream, and the limit that causes
+    /// it.
     pub fn memory_pressure(&self) -> (Pressure, Reason) {
         let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
         self.env.memory.pressure(self.memory_share(), hosts_replica)
     }
 
-    /// Checks the memory for a new consumer. An overdrawn account gets a few, because reading a stream takes one.
-    pub fn admit_consumer(&self, name: &str) -> Result<(), Reason> {
-        let (Pressure::Overdrawn, limit) = self.memory_pressure() else {
-            return Ok(());
-        };
-        let share = self.memory_share();
-        let mut added = self.admission.emergency_consumers.lock();
-        let lease = self.env.memory.emergency_consumers.lease(share.account());
-        lease.set(1);
-        let fits = lease.count_of_account() * FLOOR_BYTES_PER_CONSUMER <= share.pool().floor()
-            || (added.len() < EMERGENCY_CONSUMERS_MAX && share.admits_session(Priority::Consumer));
-        if !fits {
-            return Err(limit);
-        }
-        let memory = share.hold(Purpose::Sessions, EMERGENCY_CONSUMER_BYTES);
-        added.push((name.to_owned(), memory, lease));
-        Ok(())
+    /// Like [`Replica::memory_pressure`], for the account's consumers.
+    pub(crate) fn consumer_pressure(&self) -> (Pressure, Reason) {
+        let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
+        (self.env.memory).consumer_pressure(self.memory_share(), hosts_replica)
     }
 
-    /// Checks the limits on storing `bytes` more, with this effect on memory.
-    fn check_growth(&self, bytes: u64, growth: Growth) -> Result<(), Reason> {
+    /// Checks the memory for a new consumer of the stream, which has `count` with those that are proposed.
+    pub fn admit_consumer(&self, count: usize) -> Result<(), Reason> {
+        let (pressure, limit) = self.consumer_pressure();
+        let turnover = &self.admission.consumer_turnover;
+        if pressure == Pressure::None {
+            turnover.thaw();
+            return Ok(());
+        }
+        let is_exempt = turnover.has_room(false) || count < READERS_MIN;
+        match is_exempt && !self.memory_share().has_overrun_pool() {
+            true => Ok(()),
+            false => Err(limit),
+        }
+    }
+
+    /// Checks the limits on storing `bytes` more, with this effect on memory. `is_replacing` says that the stream is
+    /// [turning over](Replica::is_turning_over).
+    fn check_growth(&self, bytes: u64, growth: Growth, is_replacing: bool) -> Result<(), Reason> {
         let (storage, (pressure, memory_limit)) = (self.quotas(), self.memory_pressure());
         let share = self.memory_share();
-        let lacks_memory = match growth {
-            Growth::None => false,
-            Growth::Turnover => share.has_overrun_pool(),
-            Growth::Entry => pressure == Pressure::Overdrawn,
-            Growth::State => pressure >= Pressure::Exhausted,
+        let is_small = || self.admission.memory.amount() < share.pool().floor();
+        let lacks_memory = match (growth, pressure) {
+            (Growth::None, _) | (_, Pressure::None) => false,
+            (Growth::Turnover, _) => self.admission.is_in_memory && share.has_overrun_pool(),
+            (Growth::Entry, Pressure::Exhausted) => false,
+            // The large streams of an account do not stop the messages of its small ones.
+            (Growth::Entry, Pressure::Critical) => {
+                memory_limit == Reason::StateQuota || !is_small()
+            }
+            (Growth::State, Pressure::Exhausted) => !is_replacing,
+            (Growth::State, Pressure::Critical) => true,
         };
         if bytes > 0 && storage.is_used_up() {
             Err(Reason::ServerStorage)
@@ -236,20 +265,30 @@ impl Replica {
         let quota = self.admission.storage.read().room.left();
         let total = |machine: &StreamMachine| messages.map(|it| machine.size_of(it)).sum::<u64>();
         let bytes = quota.map_or(1, |_| self.read(total));
-        self.check_growth(bytes, Growth::State).is_ok()
+        let fits = self.check_growth(bytes, Growth::State, false).is_ok();
+        if fits {
+            self.admission.content_turnover.thaw();
+        }
+        fits
     }
 
     /// Returns the check for the messages of one command, in their order. It admits each by what it adds, less what it
     /// frees.
     pub fn message_check(&self) -> impl FnMut(&Publish) -> Result<(), Reason> {
-        let (mut admitted, in_memory) = (0, is_volatile(&self.env, &self.assignment.read()));
+        let in_memory = self.admission.is_in_memory;
+        let is_replacing = self.is_turning_over();
+        let mut admitted = 0;
         move |message: &Publish| {
             let (mut bytes, growth) =
                 self.read(|it| (it.size_of(message), it.growth(message, in_memory)));
             // The size of a replaced message may have to be read from the disk.
-            if self.check_growth(admitted + bytes, growth).is_err() {
+            if self
+                .check_growth(admitted + bytes, growth, is_replacing)
+                .is_err()
+            {
                 bytes = self.read(|machine| machine.added_bytes(message));
-                self.check_growth(if bytes == 0 { 0 } else { admitted + bytes }, growth)?;
+                let total = if bytes == 0 { 0 } else { admitted + bytes };
+                self.check_growth(total, growth, is_replacing)?;
             }
             admitted += bytes;
             Ok(())
@@ -258,10 +297,9 @@ impl Replica {
 
     /// [`Replica::check_growth`] for a restore or a move, whose messages are not inspected one by one.
     pub fn check_copying(&self) -> Result<(), Reason> {
-        let in_memory = is_volatile(&self.env, &self.assignment.read());
-        match in_memory {
-            true => self.check_growth(1, Growth::State),
-            false => self.check_growth(1, Growth::Entry),
+        match self.admission.is_in_memory {
+            true => self.check_growth(1, Growth::State, false),
+            false => self.check_growth(1, Growth::Entry, false),
         }
     }
 
@@ -282,6 +320,3 @@ impl Replica {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -91,7 +91,6 @@ impl Observer for Outcome<'_> {
         {
             self.replica.set_live_bytes(machine, &last.headers);
         }
-        self.replica.check_replay_end(index, machine);
         let log = &self.replica.log;
         if let Some(id) = command.proposal
             && let Some(request) = RequestId::from_proposal_number(id.number)

@@ -30,7 +30,7 @@ impl Delivery {
             redelivery: &mut self.redelivery,
             source,
             budget: &mut self.budget,
-            memory: match self.overdraft {
+            memory: match self.freeze {
                 Some(_) => LaneMemory::NONE,
                 None => self.lane_memory,
             },

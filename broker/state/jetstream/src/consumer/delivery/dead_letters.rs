@@ -61,8 +61,8 @@ impl Delivery {
 
     /// Makes a dead letter of a pending message.
     pub(super) fn add_dead_letter(&mut self, now_ns: i64, stream_seq: u64, reason: Option<&[u8]>) {
-        let keeps_reason = self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING
-            && self.overdraft.is_none();
+        let keeps_reason =
+            self.state.dead_letters_waiting() < MAX_DEAD_LETTERS_WAITING && self.freeze.is_none();
         let reason = reason.map(|reason| if keeps_reason { reason } else { &[] });
         // Dead letter numbers are based on the time. Otherwise a stream that was recovered from a lagging replica would
         // reuse numbers, and the target would drop the new dead letters as duplicates.

@@ -30,7 +30,7 @@ const MAX_WAITING: usize = 100_000;
 const SNAPSHOTS_PER_PULL: u8 = 8;
 const SNAPSHOT_QUEUE_MAX: usize = 4;
 
-/// While the account's memory is overdrawn, a queue that uses this many bytes accepts no more requests.
+/// While the pressure on the account's consumers is critical, a queue that uses this many bytes accepts no more requests.
 const SHORT_OF_MEMORY_BYTES: usize = 4096;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -267,6 +267,11 @@ impl LaneScheduler {
             && source.subject_of(stream_seq).is_some_and(waits)
     }
 
+    pub(super) fn takeover_bytes(state: &State) -> u64 {
+        let lanes = state.lanes().map_or(0, Lanes::len);
+        lanes as u64 * LANE_BYTES + state.pending().len() as u64 * TRACKED_BYTES
+    }
+
     pub(super) fn memory_bytes(&self) -> u64 {
         (self.lanes.len() + self.groups.backlog_count()) as u64 * LANE_BYTES
             + self.key_bytes

@@ -76,7 +76,7 @@ impl Consumer {
                 Action::ConfirmAck { reply } => confirmations.push(Outgoing::new(reply, "")),
                 Action::Refused { lacks_memory } => {
                     let reason = match lacks_memory {
-                        true => replica.memory_pressure().1,
+                        true => replica.consumer_pressure().1,
                         false => budget::Reason::MaxWaiting,
                     };
                     replica.memory_share().refuse(reason, 1);

@@ -37,12 +37,12 @@ impl Consumer {
             }
         });
         // The other replicas hold the lanes too.
-        let headroom = match replica.memory_pressure().0 {
-            Pressure::None => share.headroom(),
+        let headroom = match replica.consumer_pressure().0 {
+            Pressure::None => share.consumer_headroom(),
             _ => 0,
         };
-        let limit = (headroom / HEADROOM_PER_LANE_BYTE)
-            .max(share.used(Purpose::State) / STATE_PER_LANE_BYTE);
+        let limit =
+            (headroom / HEADROOM_PER_LANE_BYTE).max(share.state_bytes() / STATE_PER_LANE_BYTE);
         let lanes = own.all.share();
         let used_by_others = lanes.used(Purpose::State).saturating_sub(own.all.amount());
         own.grantable = (limit / 4 * 3).saturating_sub(used_by_others);

@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use budget::{Holding, Purpose};
+use budget::Purpose;
 use jetstream::StreamMachine;
 use jetstream::consumer::feed::Feed;
 use jetstream::consumer::source::{Gaps, Reach, StoreSource};
@@ -85,7 +85,7 @@ impl Consumers {
             let mut actions = Vec::new();
             let source = unattended(machine, &consumer.filters);
             consumer.delivery.catch_up(&news, &source, &mut actions);
-            consumer.memory.set(consumer.delivery.memory_bytes());
+            consumer.memory.set(consumer.delivery.extra_bytes());
             if consumer.delivery.has_work() {
                 self.ready.push(id);
             }
@@ -116,7 +116,6 @@ impl Consumers {
         machine: &StreamMachine,
         name: &str,
         now_ns: i64,
-        charge: fn(&Holding, u64),
     ) -> Option<u32> {
         let (replicated, store) = (machine.consumers().get(name)?, machine.store());
         let config = Arc::new(replicated.config.clone());
@@ -168,7 +167,7 @@ impl Consumers {
                     pacer: Pacer::default(),
                     load: None,
                     last_cost: 0,
-                    memory: replica.memory_share().holding(Purpose::State),
+                    memory: replica.memory_share().holding(Purpose::Consumers),
                     lane_memory: None,
                     cost_since_read_ahead: 0,
                     deadline_ns: None,
@@ -179,7 +178,7 @@ impl Consumers {
             }
         };
         consumer.delivery.set_clock_offset(offset_ns);
-        charge(&consumer.memory, consumer.delivery.memory_bytes());
+        consumer.memory.set(consumer.delivery.extra_bytes());
         self.feed.set_interest(
             &mut consumer.subscription,
             false,
@@ -209,7 +208,7 @@ impl Consumer {
             delivery.catch_up(&news, &source, &mut Vec::new());
         }
         delivery.set_clock_offset(machine.timeline().offset_ns());
-        delivery.set_memory_pressure(replica.memory_pressure().0);
+        delivery.set_memory_pressure(replica.consumer_pressure().0);
         gaps
     }
 
@@ -244,7 +243,7 @@ impl Consumer {
     /// is next drained.
     pub(super) fn report(&mut self, feed: &mut Feed) {
         let delivery = &self.delivery;
-        self.memory.set(delivery.memory_bytes());
+        self.memory.set(delivery.extra_bytes());
         feed.set_interest(
             &mut self.subscription,
             delivery.is_wanted(),

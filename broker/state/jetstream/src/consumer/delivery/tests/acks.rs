@@ -340,7 +340,7 @@ fn many_acks_in_any_order_leave_no_deadlines() {
 }
 
 #[test]
-fn only_an_overdrawn_account_stops_unacknowledged_messages_from_growing() {
+fn only_critical_pressure_stops_unacknowledged_messages_from_growing() {
     let config = ConsumerConfig {
         max_ack_pending: 5000,
         ..explicit()
@@ -349,7 +349,7 @@ fn only_an_overdrawn_account_stops_unacknowledged_messages_from_growing() {
     bench.pull("100", "r");
     bench
         .delivery
-        .set_memory_pressure(budget::Pressure::Overdrawn);
+        .set_memory_pressure(budget::Pressure::Critical);
     assert_eq!(bench.pull("5900", "r")[16..], ["no memory"]);
     assert!(bench.run().is_empty(), "it is counted once");
     assert_eq!(
@@ -366,7 +366,7 @@ fn only_an_overdrawn_account_stops_unacknowledged_messages_from_growing() {
 }
 
 #[test]
-fn only_an_overdrawn_account_has_pulls_refused_and_is_told_why() {
+fn only_critical_pressure_refuses_pulls_and_says_why() {
     let config = ConsumerConfig {
         max_waiting: 512,
         ..explicit()
@@ -378,7 +378,7 @@ fn only_an_overdrawn_account_has_pulls_refused_and_is_told_why() {
     assert!((0..511).all(|_| bench.pull("1", "r").is_empty()));
     bench
         .delivery
-        .set_memory_pressure(budget::Pressure::Overdrawn);
+        .set_memory_pressure(budget::Pressure::Critical);
     let refusal = bench.pull("1", "r");
     assert_eq!(refusal[0], "no memory");
     assert!(

@@ -102,7 +102,7 @@ fn a_window_that_is_full_of_retries_is_reported() {
 }
 
 #[test]
-fn retries_keep_their_slots_before_they_overdraw_the_account() {
+fn retries_keep_their_slots_before_the_pressure_is_critical() {
     let mut rig = Rig::new(ConsumerConfig {
         max_ack_pending: 500,
         ..config("fair-by=1")
