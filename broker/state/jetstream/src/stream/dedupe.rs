@@ -3,12 +3,14 @@
 //! They are appended to pages as `length: u32, sequence: u64, time: i64, id`, little-endian. Only the last page
 //! changes, so checkpoints need to store each closed page only once.
 
+mod slots;
+
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
 use bytes::{Buf, BufMut};
-use hashbrown::HashTable;
+use slots::{Slot, Slots};
 
 use super::headers::PublishHeaders;
 use crate::codec::{Damaged, Reader, Writer};
@@ -52,7 +54,7 @@ pub(super) struct Dedupe {
     /// The offset of the oldest unexpired entry in the first page.
     head: usize,
     /// The newest entry of each id.
-    slots: HashTable<Slot>,
+    slots: Slots,
     hasher: RandomState,
     len: usize,
     bytes: usize,
@@ -64,13 +66,6 @@ struct Page {
     /// Shared only once the page is closed.
     entries: Arc<Vec<u8>>,
     key: OnceLock<u64>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Slot {
-    hash: u32,
-    page: u32,
-    offset: u32,
 }
 
 struct Entry<'a> {
@@ -91,11 +86,6 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Repeats a 32-bit hash in both halves, because the table uses the low bits for buckets and the high bits for tags.
-fn widen(hash: u32) -> u64 {
-    u64::from(hash) << 32 | u64::from(hash)
-}
-
 impl Dedupe {
     pub(super) fn len(&self) -> usize {
         self.len
@@ -106,7 +96,7 @@ impl Dedupe {
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
-        (self.bytes + self.slots.allocation_size()) as u64
+        (self.bytes + self.slots.memory_bytes()) as u64
     }
 
     /// Sequence of the message with this id, if it was seen within the window.
@@ -123,7 +113,7 @@ impl Dedupe {
         let fits = |slot: &Slot| {
             slot.hash == hash && self.entry(*slot).is_some_and(|entry| entry.id == id)
         };
-        self.slots.find(widen(hash), fits).copied()
+        self.slots.find(hash, fits)
     }
 
     fn entry(&self, slot: Slot) -> Option<Entry<'_>> {
@@ -177,7 +167,7 @@ impl Dedupe {
     fn append(&mut self, entry: &Entry<'_>) {
         let (hash, last) = (self.hash(entry.id), self.pages.len() - 1);
         if let Some(earlier) = self.find(hash, entry.id) {
-            self.remove_slot(earlier);
+            self.slots.remove(earlier);
         }
         let entries = Arc::make_mut(&mut self.pages[last].entries);
         let slot = Slot {
@@ -189,20 +179,10 @@ impl Dedupe {
         entries.put_u64_le(entry.seq);
         entries.put_i64_le(entry.time_ns);
         entries.put_slice(entry.id);
-        self.slots
-            .insert_unique(widen(hash), slot, |slot| widen(slot.hash));
+        self.slots.insert(slot);
         self.len += 1;
         self.bytes += HEADER_BYTES + entry.id.len();
         self.newest_seq = entry.seq;
-    }
-
-    fn remove_slot(&mut self, slot: Slot) {
-        if let Ok(found) = self
-            .slots
-            .find_entry(widen(slot.hash), |other| *other == slot)
-        {
-            found.remove();
-        }
     }
 
     /// Adds ids that may be known already, or older than known ones. The newest use of an id counts.
@@ -230,9 +210,6 @@ impl Dedupe {
         while self.oldest_ns().is_some_and(|time_ns| time_ns <= limit) {
             self.forget_oldest();
         }
-        if self.len < self.slots.capacity() / 8 {
-            self.slots.shrink_to(2 * self.len, |slot| widen(slot.hash));
-        }
     }
 
     fn forget_oldest(&mut self) {
@@ -240,7 +217,7 @@ impl Dedupe {
             return;
         };
         let (hash, size) = (self.hash(id), HEADER_BYTES + id.len());
-        self.remove_slot(Slot {
+        self.slots.remove(Slot {
             hash,
             page: self.first_page,
             offset: self.head as u32,
