@@ -12,14 +12,19 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 mod block;
+mod column;
 mod cursor;
+mod edges;
 mod entries;
+mod nodes;
 mod packed;
 mod paged;
 mod paged_seqs;
 mod query;
 mod seq_list;
 mod seq_set;
+mod size_class;
+mod slots;
 mod subjects;
 pub(crate) mod table;
 #[cfg(test)]
@@ -35,6 +40,7 @@ use table::Pager;
 use crate::Error;
 pub use seq_list::SeqList;
 use seq_set::SeqSet;
+pub(crate) use slots::NAME_BYTES_MAX;
 pub(crate) use subjects::{Subjects, UNKNOWN_SUBJECT};
 pub use tokens::TakeSpareMemory;
 
@@ -241,7 +247,7 @@ impl<D> Index<D> {
 
     /// The subject that has an id, unless that is [`UNKNOWN_SUBJECT`].
     pub(crate) fn subject_name(&self, id: u32) -> Option<&[u8]> {
-        (id != UNKNOWN_SUBJECT).then(|| &*self.subjects.get(id).name)
+        (id != UNKNOWN_SUBJECT).then(|| self.subjects.name(id))
     }
 
     /// The subject of a message, if it is there and its subject is known.
@@ -302,9 +308,10 @@ impl<D> Index<D> {
         self.blocks.insert(run.start, block);
     }
 
-    /// An estimate of the memory of the subjects and of the resident entries.
+    /// The memory of the subjects and of the resident entries.
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.subjects.memory_bytes() + self.resident_blocks().map(Block::entry_bytes).sum::<u64>()
+        let entries = self.resident_blocks().map(|it| it.entries().memory_bytes());
+        self.subjects.memory_bytes() + entries.sum::<u64>()
     }
 
     /// The sequences of the messages within `seqs`, ascending.

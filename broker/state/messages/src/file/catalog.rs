@@ -16,7 +16,7 @@ use bytes::Bytes;
 use storage::fs::{FileSystem, OpenMode, read_file, write_file};
 
 use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint};
-use crate::index::{Index, PagedSummary};
+use crate::index::{Index, NAME_BYTES_MAX, PagedSummary};
 
 /// Changes stay in the manifest, which every checkpoint rewrites, up to the segment size divided by this.
 const SEGMENT_PER_INLINE: u32 = 128;
@@ -70,7 +70,7 @@ fn encode<'a>(records: impl Iterator<Item = (&'a [u8], PagedSummary)>) -> Vec<u8
 fn decode_into<'a>(rest: &'a [u8], all: &mut HashMap<&'a [u8], PagedSummary>) -> Option<()> {
     let mut from = Decoder::new(rest);
     while !from.rest.is_empty() {
-        let name = from.bytes()?;
+        let name = from.bytes().filter(|it| it.len() <= NAME_BYTES_MAX)?;
         let (count, start, len) = (from.varint()?, from.varint()?, from.varint()?);
         let bounds = start..start.checked_add(len).filter(|_| len >= count)?;
         match count {

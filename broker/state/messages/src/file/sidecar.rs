@@ -16,7 +16,7 @@ use bytes::BufMut;
 use storage::format::NewerFormat;
 use storage::fs::{FileSystem, read_file, write_file};
 
-use crate::index::{Block, Subjects, UNKNOWN_SUBJECT};
+use crate::index::{Block, NAME_BYTES_MAX, Subjects, UNKNOWN_SUBJECT};
 
 use super::codec::{Decoder, checked, put_bytes, put_checksum, put_varint, refuse_newer};
 use super::frames::Frame;
@@ -95,7 +95,7 @@ pub(super) fn write(
 
 /// The content of the sidecar of a block.
 pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
-    let mut names = Vec::new();
+    let mut ids = Vec::new();
     let mut places = HashMap::default();
     let mut records = Vec::new();
     let mut previous = block.base_seq;
@@ -103,10 +103,17 @@ pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     for (at, entry) in block.entries().iter().enumerate() {
         let is_known = entry.is_live() && entry.subject_id() != UNKNOWN_SUBJECT;
         let subject = is_known.then(|| {
-            *places.entry(entry.subject_id()).or_insert_with(|| {
-                names.push(&*subjects.get(entry.subject_id()).name);
-                names.len() - 1
-            })
+            let id = entry.subject_id();
+            let mut add = || {
+                ids.push(id);
+                ids.len() as u32 - 1
+            };
+            // The keys of a bucket need no place in the map.
+            let place = match subjects.get(id).count() {
+                1 => add(),
+                _ => *places.entry(id).or_insert_with(add),
+            };
+            place as usize
         });
         let next = Run {
             first_seq: block.seq_of(at),
@@ -133,10 +140,11 @@ pub(super) fn encode(block: &Block<Segment>, subjects: &Subjects) -> Vec<u8> {
     let times = block.data.times.as_deref().map(Times::encode);
     put_bytes(&mut out, &times.unwrap_or_default());
     // Reserve the exact size, because incremental growth could double the memory.
-    let name_bytes: usize = names.iter().map(|name| LENGTH_BYTES_MAX + name.len()).sum();
+    let names = || ids.iter().map(|id| subjects.name(*id));
+    let name_bytes: usize = names().map(|name| LENGTH_BYTES_MAX + name.len()).sum();
     out.reserve_exact(name_bytes + records.len() + 2 * size_of::<u64>());
-    put_varint(&mut out, names.len() as u64);
-    names.into_iter().for_each(|name| put_bytes(&mut out, name));
+    put_varint(&mut out, ids.len() as u64);
+    names().for_each(|name| put_bytes(&mut out, name));
     out.extend_from_slice(&records);
     put_checksum(&mut out);
     out
@@ -211,7 +219,7 @@ impl Sidecar {
         };
         let mut names = Vec::new();
         for _ in 0..from.varint()? {
-            names.push(from.bytes()?);
+            names.push(from.bytes().filter(|it| it.len() <= NAME_BYTES_MAX)?);
         }
         let has_runs = magic == MAGIC || magic == MAGIC_WITHOUT_TIMES;
         let (mut runs, mut previous, mut offset) = (Vec::new(), name.base_seq, 0u64);

@@ -5,8 +5,6 @@ use std::ops::Range;
 use super::UNKNOWN_SUBJECT;
 use super::entries::Entries;
 
-const DEAD: u32 = 1 << 31;
-
 /// One message in its block.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry {
@@ -14,17 +12,17 @@ pub struct Entry {
     pub(super) seq_delta: u32,
     /// Where the record starts; it ends where the next one starts.
     pub(crate) offset: u32,
-    /// Subject id; the top bit says the message is gone.
-    pub(super) subject: u32,
+    /// The subject's id, or `None` if the message is gone.
+    pub(super) subject: Option<u32>,
 }
 
 impl Entry {
     pub(crate) fn is_live(self) -> bool {
-        self.subject & DEAD == 0
+        self.subject.is_some()
     }
 
     pub(crate) fn subject_id(self) -> u32 {
-        self.subject & !DEAD
+        self.subject.unwrap_or(UNKNOWN_SUBJECT)
     }
 }
 
@@ -123,10 +121,10 @@ impl<D> Block<D> {
         self.base_seq..self.last_seq() + 1
     }
 
-    /// An estimate of what its entries take in memory. The sequence sets of their subjects are about half as large.
+    /// The size of its entries before they are packed, and half as much again for the sequence sets of their subjects.
     pub(crate) fn entry_bytes(&self) -> u64 {
         self.paged()
-            .map_or_else(|| self.entries().memory_bytes() * 3 / 2, |_| 0)
+            .map_or_else(|| self.entries().unpacked_bytes() * 3 / 2, |_| 0)
     }
 
     /// Whether the message's sequence delta and end offset both fit in 32 bits.
@@ -141,7 +139,7 @@ impl<D> Block<D> {
         self.entries_mut().push(Entry {
             seq_delta,
             offset,
-            subject,
+            subject: Some(subject),
         });
         self.end_offset += size_bytes;
         self.live += 1;
@@ -155,7 +153,7 @@ impl<D> Block<D> {
         let first = Entry {
             seq_delta,
             offset: self.end_offset,
-            subject,
+            subject: Some(subject),
         };
         self.entries_mut().push_run(first, size_bytes, count);
         self.end_offset += size_bytes * count;
@@ -165,12 +163,11 @@ impl<D> Block<D> {
 
     pub(crate) fn push_dead(&mut self, seq: u64, size_bytes: u32) {
         let seq_delta = u32::try_from(seq - self.base_seq).expect("checked by can_take");
-        let subject = UNKNOWN_SUBJECT | DEAD;
         let offset = self.end_offset;
         self.entries_mut().push(Entry {
             seq_delta,
             offset,
-            subject,
+            subject: None,
         });
         self.end_offset += size_bytes;
     }
@@ -178,29 +175,29 @@ impl<D> Block<D> {
     /// Marks an entry dead.
     pub(super) fn kill(&mut self, entry: usize, size_bytes: u32) {
         if let Contents::Resident(entries) = &mut self.contents {
-            assert!(entries.at(entry).is_live());
-            entries.set_subject(entry, entries.at(entry).subject_id() | DEAD);
+            entries.kill(entry);
         }
         self.live -= 1;
         self.live_bytes = self.live_bytes.saturating_sub(size_bytes);
     }
 
     pub(crate) fn seq_of(&self, entry: usize) -> u64 {
-        self.base_seq + u64::from(self.entries().at(entry).seq_delta)
+        self.base_seq + u64::from(self.entries().seq_delta(entry))
     }
 
     pub(crate) fn size_of(&self, entry: usize) -> u32 {
-        let end = self
-            .entries()
-            .get(entry + 1)
-            .map_or(self.end_offset, |next| next.offset);
-        end - self.entries().at(entry).offset
+        let entries = self.entries();
+        let end = match entry + 1 < entries.len() {
+            true => entries.offset(entry + 1),
+            false => self.end_offset,
+        };
+        end - entries.offset(entry)
     }
 
     /// Sequence of the last entry, dead or alive.
     pub(crate) fn last_seq(&self) -> u64 {
         let delta = match &self.contents {
-            Contents::Resident(entries) => entries.last().map_or(0, |entry| entry.seq_delta),
+            Contents::Resident(entries) => entries.last_seq_delta(),
             Contents::Paged(paged) => paged.last_delta,
         };
         self.base_seq + u64::from(delta)
@@ -211,20 +208,8 @@ impl<D> Block<D> {
         let Some(delta) = seq.checked_sub(self.base_seq) else {
             return 0;
         };
-        let Ok(delta) = u32::try_from(delta) else {
-            return self.entries().len();
-        };
-        let Some(first) = self.entries().get(0) else {
-            return 0;
-        };
-        // If the block has no gaps, the entry's position follows from its sequence.
-        let guess = delta.saturating_sub(first.seq_delta) as usize;
-        match self.entries().get(guess) {
-            Some(entry) if entry.seq_delta == delta => guess,
-            _ => self
-                .entries()
-                .partition_point(|entry| entry.seq_delta < delta),
-        }
+        let entries = self.entries();
+        u32::try_from(delta).map_or(entries.len(), |delta| entries.lower_bound(delta))
     }
 
     pub(super) fn find(&self, seq: u64) -> Option<usize> {

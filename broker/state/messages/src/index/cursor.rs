@@ -76,9 +76,7 @@ impl<D> Index<D> {
         let mut paged_seq = match &ids {
             None => from_seq,
             Some(ids) => {
-                let paged = ids
-                    .iter()
-                    .filter_map(|id| self.subjects.get(*id).paged.as_ref());
+                let paged = ids.iter().filter_map(|id| self.subjects.get(*id).paged());
                 let ahead = paged
                     .map(|it| it.bounds())
                     .filter(|seqs| seqs.end > from_seq);
@@ -97,7 +95,7 @@ impl<D> Index<D> {
         }
         let Some(ids) = ids else { return Ok(()) };
         let next = |id: u32, seq: u64| {
-            let seq = self.subjects.get(id).seqs.next(seq)?;
+            let seq = self.subjects.get(id).next_resident(seq)?;
             (seq < paged_seq).then_some(Reverse((seq, id)))
         };
         let mut heads: BinaryHeap<_> = ids

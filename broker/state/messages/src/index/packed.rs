@@ -28,21 +28,29 @@ pub(super) fn put(out: &mut Vec<u8>, values: &[u32]) {
             .zip(values)
             .map(|(at, value)| i64::from(*value) - at * i64::from(step))
     };
-    let base = deviations().min().unwrap_or(0);
-    let range = deviations().max().unwrap_or(0) - base;
+    let bounds = deviations().fold((i64::MAX, i64::MIN), |(min, max), deviation| {
+        (min.min(deviation), max.max(deviation))
+    });
+    let (base, max) = if values.is_empty() { (0, 0) } else { bounds };
+    let range = max - base;
     let width = ((i64::BITS - range.leading_zeros()).div_ceil(8) as usize).min(size_of::<u32>());
     for field in [values.len() as u32, base as u32, step] {
         out.extend_from_slice(&field.to_le_bytes());
     }
     out.push(width as u8);
-    let end = out.len() + width * values.len();
-    out.reserve(width * values.len() + size_of::<u32>());
-    for deviation in deviations().filter(|_| width > 0) {
-        // A copy of constant length is much faster.
-        out.extend_from_slice(&((deviation - base) as u32).to_le_bytes());
-        out.truncate(out.len() - (size_of::<u32>() - width));
+    if width == 0 {
+        return;
     }
-    debug_assert_eq!(out.len(), end);
+    let start = out.len();
+    let end = start + width * values.len();
+    out.resize(end + size_of::<u32>(), 0);
+    let residuals = &mut out[start..];
+    for (at, deviation) in deviations().enumerate() {
+        // A copy of constant length is much faster. The next one overwrites its excess.
+        let bytes = ((deviation - base) as u32).to_le_bytes();
+        residuals[at * width..][..bytes.len()].copy_from_slice(&bytes);
+    }
+    out.truncate(end);
 }
 
 impl<'a> Packed<'a> {

@@ -8,7 +8,8 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::block::{Block, Entry, Paged};
-use super::subjects::{Node, UNKNOWN_SUBJECT};
+use super::nodes::Node;
+use super::subjects::UNKNOWN_SUBJECT;
 use super::table::{NO_SUBJECT, Postings, Table};
 use super::{Index, Located, Position};
 use crate::cold::waiting;
@@ -149,7 +150,7 @@ impl<D> Index<D> {
     pub(super) fn paged_subject_id(&self, block: &Block<D>, name: u32) -> Result<u32, Error> {
         let table = self.table(block);
         let id = table.with_name(name, |name| self.subjects.id_of(name))?;
-        table.require(id.filter(|id| self.subjects.get(*id).paged.is_some()))
+        table.require(id.filter(|id| self.subjects.get(*id).paged().is_some()))
     }
 
     /// As [`Index::subject_id`], but faster for the oldest block, from which limits remove one message after the other.
@@ -224,7 +225,7 @@ impl<D> Index<D> {
         match ids.filter(|ids| are_few(ids, postings)) {
             Some(ids) => ids
                 .iter()
-                .map(|id| postings.list_of(&self.subjects.get(*id).name))
+                .map(|id| postings.list_of(self.subjects.name(*id)))
                 .collect(),
             None => postings.lists(filters),
         }
@@ -246,9 +247,9 @@ impl<D> Index<D> {
     }
 
     /// The oldest message of a subject.
-    pub(super) fn first_of(&self, node: &Node) -> Result<Option<u64>, Error> {
-        let resident = node.seqs.first();
-        let Some(paged) = &node.paged else {
+    pub(super) fn first_of(&self, node: Node<'_>) -> Result<Option<u64>, Error> {
+        let resident = node.first_resident();
+        let Some(paged) = node.paged() else {
             return Ok(resident);
         };
         let Range { start, end } = paged.bounds();
@@ -258,7 +259,7 @@ impl<D> Index<D> {
         }
         for block in self.paged_blocks(&seqs) {
             let found = self.search_table(block, |postings| {
-                let list = postings.list_of(&node.name)?;
+                let list = postings.list_of(node.name())?;
                 let list = postings.narrow(list, &seqs)?;
                 self.first_live(postings, list)
             })?;
@@ -271,15 +272,15 @@ impl<D> Index<D> {
     }
 
     /// The newest message of a subject at or before `up_to_seq`.
-    pub(super) fn last_of(&self, node: &Node, up_to_seq: u64) -> Result<Option<u64>, Error> {
+    pub(super) fn last_of(&self, node: Node<'_>, up_to_seq: u64) -> Result<Option<u64>, Error> {
         let (known, unknown) = self.last_in_memory(node, up_to_seq);
         for block in self.paged_blocks(&unknown).rev() {
             let found = self.search_table(block, |postings| {
-                let list = postings.list_of(&node.name)?;
+                let list = postings.list_of(node.name())?;
                 let list = postings.narrow(list, &unknown)?;
                 self.first_live(postings, list.rev())
             })?;
-            if let Some((seq, paged)) = found.zip(node.paged.as_ref()) {
+            if let Some((seq, paged)) = found.zip(node.paged()) {
                 if unknown.end == paged.bounds().end {
                     paged.set_last(seq);
                 }
@@ -291,9 +292,13 @@ impl<D> Index<D> {
 
     /// The newest message of a subject at or before `up_to_seq` that is known without a table, and the sequences in
     /// which a table may list a newer one.
-    pub(super) fn last_in_memory(&self, node: &Node, up_to_seq: u64) -> (Option<u64>, Range<u64>) {
-        let resident = node.seqs.prev(up_to_seq);
-        match node.paged.as_ref().map(|paged| paged.bounds()) {
+    pub(super) fn last_in_memory(
+        &self,
+        node: Node<'_>,
+        up_to_seq: u64,
+    ) -> (Option<u64>, Range<u64>) {
+        let resident = node.prev_resident(up_to_seq);
+        match node.paged().map(|paged| paged.bounds()) {
             None => (resident, 0..0),
             Some(Range { end, .. }) if end - 1 <= up_to_seq && self.live.contains(end - 1) => {
                 (resident.max(Some(end - 1)), 0..0)

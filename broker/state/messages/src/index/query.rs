@@ -4,7 +4,7 @@ use subject::work;
 
 use super::Index;
 use super::cursor::FIRST_BUDGET;
-use super::subjects::Node;
+use super::nodes::Node;
 use super::walk::{Visit, Walk};
 use crate::{Error, Filters};
 
@@ -12,7 +12,7 @@ use crate::{Error, Filters};
 enum Target<'a> {
     Nothing,
     Everything,
-    One(&'a Node),
+    One(Node<'a>),
     Several,
 }
 
@@ -36,9 +36,9 @@ impl Tally {
         }
     }
 
-    fn add(&mut self, node: &Node, from_seq: u64) {
-        self.counted += node.seqs.count_from(from_seq);
-        if let Some(paged) = node.paged.as_ref().filter(|it| it.bounds().end > from_seq) {
+    fn add(&mut self, node: Node<'_>, from_seq: u64) {
+        self.counted += node.count_resident_from(from_seq);
+        if let Some(paged) = node.paged().filter(|it| it.bounds().end > from_seq) {
             self.paged += paged.count;
             self.paged_end = self.paged_end.max(paged.bounds().end);
             self.needs_tables |= paged.bounds().start < from_seq;
@@ -54,7 +54,7 @@ impl<D> Index<D> {
             .map(|literal| self.subjects.node_of(literal))
         {
             Some(None) => Target::Nothing,
-            Some(Some(node)) if node.paged.is_some() && node.count() == self.live.len() => {
+            Some(Some(node)) if node.paged().is_some() && node.count() == self.live.len() => {
                 Target::Everything
             }
             Some(Some(node)) => Target::One(node),
@@ -74,7 +74,7 @@ impl<D> Index<D> {
             Some(_) => self
                 .table(block)
                 .with_name(found.subject, |name| filters.matches(name)),
-            None => Ok(filters.matches(&self.subjects.get(found.subject).name)),
+            None => Ok(filters.matches(self.subjects.name(found.subject))),
         }
     }
 
@@ -101,13 +101,8 @@ impl<D> Index<D> {
         match self.target(filters) {
             Target::Nothing => Ok(None),
             Target::Everything => Ok(self.live.next(from_seq)),
-            Target::One(node)
-                if node
-                    .paged
-                    .as_ref()
-                    .is_none_or(|it| it.bounds().end <= from_seq) =>
-            {
-                Ok(node.seqs.next(from_seq))
+            Target::One(node) if node.paged().is_none_or(|it| it.bounds().end <= from_seq) => {
+                Ok(node.next_resident(from_seq))
             }
             Target::One(_) | Target::Several => self.advance(filters, from_seq),
         }
@@ -220,7 +215,7 @@ impl<D> Index<D> {
             && let Some(id) = Walk::new(&self.subjects, prefix, 0, usize::MAX).find_map(Visit::id)
         {
             let node = self.subjects.get(id);
-            match node.total - node.count() {
+            match node.total() - node.count() {
                 below if below == self.live.len() => {
                     return Tally::exactly(self.live.count_from(from_seq));
                 }
@@ -233,12 +228,12 @@ impl<D> Index<D> {
         while let Some(visit) = walk.next() {
             match visit {
                 Visit::Nothing => {}
-                Visit::Subtree(id) if self.subjects.get(id).total == self.live.len() => {
+                Visit::Subtree(id) if self.subjects.get(id).total() == self.live.len() => {
                     return Tally::exactly(self.live.count_from(from_seq));
                 }
                 Visit::Subtree(id) if from_seq == 0 => {
                     walk.skip_below(id);
-                    tally.counted += self.subjects.get(id).total;
+                    tally.counted += self.subjects.get(id).total();
                 }
                 Visit::Subtree(id) | Visit::Node(id) => tally.add(self.subjects.get(id), from_seq),
             }
@@ -264,13 +259,13 @@ impl<D> Index<D> {
     pub(crate) fn subjects_matching(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
         let mut subjects: Vec<_> = self
             .nodes(filters, 0)
-            .map(|node| (&*node.name, node.count()))
+            .map(|node| (node.name(), node.count()))
             .collect();
         subjects.sort_unstable();
         subjects
     }
 
-    fn nodes(&self, filters: &Filters, floor: u64) -> impl Iterator<Item = &Node> {
+    fn nodes(&self, filters: &Filters, floor: u64) -> impl Iterator<Item = Node<'_>> {
         let ids = self
             .matching_ids(filters, floor, usize::MAX)
             .unwrap_or_default();

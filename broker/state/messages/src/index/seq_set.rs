@@ -23,11 +23,13 @@ pub(crate) enum SeqSet {
     Large(Box<Chunks>),
 }
 
-/// Ascending, and none is empty.
+/// Ascending, and none is empty. The base of each is above all members of the previous one.
 #[derive(Debug, Default)]
 pub(crate) struct Chunks {
     chunks: VecDeque<Chunk>,
     len: u64,
+    /// The sum of [`Chunk::heap_bytes`].
+    heap_bytes: usize,
 }
 
 /// Members as 32-bit offsets from `base`.
@@ -64,15 +66,19 @@ impl SeqSet {
         self.len() == 0
     }
 
-    /// The memory of the set's chunks. This visits all of them.
+    /// The memory that the set has allocated.
+    #[inline]
     pub(crate) fn memory_bytes(&self) -> u64 {
-        let SeqSet::Large(large) = self else { return 0 };
-        let listed = large.chunks.iter().map(|chunk| match &chunk.offsets {
-            Offsets::Run { .. } => 0,
-            Offsets::List(offsets) => offsets.capacity() * size_of::<u32>(),
-            Offsets::Bits { .. } => size_of::<Words>(),
-        });
-        (large.chunks.capacity() * size_of::<Chunk>() + listed.sum::<usize>()) as u64
+        let bytes = match self {
+            SeqSet::Small(list) if list.spilled() => list.capacity() * size_of::<u64>(),
+            SeqSet::Small(_) => 0,
+            SeqSet::Large(large) => {
+                size_of::<Chunks>()
+                    + large.chunks.capacity() * size_of::<Chunk>()
+                    + large.heap_bytes
+            }
+        };
+        bytes as u64
     }
 
     pub(crate) fn first(&self) -> Option<u64> {
@@ -210,16 +216,8 @@ impl SeqSet {
             return list.insert(list.partition_point(|member| *member < seq), seq);
         }
         let large = self.large();
-        let mut at = large.find(seq);
-        let rank = large.chunks[at].rank(seq);
-        if rank > 0 {
-            large.split(at, rank);
-            at += 1;
-        }
-        if at == 0 || !large.chunks[at - 1].try_push(seq) {
-            large.chunks.insert(at, Chunk::run(seq, 1, 1));
-        }
-        large.len += 1;
+        let at = large.find(seq);
+        large.change(at.saturating_sub(1)..at + 1, |it| it.insert(at, seq));
     }
 
     /// Removes a member.
@@ -227,7 +225,10 @@ impl SeqSet {
         match self {
             SeqSet::Small(list) => list.retain(|member| *member != seq),
             SeqSet::Large(large) if large.len == 1 => *self = SeqSet::default(),
-            SeqSet::Large(large) => large.remove(seq),
+            SeqSet::Large(large) => {
+                let at = large.find(seq);
+                large.change(at..at + 1, |it| it.remove(at, seq));
+            }
         }
     }
 
@@ -236,7 +237,7 @@ impl SeqSet {
         if let SeqSet::Small(list) = self {
             let mut large = Chunks {
                 chunks: VecDeque::with_capacity(1),
-                len: 0,
+                ..Chunks::default()
             };
             list.iter().for_each(|seq| large.push(*seq));
             *self = SeqSet::Large(Box::new(large));
@@ -253,24 +254,56 @@ impl Chunks {
     fn find(&self, seq: u64) -> usize {
         match self.chunks.front() {
             Some(first) if seq <= first.last() => 0,
-            _ => self.chunks.partition_point(|chunk| chunk.last() < seq),
+            // Comparing bases reads no list or bitmap.
+            _ => match self.chunks.partition_point(|chunk| chunk.base <= seq) {
+                after @ 1.. if self.chunks[after - 1].last() >= seq => after - 1,
+                after => after,
+            },
         }
     }
 
     #[inline]
     fn push(&mut self, seq: u64) {
         self.len += 1;
-        if !self
-            .chunks
-            .back_mut()
-            .is_some_and(|last| last.try_push(seq))
-        {
-            self.chunks.push_back(Chunk::run(seq, 1, 1));
+        if let Some(last) = self.chunks.back_mut() {
+            let before = last.heap_bytes();
+            let is_pushed = last.try_push(seq);
+            self.heap_bytes = self.heap_bytes + last.heap_bytes() - before;
+            if is_pushed {
+                return;
+            }
         }
+        self.chunks.push_back(Chunk::run(seq, 1, 1));
     }
 
-    fn remove(&mut self, seq: u64) {
-        let mut at = self.find(seq);
+    /// Keeps `heap_bytes` correct through a change that replaces these chunks with any number of others.
+    #[inline]
+    fn change(&mut self, chunks: Range<usize>, change: impl FnOnce(&mut Self)) {
+        let bytes = |it: &Self, chunks: Range<usize>| -> usize {
+            chunks.map(|at| it.chunks[at].heap_bytes()).sum()
+        };
+        let behind = self.chunks.len() - chunks.end;
+        self.heap_bytes -= bytes(self, chunks.clone());
+        change(self);
+        self.heap_bytes += bytes(self, chunks.start..self.chunks.len() - behind);
+    }
+
+    /// Adds a member before or within the chunk `at`.
+    fn insert(&mut self, mut at: usize, seq: u64) {
+        let rank = self.chunks[at].rank(seq);
+        if rank > 0 {
+            self.split(at, rank);
+            at += 1;
+        }
+        self.chunks[at].raise_base_above(seq);
+        if at == 0 || !self.chunks[at - 1].try_push(seq) {
+            self.chunks.insert(at, Chunk::run(seq, 1, 1));
+        }
+        self.len += 1;
+    }
+
+    /// Removes a member of the chunk `at`.
+    fn remove(&mut self, mut at: usize, seq: u64) {
         let chunk = &mut self.chunks[at];
         // Most removals are of the oldest member, which needs no search.
         let mut rank = if chunk.get(0) == seq {
@@ -320,7 +353,7 @@ impl Chunks {
     fn split(&mut self, at: usize, rank: u64) {
         let chunk = &mut self.chunks[at];
         let first = chunk.get(rank);
-        let rest = match &mut chunk.offsets {
+        let mut rest = match &mut chunk.offsets {
             Offsets::Run { step, count } => {
                 Chunk::run(first, *step, std::mem::replace(count, rank) - rank)
             }
@@ -329,6 +362,7 @@ impl Chunks {
                 base: chunk.base,
             },
         };
+        rest.raise_base_above(first - 1);
         self.chunks.insert(at + 1, rest);
     }
 }
@@ -338,6 +372,15 @@ impl Chunk {
         Chunk {
             base,
             offsets: Offsets::Run { step, count },
+        }
+    }
+
+    #[inline]
+    fn heap_bytes(&self) -> usize {
+        match &self.offsets {
+            Offsets::Run { .. } => 0,
+            Offsets::List(offsets) => offsets.capacity() * size_of::<u32>(),
+            Offsets::Bits { .. } => size_of::<Words>(),
         }
     }
 
@@ -453,6 +496,16 @@ impl Chunk {
         true
     }
 
+    /// `seq` must be below its first member.
+    fn raise_base_above(&mut self, seq: u64) {
+        if self.base <= seq {
+            let list = self.list();
+            let first = list[0];
+            list.iter_mut().for_each(|offset| *offset -= first);
+            self.base += u64::from(first);
+        }
+    }
+
     fn list(&mut self) -> &mut VecDeque<u32> {
         if !matches!(self.offsets, Offsets::List(_)) {
             let members = (0..self.len()).map(|rank| (self.get(rank) - self.base) as u32);
@@ -564,6 +617,12 @@ mod tests {
                     model.last().copied()
                 )
             );
+            if let SeqSet::Large(large) = &set {
+                let heap_bytes: usize = large.chunks.iter().map(Chunk::heap_bytes).sum();
+                assert_eq!(large.heap_bytes, heap_bytes);
+                let mut pairs = large.chunks.iter().zip(large.chunks.iter().skip(1));
+                assert!(pairs.all(|(chunk, next)| chunk.last() < next.base));
+            }
             let window = model.get(at).map_or(0..0, |seq| seq - 1..seq + 3000);
             let runs = Vec::from_iter(set.runs(window.clone()));
             assert!(runs.windows(2).all(|pair| pair[0].end < pair[1].start));

@@ -393,3 +393,19 @@ fn a_hint_never_changes_the_id_of_a_subject() {
         }
     }
 }
+
+/// A slot holds only part of the range of sequences.
+#[test]
+fn keys_keep_their_messages_at_any_sequence() {
+    for first in [1, super::slots::INLINE_SEQ_MAX - 2, u64::MAX - 10] {
+        let mut index: Index<()> = Index::new();
+        index.open_block(first, ());
+        for (seq, subject) in (first..).zip(["k.a", "k.b", "k.c", "k.d", "k.a", "k.b"]) {
+            index.append(seq, subject.as_bytes(), 10);
+        }
+        remove_seq(&mut index, first);
+        remove_seq(&mut index, first + 5);
+        let lasts = index.last_per_subject(&Filters::one("k.*"), u64::MAX);
+        assert_eq!(lasts.unwrap(), Vec::from_iter(first + 1..first + 5));
+    }
+}

@@ -3,7 +3,8 @@
 use subject::pattern::split_token;
 use subject::work;
 
-use super::subjects::{ROOT, Subjects};
+use super::nodes::ROOT;
+use super::subjects::Subjects;
 use super::tokens::Candidates;
 
 pub(super) struct Walk<'a> {
@@ -70,7 +71,7 @@ impl<'a> Walk<'a> {
 
     /// Leaves out what is below the [`Visit::Subtree`] that was just returned.
     pub(super) fn skip_below(&mut self, id: u32) {
-        if self.subjects.get(id).first_child != ROOT {
+        if self.subjects.get(id).first_child() != ROOT {
             self.stack.pop();
         }
     }
@@ -78,7 +79,7 @@ impl<'a> Walk<'a> {
     fn enter(&mut self, parent: u32, filter: &'a [u8]) {
         let (token, _) = split_token(filter);
         let with_siblings = token == b"*" || filter == b">";
-        let id = match self.subjects.get(parent).first_child {
+        let id = match self.subjects.get(parent).first_child() {
             first if with_siblings || first == ROOT => first,
             _ => self.subjects.child(parent, token).unwrap_or(ROOT),
         };
@@ -122,7 +123,7 @@ impl Iterator for Walk<'_> {
             let id = candidates.next()?;
             work::add(1);
             return Some(
-                match subject::matches(self.filter, &self.subjects.get(id).name) {
+                match subject::matches(self.filter, self.subjects.name(id)) {
                     true => Visit::Node(id),
                     false => Visit::Nothing,
                 },
@@ -132,12 +133,12 @@ impl Iterator for Walk<'_> {
         let node = self.subjects.get(frame.id);
         work::add(1);
         self.steps += 1;
-        if node.newest < self.floor {
+        if node.newest() < self.floor {
             return Some(Visit::Nothing);
         }
-        if frame.with_siblings && node.next != ROOT {
+        if frame.with_siblings && node.next_sibling() != ROOT {
             self.stack.push(Frame {
-                id: node.next,
+                id: node.next_sibling(),
                 ..frame
             });
         }

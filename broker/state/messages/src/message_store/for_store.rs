@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::cold::waiting;
 use crate::file::Maintenance;
+use crate::index::NAME_BYTES_MAX;
 use crate::store::{NewMessage, Store, Totals};
 use crate::{
     Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
@@ -35,7 +36,7 @@ where
         let size_bytes = self
             .records
             .message_size(subject.len(), headers.len(), payload.len());
-        if subject.len() > usize::from(u16::MAX) || size_bytes > MESSAGE_SIZE_BYTES_MAX {
+        if subject.len() > NAME_BYTES_MAX || size_bytes > MESSAGE_SIZE_BYTES_MAX {
             return Err(Error::TooLarge { size_bytes });
         }
         if let Some(last) = self.index.blocks.back_mut() {
@@ -102,6 +103,10 @@ where
         if seq <= self.index.last_seq {
             let last_seq = self.index.last_seq;
             return Err(Error::OutOfOrder { seq, last_seq });
+        }
+        if message.subject.as_ref().map_or(0, Bytes::len) > NAME_BYTES_MAX {
+            let size_bytes = message.size_bytes;
+            return Err(Error::TooLarge { size_bytes });
         }
         let size_bytes = message.size_bytes.min(MESSAGE_SIZE_BYTES_MAX) as u32;
         self.make_room(seq, size_bytes);
