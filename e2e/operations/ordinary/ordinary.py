@@ -5,7 +5,6 @@ import fnmatch
 import itertools
 import json
 import os
-import resource
 import shutil
 import sys
 
@@ -62,10 +61,7 @@ def prepare_machine(options: argparse.Namespace) -> None:
     for program in programs + ([] if options.disk == "fast" else ["strace"]):
         if not shutil.which(program):
             sys.exit(f"cannot find the program {program}")
-    _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if open_files < MIN_OPEN_FILES:
-        sys.exit(f"the hard limit of open files is {open_files}; the suite needs {MIN_OPEN_FILES}")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
+    limited.raise_open_files(MIN_OPEN_FILES)
     limited.prepare_machine()
 
 

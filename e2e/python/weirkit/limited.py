@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import os
+import resource
 import shutil
 import signal
 import sys
@@ -16,6 +17,8 @@ from weirkit.waiting import DEADLINE, until
 MIB = 1 << 20
 # Go does not read the cgroup's limit, so nats-server gets this part of it as GOMEMLIMIT.
 GO_HEAP_SHARE = 0.8
+# See proc_pid_clear_refs(5).
+RESET_PEAK = "5"
 
 
 class Broker:
@@ -40,17 +43,31 @@ class Broker:
     def is_starting(self) -> bool:
         return not self.is_up
 
+    def _get(self, path: str) -> tuple[int, str]:
+        with contextlib.closing(http.client.HTTPConnection(HOST, self.http_port, timeout=DEADLINE)) as connection:
+            connection.request("GET", f"/{path}")
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def page(self, path: str) -> str:
+        """A monitoring page, whatever its status."""
+        return self._get(path)[1]
+
     def is_healthy(self) -> bool:
         self.server.check()
-        with contextlib.closing(http.client.HTTPConnection(HOST, self.http_port, timeout=DEADLINE)) as connection:
-            connection.request("GET", "/healthz")
-            return connection.getresponse().status == http.HTTPStatus.OK
+        return self._get("healthz")[0] == http.HTTPStatus.OK
 
     def sample_memory(self) -> None:
         if self.server.running:
             # A process that is exiting has no memory figures.
             with contextlib.suppress(OSError, IndexError):
                 self.peak_mib = max(self.peak_mib, self.server.peak_mib())
+
+    def reset_peak(self) -> None:
+        """From now on, the peak is that of what follows."""
+        self.peak_mib = 0.0
+        if self.server.child and self.server.running:
+            Path(f"/proc/{self.server.child.pid}/clear_refs").write_text(RESET_PEAK)
 
     def stop(self) -> None:
         def has_stopped() -> bool:
@@ -81,6 +98,14 @@ def prepare_machine() -> None:
         sys.exit(f"cannot create a memory cgroup, which usually needs root: {error}")
     # Weir has to find its limit in the cgroup.
     os.environ.pop("GOMEMLIMIT", None)
+
+
+def raise_open_files(needed: int) -> None:
+    """Raises the limit as far as it goes, and exits if that is not enough."""
+    _, open_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if open_files < needed:
+        sys.exit(f"the hard limit of open files is {open_files}; the suite needs {needed}")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (open_files, open_files))
 
 
 def start(brokers: list[Broker]) -> None:
