@@ -14,7 +14,7 @@ from pathlib import Path
 from weirkit import DEADLINE, HOST, Cluster, free_port, until
 from weirkit.limited import Broker
 
-from session import PASSWORD, Session, api
+from session import PASSWORD, Session, api, require
 
 BROKERS = 3
 TENANTS, BYSTANDER, SYSTEM = ("A", "B", "C"), "BYSTANDER", "SYS"
@@ -107,30 +107,48 @@ class Members:
         assert found, f"{broker_name(number)} has no metric {name}"
         return float(found[1])
 
+    def save_metrics(self) -> None:
+        """Beside the logs, for the brokers that still answer."""
+        for broker in self.brokers:
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                broker.server.log.with_suffix(".metrics").write_text(broker.page("metrics"))
+
     def has_empty_log(self, number: int) -> bool:
         return self.metric(number, "weir_wal_segments") <= EMPTY_LOG_SEGMENTS
 
     def snapshots_installed(self, number: int) -> int:
         return self.brokers[number].server.log.read_text(errors="replace").count("snapshot installed")
 
+    def led_elsewhere(self, number: int, account: str, streams: Sequence[str]) -> list[str]:
+        """Those of the streams that are replicated, and that this broker does not lead."""
+        session, others = self.session(account, number), []
+        for window in itertools.batched(streams, REQUESTS_MAX, strict=False):
+            requests = [api(f"STREAM.INFO.{stream}") for stream in window]
+            for stream, request, info in zip(window, requests, session.exchange(requests), strict=True):
+                require(request, info)
+                if info["config"]["num_replicas"] > 1 and info["cluster"].get("leader") != broker_name(number):
+                    others.append(stream)
+        return others
+
+    def give_streams(self, number: int, account: str, streams: Sequence[str]) -> None:
+        def leads_all() -> bool:
+            others = self.led_elsewhere(number, account, streams)
+            if others:
+                placement = {"preferred": broker_name(number)}
+                self.session(account, number).exchange([api(f"STREAM.LEADER.STEPDOWN.{it}", placement=placement) for it in others])
+            return not others
+
+        self.wait(f"{broker_name(number)} leads {len(streams)} streams of {account}", leads_all)
+
     def give_leaderships(self, number: int, accounts: Sequence[str]) -> None:
         """Of the meta group, and of each replicated stream in these accounts."""
-        name = broker_name(number)
 
         def leads_meta() -> bool:
             if json.loads(self.brokers[number].page("quorumz"))["leads"]:
                 return True
-            self.session(SYSTEM).exchange([api("META.LEADER.STEPDOWN", placement={"preferred": name})])
+            self.session(SYSTEM).exchange([api("META.LEADER.STEPDOWN", placement={"preferred": broker_name(number)})])
             return False
 
-        def leads_streams(session: Session) -> bool:
-            names = session.pages("STREAM.NAMES", "streams")
-            windows = itertools.batched(names, REQUESTS_MAX, strict=False)
-            infos = [info for window in windows for info in session.exchange([api(f"STREAM.INFO.{stream}") for stream in window])]
-            others = [it["config"]["name"] for it in infos if it["config"]["num_replicas"] > 1 and it["cluster"].get("leader") != name]
-            session.exchange([api(f"STREAM.LEADER.STEPDOWN.{stream}", placement={"preferred": name}) for stream in others])
-            return not others
-
-        self.wait(f"{name} leads the meta group", leads_meta)
+        self.wait(f"{broker_name(number)} leads the meta group", leads_meta)
         for account in accounts:
-            self.wait(f"{name} leads the streams of {account}", partial(leads_streams, self.session(account, number)))
+            self.give_streams(number, account, self.session(account, number).pages("STREAM.NAMES", "streams"))

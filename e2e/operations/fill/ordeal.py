@@ -100,6 +100,7 @@ class Ordeal:
             self.bystander.await_round()
             remark = outcome
         except AssertionError, OSError, Refused, Died:
+            self.members.save_metrics()
             time.sleep(EXIT_SECONDS)
             self.members.check()
             raise
@@ -147,14 +148,21 @@ class Ordeal:
         """Reads everything with that broker as the leader."""
         self.members.give_leaderships(number, [*self.accounts, BYSTANDER])
         for stream in self.streams:
-            session = self.members.session(stream.account, number)
-            if isinstance(stream, Copy):
-                self.members.wait(f"{stream.name} is complete or reports an error", partial(stream.has_ended, session))
-            stream.verify(session)
+            self._verify_stream(stream, number)
         with self.bystander.lock:
-            for stream in self.bystander.orders, self.bystander.settings:
-                stream.verify(self.members.session(BYSTANDER, number))
+            self._verify_stream(self.bystander.orders, number)
+            self._verify_stream(self.bystander.settings, number)
         return ""
+
+    def _verify_stream(self, stream: Stream, number: int) -> None:
+        session = self.members.session(stream.account, number)
+        if isinstance(stream, Copy):
+            self.members.wait(f"{stream.name} is complete or reports an error", partial(stream.has_ended, session))
+        stream.verify(session)
+        # A broker hands over surplus leaderships once they are a minute old, so it keeps this one for the second reading.
+        if self.members.led_elsewhere(number, stream.account, [stream.name]):
+            self.members.give_streams(number, stream.account, [stream.name])
+            stream.verify(session)
 
     def _burst(self) -> None:
         """Overwrites the large values, in all of their buckets at once."""

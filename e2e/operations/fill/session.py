@@ -62,6 +62,12 @@ class Session(Client):
             self.socket.close()
             raise
 
+    def send(self, data: bytes) -> None:
+        try:
+            super().send(data)
+        except TimeoutError:
+            raise TimeoutError(f"the broker has not read {len(data)} bytes within {DEADLINE:.0f} s: {data[:40]!r}") from None
+
     def operation(self, timeout: float | None = None) -> Message | str:
         operation = super().operation(timeout)
         if isinstance(operation, str) and operation.startswith("-ERR"):
