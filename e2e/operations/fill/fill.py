@@ -10,7 +10,7 @@ from pathlib import Path
 
 from weirkit import clean_up_on_sigterm, limited
 
-from loads import CONNECTIONS_MAX, KINDS, Part
+from loads import BOUNDED_KINDS, CONNECTIONS_MAX, KINDS, Part
 from members import BROKERS, TENANTS, Died
 from ordeal import STEPS, Ordeal, Plan, Step
 from session import Refused
@@ -40,6 +40,8 @@ def draw_mix(seed: int) -> list[str]:
     weights = {heavy: chance.choice(HEAVY_WEIGHTS)} | {
         it: chance.choice(LIGHT_WEIGHTS) for it in chance.sample(kinds, chance.choice(LIGHT_PARTS))
     }
+    if weights.keys() <= set(BOUNDED_KINDS):
+        weights[chance.choice([it for it in kinds if it not in BOUNDED_KINDS])] = 1
     accounts = TENANTS[: chance.choice((1, len(TENANTS)))]
     return [
         f"{kind}:{weight}:{chance.choice(accounts)}:{'R1' if chance.random() < (HEAVY_SINGLE_CHANCE if kind == heavy else SINGLE_CHANCE) else 'R3'}"

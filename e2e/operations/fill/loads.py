@@ -9,7 +9,7 @@ from typing import NamedTuple
 from weirkit.limited import MIB
 
 from ledgers import Copy, Shape, Stream, Written
-from members import BROKERS, Members
+from members import BROKERS, FULL_SHARE, Members
 from session import Refused, Session
 
 MEGABYTE = 1_000_000
@@ -152,7 +152,10 @@ def pending(load: Load) -> Iterator[None]:
     for stream in itertools.cycle(backlogs):
         [name] = stream.add_consumers(load.session, 1, max_ack_pending=batch * batches)
         for _ in range(batches):
-            stream.consume(load.session, name, batch)
+            # A full broker holds deliveries back without an error. A leader change can cut one pull short too.
+            is_held_back = all(stream.consume(load.session, name, batch) < batch for _ in range(2))
+            if is_held_back and load.members.pool_share() >= FULL_SHARE:
+                raise Refused(f"{stream.name}.{name} gets no more deliveries")
             yield
 
 
@@ -164,7 +167,7 @@ def copied(load: Load, origin_count: int) -> Iterator[None]:
 
 
 def connections(load: Load) -> Iterator[None]:
-    """It ends before the descriptors do, so it cannot be the only kind in a mix."""
+    """It ends before the descriptors do."""
     while len(load.crowd.accounts) < CONNECTIONS_MAX:
         for _ in range(CONNECTIONS_PER_MIB):
             load.crowd.add(load.members, load.part.account)
@@ -192,3 +195,5 @@ KINDS: dict[str, Callable[[Load], Iterator[None]]] = {
     "sources": lambda load: copied(load, load.chance.choice((2, 20))),
     "connections": connections,
 }
+# These end at another limit, and may leave the pool to the other parts.
+BOUNDED_KINDS = ("memory", "connections")

@@ -22,6 +22,8 @@ TENANTS, BYSTANDER, SYSTEM = ("A", "B", "C"), "BYSTANDER", "SYS"
 RECOVERY_SECONDS = 5 * DEADLINE
 POLL_SECONDS = 0.25
 REQUESTS_MAX = 100
+# A refusal before the fullest broker has used this part of its pool would leave the steps nothing to test.
+FULL_SHARE = 0.4
 # A log that has been emptied has no more segments than this.
 EMPTY_LOG_SEGMENTS = 3
 
@@ -112,6 +114,10 @@ class Members:
         for broker in self.brokers:
             with contextlib.suppress(OSError, http.client.HTTPException):
                 broker.server.log.with_suffix(".metrics").write_text(broker.page("metrics"))
+
+    def pool_share(self) -> float:
+        """The part of its pool that the fullest broker uses."""
+        return max(self.metric(it, "weir_memory_used_bytes") / self.metric(it, "weir_memory_limit_bytes") for it in range(BROKERS))
 
     def has_empty_log(self, number: int) -> bool:
         return self.metric(number, "weir_wal_segments") <= EMPTY_LOG_SEGMENTS

@@ -11,19 +11,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from weirkit import HOST, Process, limited
-from weirkit.limited import MIB
 
 import loads
 from bystander import Bystander
 from ledgers import Copy, Stream, Written
 from loads import Crowd, Load, Part
-from members import BROKERS, BYSTANDER, Died, Members, broker_name
-from session import PASSWORD, Refused, Session
+from members import BROKERS, BYSTANDER, FULL_SHARE, Died, Members, broker_name
+from session import PASSWORD, Refused, Session, StoreFull
 
 # Each large value is overwritten so often in a burst, which puts 400 MB into the log.
 BURST_ROUNDS = 10
-# A refusal before the fullest broker has used this part of its pool would leave the steps nothing to test.
-FULL_SHARE = 0.4
 # The fill fails if it has offered so many times the memory limit without a refusal.
 OFFERED_LIMITS_MAX = 10
 # Clients notice a killed broker before the kernel has finished with it.
@@ -120,29 +117,26 @@ class Ordeal:
         }
         chance = random.Random(self.plan.seed)
         for _ in range(OFFERED_LIMITS_MAX * self.plan.memory_mib):
-            assert growing, "this mix cannot fill a broker"
+            assert growing, f"a mix needs a kind other than {' and '.join(loads.BOUNDED_KINDS)}"
             [load] = chance.choices(list(growing), [part.weight for part in growing.values()])
             try:
                 next(load)
-            except StopIteration:
+            except StopIteration, StoreFull:
                 del growing[load]
             except Refused as refusal:
-                return f"{self._describe_fill()}; refused: {refusal}"
+                share = self.members.pool_share()
+                outcome = f"{share:.0%} of the pool: {self._describe_state()}; refused: {refusal}"
+                assert share >= FULL_SHARE, f"only {outcome}"
+                return outcome
             self.bystander.check()
         raise AssertionError("nothing was refused")
 
-    def _describe_fill(self) -> str:
-        used = max(self.members.metric(number, "weir_memory_used_bytes") for number in range(BROKERS))
-        pool = self.members.metric(0, "weir_memory_limit_bytes")
+    def _describe_state(self) -> str:
         messages = sum(it.complete * (it.shape.history or 1) for it in self.streams if isinstance(it, Written))
         consumers = sum(len(stream.consumers) for stream in self.streams)
         pending = sum(position.delivered for stream in self.streams for position in stream.consumers.values())
-        description = (
-            f"{used / MIB:.0f} of {pool / MIB:.0f} MiB: {len(self.streams)} streams, {messages} messages, {consumers} consumers, "
-            f"{pending} deliveries, {len(self.crowd.accounts)} connections"
-        )
-        assert used >= FULL_SHARE * pool, f"refused at only {description}"
-        return description
+        connections = len(self.crowd.accounts)
+        return f"{len(self.streams)} streams, {messages} messages, {consumers} consumers, {pending} deliveries, {connections} connections"
 
     def verify(self, number: int) -> str:
         """Reads everything with that broker as the leader."""

@@ -21,6 +21,10 @@ class Refused(Exception):
     """A broker has no memory for something."""
 
 
+class StoreFull(Refused):
+    """Memory streams have reached `max_memory_store`. In a cluster, that can leave most of the pool free."""
+
+
 class Request(NamedTuple):
     subject: str
     payload: bytes = b""
@@ -45,7 +49,8 @@ def is_refusal(error: dict[str, Any]) -> bool:
 
 def require(request: Request, answer: Any) -> None:
     if error := answer.get("error"):
-        raise (Refused if is_refusal(error) else AssertionError)(f"{request.subject[:80]}: {error}")
+        kind = StoreFull if error.get("err_code") == INSUFFICIENT_RESOURCES else Refused if is_refusal(error) else AssertionError
+        raise kind(f"{request.subject[:80]}: {error}")
 
 
 class Session(Client):
