@@ -16,6 +16,7 @@ mod column;
 mod cursor;
 mod edges;
 mod entries;
+mod newest;
 mod nodes;
 mod packed;
 mod paged;
@@ -33,6 +34,7 @@ mod tokens;
 mod walk;
 
 pub(crate) use block::{Block, Paged};
+pub(crate) use newest::Newest;
 use paged::SubjectIds;
 pub(crate) use paged_seqs::PagedSummary;
 use table::Pager;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::{
     Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
     Filters, Journal, PendingIndexes, Purge, ReadLimits, Repack, Repacked, Rewrite, Rewritten,
-    State, StoredMessage, TakeSpareMemory,
+    SeqList, State, StoredMessage, TakeSpareMemory,
 };
 
 mod for_store;
@@ -156,8 +156,11 @@ pub trait MessageStore: Archival + Send + Sync {
     fn count_matching(&self, filters: &Filters, from_seq: u64) -> u64;
 
     /// For each matching subject, its last sequence at or before `up_to_seq` (none if all are
-    /// later), ascending.
-    fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> Vec<u64>;
+    /// later). A long list is kept up to date, so that only the first such query visits the subjects.
+    fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> SeqList;
+
+    /// Whether every message matches and is the only one of its subject. False if finding that out needs a search.
+    fn is_one_per_subject(&self, filters: &Filters) -> bool;
 
     /// The first message whose time is at or after `time_ns`, `last_seq + 1` if all are older.
     /// Relies on times that do not decrease.

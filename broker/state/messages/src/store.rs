@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 
 use crate::cold::waiting;
 use crate::index::table::ENTRIES_PER_PAGE;
-use crate::index::{Index, Located};
+use crate::index::{Index, Located, Newest};
 use crate::{Erase, Error, Journal, StoredMessage};
 
 mod records;
@@ -23,6 +23,7 @@ pub struct Store<R: Records> {
     pub(crate) first_time: Mutex<(u64, i64)>,
     /// Present while journaling is on.
     pub(crate) journal: Mutex<Option<Journal>>,
+    pub(crate) newest: Newest,
 }
 
 impl<R: Records> Store<R> {
@@ -44,11 +45,13 @@ impl<R: Records> Store<R> {
             totals,
             first_time: Mutex::new((0, 0)),
             journal: Mutex::default(),
+            newest: Newest::default(),
         }
     }
 
     /// Called after an index change that is not journaled message by message.
     pub(crate) fn overflow_journal(&mut self) {
+        self.newest.clear();
         if let Some(journal) = self.journal.get_mut() {
             journal.overflow();
         }
@@ -83,6 +86,8 @@ impl<R: Records> Store<R> {
         if let Some(journal) = self.journal.get_mut() {
             journal.record(seq, self.index.subject_name(subject), true);
         }
+        let listed = self.newest.contains(seq);
+        let listed = listed.then(|| self.index.subject_name(subject).map(<[u8]>::to_vec));
         self.index.remove(found, subject);
         let size_bytes = self.records.accounted_size(found);
         self.totals.bytes = self.totals.bytes.saturating_sub(size_bytes);
@@ -90,6 +95,9 @@ impl<R: Records> Store<R> {
             .forget(&mut self.index.blocks[found.at.block], found, erase);
         if let Some(block) = self.index.take_if_empty(found.at.block) {
             self.records.drop_block(block);
+        }
+        if let Some(name) = listed.flatten() {
+            self.newest.remove(&self.index, seq, &name);
         }
         Ok(true)
     }
@@ -105,6 +113,7 @@ impl<R: Records> Store<R> {
             }
             None => {}
         }
+        self.newest.clear();
         for block in self.index.take_all() {
             self.records.drop_block(block);
         }

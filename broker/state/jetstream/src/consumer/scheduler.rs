@@ -218,7 +218,7 @@ impl Scheduler {
 
     /// Recounts the undelivered messages after stream changes that were not reported individually.
     pub(super) fn resync(&mut self, cx: &mut Context<'_>) {
-        self.cursor.recount(cx.state, cx.source);
+        self.cursor.recount(cx.source);
         if let Policy::Lanes(lanes) = &mut self.policy {
             lanes.rebuild(lanes.settings().clone(), &self.cursor, cx);
         }
@@ -231,7 +231,7 @@ impl Scheduler {
         {
             lanes.count_removals(news, self.cursor.next_seq());
         }
-        self.cursor.count(news, cx.state, cx.source);
+        self.cursor.count(news, cx.source);
     }
 
     /// Starts a turn, and does the maintenance that needs no receiver. Returns false if that used up the turn's budget.

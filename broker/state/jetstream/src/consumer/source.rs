@@ -1,6 +1,6 @@
 //! The interface through which a delivery reads its stream.
 
-use messages::{Error, Filters, MessageStore, StoredMessage};
+use messages::{Error, Filters, MessageStore, SeqList, StoredMessage};
 
 use crate::timeline::Timeline;
 
@@ -42,8 +42,9 @@ pub trait MessageSource {
     /// Sequence of the newest message that matches the filters.
     fn last_matching(&self) -> Option<u64>;
 
-    /// The newest sequence, at or before `up_to_seq`, of each matching subject, ascending.
-    fn last_per_subject(&self, up_to_seq: u64) -> Vec<u64>;
+    /// The newest sequence, at or before `up_to_seq`, of each matching subject. `None` if the stream is known to have no
+    /// other messages.
+    fn last_per_subject(&self, up_to_seq: u64) -> Option<SeqList>;
 
     /// Sequence of the first message of the stream stored at or after `time_ns`; last + 1 if none.
     fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error>;
@@ -149,8 +150,9 @@ impl MessageSource for StoreSource<'_> {
         self.store.last_matching(self.filters, u64::MAX)
     }
 
-    fn last_per_subject(&self, up_to_seq: u64) -> Vec<u64> {
-        self.store.last_per_subject(self.filters, up_to_seq)
+    fn last_per_subject(&self, up_to_seq: u64) -> Option<SeqList> {
+        let needs_list = !self.store.is_one_per_subject(self.filters);
+        needs_list.then(|| self.store.last_per_subject(self.filters, up_to_seq))
     }
 
     fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error> {

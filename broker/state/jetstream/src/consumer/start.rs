@@ -27,9 +27,9 @@ impl State {
                 None => first_seq,
             },
             DeliverPolicy::LastPerSubject => {
-                let first_last = source.last_per_subject(last_seq).first().copied();
-                let start = first_last
-                    .unwrap_or(last_seq)
+                let newest = source.last_per_subject(last_seq);
+                let start = newest
+                    .map_or(first_seq, |newest| newest.front().unwrap_or(last_seq))
                     .clamp(first_seq, last_seq + 1);
                 return Ok(State::starting_with_last_per_subject(start, last_seq));
             }

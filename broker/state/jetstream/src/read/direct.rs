@@ -185,11 +185,11 @@ impl DirectGet {
         };
         let subjects = request.multi_last.iter();
         let filters = Filters::new(subjects.map(|text| Bytes::copy_from_slice(text.as_bytes())));
-        let mut chosen = store.last_per_subject(&filters, up_to_seq);
-        if chosen.len() > MULTI_LAST_MAX {
+        let newest = store.last_per_subject(&filters, up_to_seq);
+        if newest.len() > MULTI_LAST_MAX as u64 {
             return Ok(Err(status(413, "Too Many Results")));
         }
-        chosen.retain(|seq| *seq >= request.seq);
+        let chosen = Vec::from_iter(newest.iter().filter(|seq| *seq >= request.seq));
         if chosen.is_empty() {
             return Ok(Err(status(404, "No Results")));
         }

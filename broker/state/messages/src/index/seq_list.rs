@@ -11,6 +11,13 @@ pub struct SeqList {
 }
 
 impl SeqList {
+    pub(super) fn of(seqs: SeqSet) -> SeqList {
+        SeqList {
+            memory_bytes: seqs.memory_bytes(),
+            seqs,
+        }
+    }
+
     pub fn len(&self) -> u64 {
         self.seqs.len()
     }
@@ -51,10 +58,7 @@ impl FromIterator<u64> for SeqList {
     fn from_iter<I: IntoIterator<Item = u64>>(ascending: I) -> SeqList {
         let mut seqs = SeqSet::default();
         ascending.into_iter().for_each(|seq| seqs.push(seq));
-        SeqList {
-            memory_bytes: seqs.memory_bytes(),
-            seqs,
-        }
+        SeqList::of(seqs)
     }
 }
 

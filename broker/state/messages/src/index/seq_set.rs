@@ -17,14 +17,14 @@ const BITS_SPAN: u64 = LIST_MAX;
 /// The member count at which a bitmap becomes smaller than a list. It turns back into a list at half this count.
 const BITS_MIN: u64 = 64;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum SeqSet {
     Small(SmallVec<u64, 2>),
     Large(Box<Chunks>),
 }
 
 /// Ascending, and none is empty. The base of each is above all members of the previous one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Chunks {
     chunks: VecDeque<Chunk>,
     len: u64,
@@ -33,13 +33,13 @@ pub(crate) struct Chunks {
 }
 
 /// Members as 32-bit offsets from `base`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Chunk {
     base: u64,
     offsets: Offsets,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Offsets {
     Run { step: u64, count: u64 },
     List(VecDeque<u32>),

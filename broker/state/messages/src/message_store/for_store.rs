@@ -12,7 +12,7 @@ use crate::store::{NewMessage, Store, Totals};
 use crate::{
     Archival, Backlog, Checkpoint, Checkpointed, Compression, DamagedMessage, Erase, Error,
     Filters, Journal, MESSAGE_SIZE_BYTES_MAX, MessageStore, PendingIndexes, Purge, ReadLimits,
-    Repack, Repacked, Rewrite, Rewritten, State, StoredMessage, TakeSpareMemory,
+    Repack, Repacked, Rewrite, Rewritten, SeqList, State, StoredMessage, TakeSpareMemory,
 };
 
 impl<R: Maintenance> MessageStore for Store<R>
@@ -42,6 +42,7 @@ where
         if let Some(last) = self.index.blocks.back_mut() {
             self.records.before_append(last, payload);
         }
+        self.newest.append(&self.index, seq, subject);
         self.make_room(seq, size_bytes as u32);
         self.index.append(seq, subject, size_bytes as u32);
         if let Some(journal) = self.journal.get_mut() {
@@ -109,6 +110,7 @@ where
             return Err(Error::TooLarge { size_bytes });
         }
         let size_bytes = message.size_bytes.min(MESSAGE_SIZE_BYTES_MAX) as u32;
+        self.newest.clear();
         self.make_room(seq, size_bytes);
         match &message.subject {
             Some(subject) => self.index.append(seq, subject, size_bytes),
@@ -147,6 +149,7 @@ where
 
     fn memory_bytes(&self) -> u64 {
         self.index.memory_bytes()
+            + self.newest.memory_bytes()
             + self.pending_indexes().reserved_bytes
             + self
                 .records
@@ -356,8 +359,12 @@ where
         self.infallible(|| self.index.count_matching(filters, from_seq))
     }
 
-    fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> Vec<u64> {
-        self.infallible(|| self.index.last_per_subject(filters, up_to_seq))
+    fn last_per_subject(&self, filters: &Filters, up_to_seq: u64) -> SeqList {
+        self.infallible(|| self.newest.list(&self.index, filters, up_to_seq))
+    }
+
+    fn is_one_per_subject(&self, filters: &Filters) -> bool {
+        self.infallible(|| self.index.is_one_per_subject(filters))
     }
 
     fn seq_at_time_in(&self, seqs: Range<u64>, time_ns: i64) -> Result<Option<u64>, Error> {

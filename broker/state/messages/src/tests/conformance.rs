@@ -130,9 +130,18 @@ fn knows_its_subjects() {
         store.remove(6, Erase::No).expect("removed");
         assert_eq!(store.last_for(b"a"), Some(4));
         let everything = Filters::everything();
-        assert_eq!(store.last_per_subject(&everything, u64::MAX), [3, 4, 5]);
-        assert_eq!(store.last_per_subject(&everything, 2), [1, 2]);
-        assert_eq!(store.last_per_subject(&filters(&["b.>"]), 4), [1, 3]);
+        assert_eq!(
+            Vec::from_iter(store.last_per_subject(&everything, u64::MAX).iter()),
+            [3, 4, 5]
+        );
+        assert_eq!(
+            Vec::from_iter(store.last_per_subject(&everything, 2).iter()),
+            [1, 2]
+        );
+        assert_eq!(
+            Vec::from_iter(store.last_per_subject(&filters(&["b.>"]), 4).iter()),
+            [1, 3]
+        );
         assert_eq!(store.last_matching(&filters(&["b.*"]), 4), Some(3));
         assert_eq!(store.last_matching(&filters(&["*"]), u64::MAX), Some(4));
     });

@@ -311,6 +311,21 @@ fn compare(model: &Model, store: &dyn MessageStore, kept: &[Filters], probe: u64
         let last = model.matching(filters).rfind(|seq| *seq <= probe);
         assert_eq!(store.last_matching(filters, probe), last, "{filters:?}");
     }
+    // No more filters than the store keeps lists for.
+    for filters in kept.iter().step_by(2) {
+        for up_to_seq in [u64::MAX, probe] {
+            let earlier = model.matching(filters).filter(|seq| *seq <= up_to_seq);
+            let by_subject = earlier.map(|seq| (&model.messages[&seq].subject, seq));
+            let mut by_subject = Vec::from_iter(by_subject);
+            by_subject.reverse();
+            by_subject.sort_by_key(|(subject, _)| *subject);
+            by_subject.dedup_by_key(|(subject, _)| *subject);
+            let mut expected = Vec::from_iter(by_subject.into_iter().map(|(_, seq)| seq));
+            expected.sort_unstable();
+            let listed = store.last_per_subject(filters, up_to_seq);
+            assert_eq!(Vec::from_iter(listed.iter()), expected, "{filters:?}");
+        }
+    }
     for subject in SUBJECTS {
         let filter = filters(&[subject]);
         assert_eq!(

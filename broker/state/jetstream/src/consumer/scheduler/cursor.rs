@@ -17,6 +17,8 @@ pub(super) struct Cursor {
     next_seq: u64,
     /// For `last_per_subject`: the newest message of each subject. These are delivered before all other messages.
     newest: SeqList,
+    /// Up to this sequence, only the messages in `newest` are delivered.
+    listed_until: u64,
     /// Matching messages at or after `next_seq`.
     remaining: u64,
     /// The consumer starts at a sequence that the stream has not reached, so not all new messages
@@ -57,7 +59,7 @@ impl Cursor {
     /// The next message. If there is none, the cursor moves to the end of the stream.
     #[inline]
     pub(super) fn peek(&mut self, cx: &mut Context<'_>) -> Result<u64, Wait> {
-        let from_seq = self.next_seq.max(cx.state.last_per_subject_until() + 1);
+        let from_seq = self.next_seq.max(self.listed_until + 1);
         if let Some(newest) = self.newest.front() {
             return Ok(newest);
         }
@@ -110,9 +112,9 @@ impl Cursor {
     }
 
     /// Counts the messages that were added or removed ahead of the cursor.
-    pub(super) fn count(&mut self, news: &News<'_>, state: &State, source: &dyn MessageSource) {
+    pub(super) fn count(&mut self, news: &News<'_>, source: &dyn MessageSource) {
         let (lowest, highest) = (*news.removed_within.start(), *news.removed_within.end());
-        let until = state.last_per_subject_until();
+        let until = self.listed_until;
         let removed = if lowest >= self.next_seq.max(until + 1) {
             news.removed.len()
         } else if highest >= self.next_seq {
@@ -125,31 +127,33 @@ impl Cursor {
         };
         self.remaining = (self.remaining + news.added).saturating_sub(removed as u64);
         if self.starts_beyond_end {
-            self.recount(state, source);
+            self.recount(source);
         }
     }
 
     /// Lists the newest message of each subject if the deliver policy needs that, and counts the remaining messages.
     pub(super) fn list_newest(&mut self, state: &State, source: &dyn MessageSource) {
         let until = state.last_per_subject_until();
-        let newest = match self.next_seq <= until {
-            true => source.last_per_subject(until),
-            false => Vec::new(),
+        let newest = (self.next_seq <= until).then(|| source.last_per_subject(until));
+        (self.newest, self.listed_until) = match newest.flatten() {
+            Some(newest) => (newest, until),
+            None => (SeqList::default(), 0),
         };
-        let ahead = newest.into_iter().filter(|seq| *seq >= self.next_seq);
-        self.newest = ahead.collect();
-        self.count_remaining(state, source);
+        while self.newest.front().is_some_and(|seq| seq < self.next_seq) {
+            self.newest.pop_front();
+        }
+        self.count_remaining(source);
     }
 
     /// Recounts the remaining messages. If a subject's newest message was removed, no older message replaces it.
-    pub(super) fn recount(&mut self, state: &State, source: &dyn MessageSource) {
+    pub(super) fn recount(&mut self, source: &dyn MessageSource) {
         let is_left = |seq: &u64| *seq >= self.next_seq && source.contains(*seq);
         self.newest = SeqList::from_iter(self.newest.iter().filter(is_left));
-        self.count_remaining(state, source);
+        self.count_remaining(source);
     }
 
-    fn count_remaining(&mut self, state: &State, source: &dyn MessageSource) {
-        let from_seq = self.next_seq.max(state.last_per_subject_until() + 1);
+    fn count_remaining(&mut self, source: &dyn MessageSource) {
+        let from_seq = self.next_seq.max(self.listed_until + 1);
         self.starts_beyond_end = from_seq > source.last_seq() + 1;
         self.remaining = self.newest.len() + source.count_matching(from_seq);
     }

@@ -136,7 +136,7 @@ impl Pair {
                 seqs,
                 counts,
                 ends,
-                store.last_per_subject(&filters, seq),
+                Vec::from_iter(store.last_per_subject(&filters, seq).iter()),
                 found,
             )
         };

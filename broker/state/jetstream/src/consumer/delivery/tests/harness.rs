@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use messages::{Error, Filters, StoredMessage};
+use messages::{Error, Filters, SeqList, StoredMessage};
 
 use crate::consumer::ack::{AckSubject, AckToken};
 use crate::consumer::action::{Action, Advisory};
@@ -106,16 +106,17 @@ impl MessageSource for Stream {
         self.matching(0).next_back().map(|message| message.seq)
     }
 
-    fn last_per_subject(&self, up_to_seq: u64) -> Vec<u64> {
+    fn last_per_subject(&self, up_to_seq: u64) -> Option<SeqList> {
         let mut newest = BTreeMap::new();
         for message in self.matching(0).filter(|message| message.seq <= up_to_seq) {
             newest.insert(message.subject.clone(), message.seq);
         }
-        newest
-            .into_values()
-            .collect::<BTreeSet<u64>>()
-            .into_iter()
-            .collect()
+        let needs_list = newest.len() < self.messages.len();
+        needs_list.then(|| {
+            BTreeSet::from_iter(newest.into_values())
+                .into_iter()
+                .collect()
+        })
     }
 
     fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error> {

@@ -111,6 +111,30 @@ fn after_the_newest_of_each_subject_everything_follows() {
 }
 
 #[test]
+fn a_stream_with_one_message_per_subject_is_delivered_without_a_list() {
+    let config = ConsumerConfig {
+        deliver_policy: DeliverPolicy::LastPerSubject,
+        ..explicit()
+    };
+    let mut stream = Stream::default();
+    for subject in ["a", "b", "c", "d"] {
+        stream.add(subject, 0);
+    }
+    stream.messages.remove(&1);
+    let mut bench = Bench::on(config, stream);
+    assert_eq!(
+        bench.replicated,
+        State::starting_with_last_per_subject(2, 4)
+    );
+    bench.publish("c");
+    bench.remove(3);
+    assert_eq!(bench.pull("1", "r"), ["r <- 1.2.1/2"]);
+    bench.commit();
+    bench.change_leader();
+    assert_eq!(bench.pull("9", "r"), ["r <- 1.4.2/1", "r <- 1.5.3/0"]);
+}
+
+#[test]
 fn a_newest_message_that_is_removed_has_no_substitute() {
     let config = ConsumerConfig {
         deliver_policy: DeliverPolicy::LastPerSubject,
