@@ -24,6 +24,7 @@ mod histories;
 mod isolation;
 mod kills;
 mod large_payloads;
+mod large_reads;
 mod leaving;
 mod limits;
 mod link_config;

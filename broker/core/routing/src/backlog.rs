@@ -52,7 +52,8 @@ pub struct Backlog {
 }
 
 impl Account {
-    /// The backlog of the receivers of `subject`. A sender that can wait checks it before sending more.
+    /// The backlog of the receivers of `subject`. A sender that can wait checks it before sending more, and that
+    /// makes their backlogs count as deliveries.
     pub fn backlog(&self, subject: &[u8]) -> Backlog {
         self.at_recipient(subject, |account, subject| {
             let (matches, mut is_remote) = (account.matches(subject), false);
@@ -87,7 +88,8 @@ fn is_congested(sub: &Sub) -> bool {
         Target::Handler(handler) => return handler.backpressure().is_some(),
         Target::Service(_) => return false,
     };
-    let out = target.out.lock();
+    let mut out = target.out.lock();
+    out.note_paced();
     out.pending() > CONGESTED_BYTES.min(target.max_pending / 4)
         || holds_scarce_memory(&out)
         || out.share().must_defer_deliveries()

@@ -93,8 +93,12 @@ pub struct Outbound {
     /// The memory charge for `capacity`. It is not updated while the queue holds only a few bytes that are about to be
     /// written.
     memory: Holding,
-    /// The part of it that consumers may have caused.
+    /// The part of it that consumers and gets may have caused.
     deliveries: Holding,
+    /// A sender that can wait has asked about this queue.
+    is_paced: bool,
+    /// The largest message since the queue was last empty.
+    largest_bytes: usize,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
     /// Present from when a route or gateway is congested until it has drained.
@@ -126,6 +130,8 @@ impl Outbound {
             capacity: 0,
             memory: share.holding(Purpose::Backlogs),
             deliveries: share.holding(Purpose::Deliveries),
+            is_paced: false,
+            largest_bytes: 0,
             next_check: 0,
             lacked_memory: false,
             buffered: 0,
@@ -297,6 +303,7 @@ impl Outbound {
 
     #[cold]
     fn make_room(&mut self, size: usize) {
+        self.largest_bytes = self.largest_bytes.max(size);
         let mut charged = self.tail.capacity();
         let next = if charged == 0 {
             Some(take_chunk(size))
@@ -342,11 +349,19 @@ impl Outbound {
         }
     }
 
+    /// Counts the queue among the deliveries from now on. The replies to gets cannot be told from other messages.
+    pub(crate) fn note_paced(&mut self) {
+        if !std::mem::replace(&mut self.is_paced, true) && self.memory.amount() > 0 {
+            self.charge();
+        }
+    }
+
     pub(crate) fn charge(&self) {
-        if self.consumer_deliveries > 0 {
-            // Consumers must not wait for a connection that has stalled. It is evicted if they need its memory.
+        if self.is_paced || self.consumer_deliveries > 0 {
+            // Senders must not wait for a connection that has stalled. It is evicted if they need its memory.
             let bytes = if self.is_stalled() { 0 } else { self.capacity };
-            self.deliveries.set(bytes.min(CONGESTED_BYTES) as u64);
+            let bytes_max = CONGESTED_BYTES.max(self.largest_bytes);
+            self.deliveries.set(bytes.min(bytes_max) as u64);
         }
         let chunks = self.full.len() * size_of::<Chunk>();
         self.memory
@@ -372,6 +387,7 @@ impl Outbound {
                 (self.writer, self.blocked_since, self.chunk_since) = (Writer::Idle, None, None);
                 self.full.shrink_to_fit();
                 self.overload = None;
+                self.largest_bytes = 0;
                 return None;
             }
         };
@@ -652,6 +668,18 @@ mod tests {
             share.must_defer_deliveries()
         });
         assert_eq!(defers, [true, false]);
+    }
+
+    #[test]
+    fn a_reply_counts_in_full_once_a_sender_has_asked_about_its_queue() {
+        let share = budget::Pool::unlimited().share("A");
+        let mut out = Outbound::new(&share);
+        out.append(8 << 20, |buf| buf.extend(vec![0; 8 << 20]));
+        assert_eq!(share.used(Purpose::Deliveries), 0);
+        out.note_paced();
+        assert_eq!(share.used(Purpose::Deliveries), 8 << 20);
+        drain(&mut out, usize::MAX);
+        assert_eq!(share.used(Purpose::Deliveries), 0);
     }
 
     #[test]

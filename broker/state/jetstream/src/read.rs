@@ -17,7 +17,7 @@ use crate::error::ApiError;
 use crate::stream::{StreamMachine, Timeline};
 use crate::timestamp::Timestamp;
 
-pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, parse_request};
+pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, Position, parse_request};
 
 /// Most deleted sequences a stream info response lists.
 pub const MAX_DELETED_DETAILS: usize = 1_000_000;

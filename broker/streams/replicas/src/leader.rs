@@ -19,6 +19,7 @@ mod outbox;
 mod pacing;
 mod rate_limit;
 pub mod read_index;
+pub mod receiver;
 mod remote_pulls;
 mod stream;
 mod subscriptions;

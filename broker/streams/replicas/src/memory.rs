@@ -1,5 +1,7 @@
 //! JetStream's use of the server's memory, and what the other servers of the cluster report about theirs.
 
+pub(crate) mod readers;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,6 +66,7 @@ pub struct Memory {
     cache_charge: Holding,
     /// Counts the part of each account's state that consumers use for lanes.
     pub(crate) lanes: Arc<Pool>,
+    pub(crate) readers: readers::Lines,
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
@@ -88,6 +91,7 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             lanes: Pool::unlimited(),
+            readers: readers::Lines::default(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),

@@ -1,7 +1,6 @@
 //! Direct gets, which return stored messages without a JSON response around them.
 
 use std::fmt::Write;
-use std::vec;
 
 use bytes::{Bytes, BytesMut};
 use messages::{Filters, MessageStore, StoredMessage};
@@ -56,18 +55,26 @@ pub struct DirectGet {
     /// Whether this is a batch request. Each reply then has the number of remaining messages, and an end-of-batch
     /// status follows.
     batch: bool,
-    remaining_messages: u64,
-    remaining_bytes: u64,
-    num_pending: u64,
-    last_seq: u64,
+    at: Position,
     up_to_seq: Option<u64>,
-    sent: u64,
     /// The last reply's timestamp and its text form. It is cached because messages that were stored together share a
     /// timestamp.
     time: (Option<i64>, String),
     /// A batch's header blocks are built in `scratch`, and then copied into the shared allocation `blocks`.
     scratch: Vec<u8>,
     blocks: BytesMut,
+}
+
+/// How far a direct get has come.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Position {
+    /// No message below this sequence remains to be sent.
+    from_seq: u64,
+    remaining_messages: u64,
+    remaining_bytes: u64,
+    num_pending: u64,
+    last_seq: u64,
+    sent: u64,
     done: bool,
 }
 
@@ -77,10 +84,10 @@ enum Source {
     Exact(u64),
     /// The newest message of a subject.
     Last(String),
-    /// The matching messages from a sequence on.
-    Next { filters: Filters, from_seq: u64 },
-    /// The sequences that a `multi_last` request selected.
-    Chosen(vec::IntoIter<u64>),
+    /// The matching messages.
+    Next(Filters),
+    /// The sequences that a `multi_last` request selected, ascending.
+    Chosen(Vec<u64>),
 }
 
 impl DirectGet {
@@ -105,16 +112,15 @@ impl DirectGet {
             source: Source::Last(request.last_by_subj.clone()),
             no_headers: request.no_hdr,
             batch: batch > 0,
-            remaining_messages: batch.max(1),
-            remaining_bytes: limit.map_or(max_bytes, |limit| limit.min(max_bytes)),
-            num_pending: 0,
-            last_seq: 0,
+            at: Position {
+                remaining_messages: batch.max(1),
+                remaining_bytes: limit.map_or(max_bytes, |limit| limit.min(max_bytes)),
+                ..Position::default()
+            },
             up_to_seq: None,
-            sent: 0,
             time: (None, String::new()),
             scratch: Vec::new(),
             blocks: BytesMut::new(),
-            done: false,
         };
         if !request.multi_last.is_empty() {
             return get.choose(store, timeline, request);
@@ -130,16 +136,16 @@ impl DirectGet {
         &mut self,
         store: &dyn MessageStore,
     ) -> Result<Option<DirectReply>, messages::Error> {
-        if self.done {
+        if self.at.done {
             return Ok(None);
         }
-        if self.remaining_messages == 0 || self.remaining_bytes == 0 {
+        if self.at.remaining_messages == 0 || self.at.remaining_bytes == 0 {
             return Ok(self.end());
         }
         match self.message(store)? {
             Some(message) => Ok(Some(self.reply(message))),
-            None if self.sent == 0 => {
-                self.done = true;
+            None if self.at.sent == 0 => {
+                self.at.done = true;
                 Ok(Some(status(404, "Message Not Found")))
             }
             None => Ok(self.end()),
@@ -148,7 +154,16 @@ impl DirectGet {
 
     /// Whether the last reply has been returned.
     pub fn is_done(&self) -> bool {
-        self.done
+        self.at.done
+    }
+
+    pub fn position(&self) -> Position {
+        self.at
+    }
+
+    /// Returns to an earlier position, because the replies since then were not sent.
+    pub fn rewind(&mut self, position: Position) {
+        self.at = position;
     }
 
     fn first(
@@ -166,9 +181,10 @@ impl DirectGet {
         }
         let filters = filter(&request.next_by_subj);
         if self.batch {
-            self.num_pending = store.count_matching(&filters, from_seq);
+            self.at.num_pending = store.count_matching(&filters, from_seq);
         }
-        Ok(Source::Next { filters, from_seq })
+        self.at.from_seq = from_seq;
+        Ok(Source::Next(filters))
     }
 
     fn choose(
@@ -194,13 +210,13 @@ impl DirectGet {
             return Ok(Err(status(404, "No Results")));
         }
         if !self.batch {
-            self.remaining_messages = u64::MAX;
+            self.at.remaining_messages = u64::MAX;
         }
         self.batch = true;
         self.no_headers = false;
-        self.num_pending = chosen.len() as u64;
+        self.at.num_pending = chosen.len() as u64;
         self.up_to_seq = Some(up_to_seq);
-        self.source = Source::Chosen(chosen.into_iter());
+        self.source = Source::Chosen(chosen);
         Ok(Ok(self))
     }
 
@@ -208,27 +224,28 @@ impl DirectGet {
         &mut self,
         store: &dyn MessageStore,
     ) -> Result<Option<StoredMessage>, messages::Error> {
-        match &mut self.source {
+        match &self.source {
             Source::Exact(seq) => store.get(*seq),
             Source::Last(subject) => last_message(store, subject),
-            Source::Next { filters, from_seq } => {
-                let Some(seq) = store.next_matching(filters, *from_seq) else {
+            Source::Next(filters) => {
+                let Some(seq) = store.next_matching(filters, self.at.from_seq) else {
                     return Ok(None);
                 };
                 // Read before advancing, so that the next call retries a failed read.
                 let message = store.get(seq)?;
-                *from_seq = seq + 1;
+                self.at.from_seq = seq + 1;
                 Ok(message)
             }
             // A selected message may have been removed since. Skip it and continue with the next.
             Source::Chosen(chosen) => {
-                while let Some(seq) = chosen.as_slice().first() {
+                let next = chosen.partition_point(|seq| *seq < self.at.from_seq);
+                for seq in &chosen[next..] {
                     let message = store.get(*seq)?;
-                    chosen.next();
+                    self.at.from_seq = seq + 1;
                     if message.is_some() {
                         return Ok(message);
                     }
-                    self.num_pending = self.num_pending.saturating_sub(1);
+                    self.at.num_pending = self.at.num_pending.saturating_sub(1);
                 }
                 Ok(None)
             }
@@ -236,19 +253,19 @@ impl DirectGet {
     }
 
     fn reply(&mut self, message: StoredMessage) -> DirectReply {
-        self.num_pending = self.num_pending.saturating_sub(1);
+        self.at.num_pending = self.at.num_pending.saturating_sub(1);
         let size = message.subject.len() + message.headers.len() + message.payload.len();
-        self.remaining_bytes = self.remaining_bytes.saturating_sub(size as u64);
-        self.remaining_messages -= 1;
-        self.sent += 1;
+        self.at.remaining_bytes = self.at.remaining_bytes.saturating_sub(size as u64);
+        self.at.remaining_messages -= 1;
+        self.at.sent += 1;
         let headers = if self.no_headers {
             Bytes::new()
         } else {
             self.headers(&message)
         };
-        self.last_seq = message.seq;
+        self.at.last_seq = message.seq;
         if !self.batch {
-            self.done = true;
+            self.at.done = true;
         }
         DirectReply {
             headers,
@@ -282,13 +299,13 @@ impl DirectGet {
 
     fn add_progress(&self, headers: Builder) -> Builder {
         headers
-            .add_number("Nats-Num-Pending", self.num_pending)
-            .add_number("Nats-Last-Sequence", self.last_seq)
+            .add_number("Nats-Num-Pending", self.at.num_pending)
+            .add_number("Nats-Last-Sequence", self.at.last_seq)
     }
 
     /// The reply that ends a batch.
     fn end(&mut self) -> Option<DirectReply> {
-        self.done = true;
+        self.at.done = true;
         if !self.batch {
             return None;
         }

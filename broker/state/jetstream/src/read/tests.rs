@@ -210,6 +210,28 @@ fn a_batch_counts_down() {
 }
 
 #[test]
+fn a_rewound_get_repeats_its_replies() {
+    let store = store();
+    for json in [
+        r#"{"last_by_subj":"kv.a"}"#,
+        r#"{"seq":2,"batch":3}"#,
+        r#"{"multi_last":["kv.*"]}"#,
+    ] {
+        let get = DirectGet::start(&store, &Timeline::default(), "S", &request(json), 1 << 20);
+        let mut get = get.unwrap().unwrap();
+        let mut replies = 0;
+        while !get.is_done() {
+            let position = get.position();
+            let rest = Vec::from_iter(std::iter::from_fn(|| get.next(&store).unwrap()));
+            get.rewind(position);
+            assert_eq!(get.next(&store).unwrap().as_ref(), rest.first(), "{json}");
+            replies += 1;
+        }
+        assert_eq!(replies, direct(json).len(), "{json}");
+    }
+}
+
+#[test]
 fn too_many_subjects_are_refused() {
     let mut store = MemoryStore::new();
     for seq in 1..=MULTI_LAST_MAX as u64 + 1 {

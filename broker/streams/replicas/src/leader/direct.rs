@@ -1,22 +1,24 @@
 //! Direct gets, which every replica answers outside the leader's task.
 //!
 //! A get that needs no waiting is answered on the task that read it. Any other joins its connection's [`lane`], where it
-//! waits for the read [`barrier`] and the disk.
+//! waits for the read [`barrier`], the disk and its [`Receiver`].
 
 mod answer;
 mod barrier;
 mod lane;
 
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use answer::Answer;
 use bytes::Bytes;
 use consensus::NodeId;
 use jetstream::consumer::status;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::LocalStream;
+use super::receiver::Receiver;
 use crate::bus::{Handler, Incoming, Outgoing};
+use crate::memory::readers::Line;
 use crate::replica::Replica;
 
 /// Replaces `$JS.API.` in a get that a follower forwards to the leader.
@@ -24,8 +26,11 @@ pub const TO_LEADER: &str = "$JS.LEADER.";
 
 /// The maximum number of one stream's gets that wait for the disk at the same time.
 const COLD_GETS_MAX: usize = 64;
-/// The maximum number of one stream's long gets that continue outside their lane.
-const LONG_GETS_MAX: usize = 1000;
+/// The maximum number of one stream's gets that continue outside their lane, because they are long or wait for their
+/// receiver.
+const LONG_GETS_MAX: usize = 4096;
+
+const UNAVAILABLE: &str = "503 No Leader";
 
 /// The direct gets that are under way at one replica.
 pub struct Gets {
@@ -33,6 +38,8 @@ pub struct Gets {
     barrier: barrier::Barrier,
     cold: Semaphore,
     long: Arc<Semaphore>,
+    /// The account's line, from the first large reply on.
+    line: OnceLock<Arc<Line>>,
 }
 
 impl Gets {
@@ -42,11 +49,26 @@ impl Gets {
             barrier: barrier::Barrier::default(),
             cold: Semaphore::new(COLD_GETS_MAX),
             long: Arc::new(Semaphore::new(LONG_GETS_MAX)),
+            line: OnceLock::new(),
         }
     }
 
     pub fn waiting(&self) -> usize {
         self.lanes.waiting()
+    }
+
+    /// Lets a get continue on a task of its own for as long as it holds the result, unless too many do.
+    pub fn try_detach(&self) -> Option<OwnedSemaphorePermit> {
+        self.long.clone().try_acquire_owned().ok()
+    }
+}
+
+impl LocalStream {
+    /// Paces the replies to one get.
+    pub fn receiver(&self, reply: &[u8]) -> Receiver {
+        let replica = &self.replica;
+        let find = || (replica.env.memory.readers).of(replica.memory_share().account());
+        Receiver::new(replica, self.gets.line.get_or_init(find), reply)
     }
 }
 
@@ -84,16 +106,9 @@ impl Handler for GetHandler {
 
 /// Answers a get, unless that needs a wait or much work.
 fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) -> bool {
-    let replica = &*local.replica;
-    if !barrier::is_open(local, is_leader) {
-        return false;
-    }
-    let reply = Answer::parse(message)
-        .ok()
-        .and_then(|it| it.try_single(replica));
-    reply
-        .map(|reply| replica.env.bus.publish(message.account, &[reply]))
-        .is_some()
+    barrier::is_open(local, is_leader)
+        && Answer::parse(message)
+            .is_ok_and(|mut answer| answer.read_single(&local.replica) && answer.try_send(local))
 }
 
 /// Sends a get to the leader. False if that is unreachable, or the get was forwarded before.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::env::Env;
 use crate::peer::rpc;
 
-const PROBE_BYTES: usize = 1024 * 1024;
+pub(super) const PROBE_BYTES: usize = 1024 * 1024;
 /// The bytes that may be sent while a probe is unanswered.
 const WINDOW_BYTES: usize = 8 * PROBE_BYTES;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,15 +51,10 @@ impl Pacer {
     }
 
     fn probe(&self, env: &Env, account: &str, subject: String) {
-        let request = rpc::IsCongested {
-            account: account.to_owned(),
-            subject: subject.clone(),
-        };
-        let call = |node| rpc::call(&*env.peers, node, &request, PROBE_TIMEOUT);
-        let answers = join_all(env.peers.online().into_iter().map(call));
+        let answer = probe(env, account, &subject);
         let window = self.0.clone();
         tokio::spawn(async move {
-            let is_congested = answers.await.contains(&Some(true));
+            let is_congested = answer.await;
             let mut window = window.lock();
             window.is_probing = false;
             if is_congested {
@@ -69,4 +64,19 @@ impl Pacer {
             }
         });
     }
+}
+
+/// Whether any other server finds the receivers of `subject` congested.
+pub(super) fn probe(
+    env: &Env,
+    account: &str,
+    subject: &str,
+) -> impl Future<Output = bool> + Send + use<> {
+    let request = rpc::IsCongested {
+        account: account.to_owned(),
+        subject: subject.to_owned(),
+    };
+    let call = |node| rpc::call(&*env.peers, node, &request, PROBE_TIMEOUT);
+    let answers = join_all(env.peers.online().into_iter().map(call));
+    async move { answers.await.contains(&Some(true)) }
 }

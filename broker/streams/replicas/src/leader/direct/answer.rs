@@ -1,18 +1,16 @@
 //! Reads the replies to one direct get, piece by piece.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use jetstream::StreamMachine;
 use jetstream::api::stream::MsgGetRequest;
 use jetstream::consumer::status;
-use jetstream::read::{self, DirectGet, DirectReply};
+use jetstream::read::{self, DirectGet, DirectReply, Position};
 use messages::{Error, without_waiting};
 use tokio::time::Instant;
 
 use crate::bus::{Incoming, Outgoing};
 use crate::leader::LocalStream;
-use crate::leader::pacing::Pacer;
+use crate::leader::receiver::{Admission, Receiver, SMALL_REPLY_BYTES};
 use crate::replica::Replica;
 use crate::replica::archive::{self, ArchivedGet};
 use crate::replica::repair::repair_if_corrupt;
@@ -21,8 +19,6 @@ use crate::replica::repair::repair_if_corrupt;
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 /// Bytes read under one lock. The client can begin with them while the next ones are read.
 const PIECE_BYTES: usize = 64 * 1024;
-
-const CONGESTION_PAUSE: Duration = Duration::from_millis(2);
 
 const ARCHIVE_FAILED: &str = "500 Archived Message Unavailable";
 
@@ -46,6 +42,12 @@ pub(super) struct Answer {
     get: Option<DirectGet>,
     /// Replies that are read and not sent.
     pub(super) piece: Vec<Outgoing>,
+    piece_start: Option<Position>,
+    /// Absent if the whole response is small.
+    receiver: Option<Box<Receiver>>,
+    /// The receiver has not admitted the piece.
+    is_waiting: bool,
+    has_sent: bool,
 }
 
 impl Answer {
@@ -66,6 +68,10 @@ impl Answer {
             reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
             get: None,
             piece: Vec::new(),
+            piece_start: None,
+            receiver: None,
+            is_waiting: false,
+            has_sent: false,
         })
     }
 
@@ -80,18 +86,18 @@ impl Answer {
         subjects.any(|subject| subject.contains(['*', '>']))
     }
 
-    /// The reply to a cheap get of one message; `None` if it would wait for the stream's lock or the disk. It must be
+    /// Reads the reply to a cheap get of one message; false if it would wait for the stream's lock or the disk. It must be
     /// cheap, because the caller cannot yield between the gets that a connection sent together.
-    pub(super) fn try_single(mut self, replica: &Replica) -> Option<Outgoing> {
+    pub(super) fn read_single(&mut self, replica: &Replica) -> bool {
         if self.is_batch() || self.has_wildcards() {
-            return None;
+            return false;
         }
-        replica.try_serve(|machine| {
+        let read = replica.try_serve(|machine| {
             let state = machine.store().state();
             let has_small_messages = state.bytes <= state.messages * PIECE_BYTES as u64;
             has_small_messages.then(|| without_waiting(|| self.read(machine)).ok())?
-        })??;
-        self.piece.pop()
+        });
+        read.flatten().is_some()
     }
 
     pub(super) async fn read_piece(&mut self, local: &LocalStream) -> Rest {
@@ -149,6 +155,9 @@ impl Answer {
                 }
             },
         };
+        if self.piece.is_empty() {
+            self.piece_start = Some(get.position());
+        }
         let mut size_bytes = 0;
         while size_bytes < PIECE_BYTES || get.is_done() {
             let message = match get.next(store) {
@@ -163,26 +172,75 @@ impl Answer {
         Ok(Rest::Readable)
     }
 
-    /// Sends the piece and all that follows, at the pace of the receiver.
+    /// The bytes of the piece.
+    pub(super) fn size(&self) -> usize {
+        self.piece.iter().map(Outgoing::size).sum()
+    }
+
+    /// Whether the piece may be sent now. If not, it may be dropped, to be read again.
+    fn admit(&mut self, local: &LocalStream) -> bool {
+        let bytes = self.size();
+        let is_last = self.get.as_ref().is_none_or(DirectGet::is_done);
+        if bytes == 0 || is_last && bytes <= SMALL_REPLY_BYTES {
+            self.is_waiting = false;
+            return true;
+        }
+        let find = || Box::new(local.receiver(&self.reply));
+        let admission = self.receiver.get_or_insert_with(find).admit(bytes);
+        if admission == Admission::Drop {
+            self.piece = Vec::new();
+            if let Some((get, position)) = self.get.as_mut().zip(self.piece_start) {
+                get.rewind(position);
+            }
+        }
+        self.is_waiting = admission != Admission::Send;
+        !self.is_waiting
+    }
+
+    /// Sends the piece, unless it has to wait. Then [`Answer::finish`] continues.
+    pub(super) fn try_send(&mut self, local: &LocalStream) -> bool {
+        if !self.admit(local) {
+            return false;
+        }
+        let replica = &*local.replica;
+        let account = replica.memory_share().account();
+        replica.env.bus.publish(account, &self.piece);
+        self.has_sent |= !self.piece.is_empty();
+        self.piece.clear();
+        true
+    }
+
+    /// Sends the piece, if that is still to do, and all that follows, at the pace of the receiver.
     pub(super) async fn finish(
         mut self,
         local: &LocalStream,
         mut rest: Rest,
         mut archived: Option<ArchivedGet>,
     ) {
-        let (replica, pacer) = (&local.replica, Pacer::default());
+        let replica = &local.replica;
         let (account, stream) = replica.key();
-        let reply = String::from_utf8_lossy(&self.reply).into_owned();
         loop {
-            while pacer.must_wait(&replica.env, &account, &reply) && !replica.has_ended() {
-                tokio::time::sleep(CONGESTION_PAUSE).await;
+            if let Some(receiver) = self.receiver.as_mut().filter(|_| self.is_waiting) {
+                receiver.wait().await;
+                if replica.has_ended() {
+                    self.piece.clear();
+                }
+                if self.piece.is_empty() {
+                    rest = self.read_piece(local).await;
+                }
             }
-            replica.env.bus.publish(&account, &self.piece);
-            if let Some(get) = archived.as_mut().filter(|_| !self.piece.is_empty()) {
+            let is_empty = self.piece.is_empty();
+            if !self.try_send(local) {
+                continue;
+            }
+            if let Some(get) = archived.as_mut().filter(|_| !is_empty) {
                 get.extend();
             }
-            pacer.sent(self.piece.drain(..).map(|message| message.size()).sum());
             match rest {
+                Rest::Unreadable(_) | Rest::Offline if !self.has_sent => {
+                    let refusal = super::refusal(&self.reply, super::UNAVAILABLE);
+                    return replica.env.bus.publish(&account, &[refusal]);
+                }
                 Rest::Nothing | Rest::Unreadable(_) | Rest::Offline => return,
                 Rest::Readable => task_cpu::yield_now().await,
                 Rest::Archived(seq) => {

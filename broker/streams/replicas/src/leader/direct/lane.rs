@@ -9,15 +9,17 @@ use budget::{Queue, Reason, Share, Ticket as QueueTicket};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::Instant;
 
 use super::answer::{Answer, Rest};
 use super::barrier::{self, Ticket, Verdict};
-use super::{forward, refusal};
+use super::{UNAVAILABLE, forward, refusal};
 use crate::bus::{Incoming, Outgoing};
 use crate::leader::LocalStream;
 use crate::leader::inbox::Settlement;
+use crate::leader::receiver::SMALL_REPLY_BYTES;
 use crate::peer::Forwarded;
 use crate::replica::archive::ArchivedGet;
 
@@ -25,9 +27,9 @@ use crate::replica::archive::ArchivedGet;
 const WAITING_MAX: usize = 200_000;
 const WAITING_BYTES_MAX: u64 = 64 << 20;
 /// A reply above `SMALL_REPLY_BYTES` is buffered behind earlier gets only if the memory budget allows it and the
-/// stream's gets hold less than `HELD_BYTES_MAX`. Otherwise it is read again when its turn comes. Above
-/// `HELD_BYTES_MAX`, the senders of gets must wait.
-const SMALL_REPLY_BYTES: u64 = 4 << 10;
+/// stream's gets hold less than `BUFFERED_BYTES_MAX`. Otherwise it is read again when its turn comes. Above
+/// `HELD_BYTES_MAX`, the senders of gets must wait, which the replies to a client that does not read must not cause.
+const BUFFERED_BYTES_MAX: u64 = 12 << 20;
 const HELD_BYTES_MAX: u64 = 16 << 20;
 /// Gets of one lane that are in progress at once.
 const CONCURRENT_MAX: usize = 64;
@@ -38,8 +40,6 @@ const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(20);
 /// Gets from other servers share this connection number.
 const REMOTE: u64 = 0;
-
-const UNAVAILABLE: &str = "503 No Leader";
 
 pub(super) struct Lanes {
     /// The open lanes, by connection. [`Lanes::usage`] bounds the channels.
@@ -59,17 +59,21 @@ struct Charge {
 }
 
 impl Charge {
-    /// Charges these replies to the memory budget. Returns false if they do not fit.
-    fn add(&mut self, replies: &[Outgoing], is_first: bool) -> bool {
-        let bytes = replies.iter().map(Outgoing::size).sum::<usize>() as u64;
+    /// Charges replies to the memory budget. Returns false if they do not fit.
+    fn add(&mut self, bytes: u64, is_first: bool) -> bool {
         let queue = &self.usage.queue;
-        let is_full = || queue.bytes() + bytes > HELD_BYTES_MAX || queue.share().is_congested();
-        if !is_first && bytes > SMALL_REPLY_BYTES && is_full() {
+        let is_full = || queue.bytes() + bytes > BUFFERED_BYTES_MAX || queue.share().is_congested();
+        if !is_first && bytes > SMALL_REPLY_BYTES as u64 && is_full() {
             return false;
         }
         queue.push(bytes);
         self.bytes += bytes;
         true
+    }
+
+    fn release(&mut self, bytes: u64) {
+        self.usage.queue.pop(bytes);
+        self.bytes -= bytes;
     }
 }
 
@@ -86,6 +90,25 @@ struct Get {
     unsettled: Option<Settlement>,
     arrived: Instant,
     charge: Charge,
+    /// Present if the get is first in its lane and is finished there.
+    unfinished: Option<(Box<Answer>, Rest)>,
+}
+
+/// The replies to a get that have been read.
+enum Replies {
+    /// Empty if the leader or another task sends them.
+    Small(Vec<Outgoing>),
+    /// The first piece of a response that may have to wait for its receiver.
+    Large(Box<Answer>, Rest),
+}
+
+impl Replies {
+    fn size(&self) -> u64 {
+        match self {
+            Replies::Small(replies) => replies.iter().map(Outgoing::size).sum::<usize>() as u64,
+            Replies::Large(answer, _) => answer.size() as u64,
+        }
+    }
 }
 
 impl Lanes {
@@ -136,6 +159,7 @@ pub(super) fn enqueue(
         ticket: local.gets.barrier.ticket(),
         unsettled,
         arrived: Instant::now(),
+        unfinished: None,
     };
     let mut open = local.gets.lanes.open.lock();
     let lane = open.entry(message.connection).or_insert_with(|| {
@@ -164,14 +188,34 @@ async fn run(local: Arc<LocalStream>, connection: u64, mut gets: UnboundedReceiv
         };
         let (mut replies, mut charges, mut bytes) = (Vec::new(), Vec::new(), 0);
         while bytes < SEND_BYTES_MAX
-            && let Some((get, held)) = first.take().or_else(|| running.next().now_or_never()?)
+            && let Some((mut get, held)) = first.take().or_else(|| running.next().now_or_never()?)
         {
             let Some(held) = held else {
                 running.push_front(serve(&local, &account, get, true));
                 continue;
             };
-            replies.extend(held);
             bytes += get.charge.bytes;
+            let size = held.size();
+            match held {
+                Replies::Small(small) => replies.extend(small),
+                Replies::Large(mut answer, rest) => {
+                    local.replica.env.bus.publish(&account, &replies);
+                    replies.clear();
+                    get.charge.release(size);
+                    let is_long = rest == Rest::Readable;
+                    if !answer.try_send(&local) || is_long {
+                        // Other servers' clients share their lane, and must not wait for each other.
+                        let slot =
+                            (is_long || connection == REMOTE).then(|| local.gets.try_detach());
+                        let Some(slot) = slot.flatten() else {
+                            get.unfinished = Some((answer, rest));
+                            running.push_front(serve(&local, &account, get, true));
+                            continue;
+                        };
+                        detach(&local, *answer, rest, None, Some(slot));
+                    }
+                }
+            }
             charges.push(get.charge);
         }
         local.replica.env.bus.publish(&account, &replies);
@@ -194,21 +238,25 @@ async fn serve(
     account: &str,
     mut get: Get,
     is_first: bool,
-) -> (Get, Option<Vec<Outgoing>>) {
+) -> (Get, Option<Replies>) {
+    if let Some((answer, rest)) = get.unfinished.take() {
+        Box::pin(answer.finish(local, rest, None)).await;
+        return (get, Some(Replies::Small(Vec::new())));
+    }
     let message = Incoming::from_forwarded(&get.request, account);
     let replies = replies(local, &get, &message).await;
-    let replies =
-        replies.unwrap_or_else(|status| vec![refusal(message.reply.unwrap_or_default(), status)]);
-    let held = get.charge.add(&replies, is_first).then_some(replies);
+    let reply = message.reply.unwrap_or_default();
+    let replies = replies.unwrap_or_else(|status| Replies::Small(vec![refusal(reply, status)]));
+    let held = get.charge.add(replies.size(), is_first).then_some(replies);
     (get, held)
 }
 
-/// The replies to a get; empty if the leader or another task sends them. The error is the status for the client.
+/// The replies to a get. The error is the status for the client.
 async fn replies(
     local: &Arc<LocalStream>,
     get: &Get,
     message: &Incoming<'_>,
-) -> Result<Vec<Outgoing>, &'static str> {
+) -> Result<Replies, &'static str> {
     let (replica, mut answer, mut ticket) = (&local.replica, Answer::parse(message)?, get.ticket);
     if let Some(unsettled) = &get.unsettled {
         unsettled.wait().await;
@@ -216,7 +264,7 @@ async fn replies(
     loop {
         match barrier::wait(local, ticket).await {
             Verdict::Read => break,
-            Verdict::Forward if forward(replica, message) => return Ok(Vec::new()),
+            Verdict::Forward if forward(replica, message) => return Ok(Replies::Small(Vec::new())),
             _ if get.arrived.elapsed() >= LEADER_WAIT_MAX || replica.has_ended() => {
                 return Err(UNAVAILABLE);
             }
@@ -236,23 +284,33 @@ async fn replies(
         Rest::Unreadable(_) | Rest::Offline if forward(replica, message) => {}
         Rest::Unreadable(_) if answer.piece.is_empty() => return Err(UNAVAILABLE),
         Rest::Offline => return Err(UNAVAILABLE),
-        Rest::Nothing | Rest::Unreadable(_) => return Ok(answer.piece),
-        rest @ (Rest::Readable | Rest::Archived(_)) => {
-            let archived = (rest != Rest::Readable).then(|| ArchivedGet::new(replica, get.arrived));
-            let slot = match archived {
-                Some(_) => None,
-                None => local.gets.long.clone().try_acquire_owned().ok(),
-            };
-            if slot.is_some() || archived.as_ref().is_some_and(ArchivedGet::may_detach) {
-                let local = local.clone();
-                task_cpu::spawn("gets", async move {
-                    answer.finish(&local, rest, archived).await;
-                    drop(slot);
-                });
-            } else {
-                Box::pin(answer.finish(local, rest, archived)).await;
+        Rest::Nothing | Rest::Unreadable(_) if answer.size() > SMALL_REPLY_BYTES => {
+            return Ok(Replies::Large(Box::new(answer), rest));
+        }
+        Rest::Nothing | Rest::Unreadable(_) => return Ok(Replies::Small(answer.piece)),
+        Rest::Readable => return Ok(Replies::Large(Box::new(answer), rest)),
+        Rest::Archived(_) => {
+            let archived = ArchivedGet::new(replica, get.arrived);
+            match archived.may_detach() {
+                true => detach(local, answer, rest, Some(archived), None),
+                false => Box::pin(answer.finish(local, rest, Some(archived))).await,
             }
         }
     }
-    Ok(Vec::new())
+    Ok(Replies::Small(Vec::new()))
+}
+
+/// Finishes a get outside its lane.
+fn detach(
+    local: &Arc<LocalStream>,
+    answer: Answer,
+    rest: Rest,
+    archived: Option<ArchivedGet>,
+    slot: Option<OwnedSemaphorePermit>,
+) {
+    let local = local.clone();
+    task_cpu::spawn("gets", async move {
+        answer.finish(&local, rest, archived).await;
+        drop(slot);
+    });
 }
