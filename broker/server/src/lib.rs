@@ -39,6 +39,7 @@ mod runtime;
 mod sharing;
 mod signals;
 mod sizing;
+mod socket_memory;
 mod start;
 mod store_location;
 mod switch;

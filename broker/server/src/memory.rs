@@ -1,15 +1,24 @@
 //! How much memory this process may use: the least of the machine's, its cgroups' limits and `GOMEMLIMIT`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use procfs_core::{FromRead as _, ProcessCGroups};
+
+/// The lowest limit of a cgroup, and that cgroup's directory.
+static CGROUP: LazyLock<Option<(u64, PathBuf)>> =
+    LazyLock::new(|| cgroup_limit(|path| std::fs::read_to_string(path).ok()));
+
+/// The directory of the cgroup with the lowest limit, if any has one.
+pub fn limiting_cgroup() -> Option<&'static Path> {
+    CGROUP.as_ref().map(|(_, directory)| directory.as_path())
+}
 
 /// The limit in bytes, read once at the first call.
 pub fn limit_bytes() -> u64 {
     static LIMIT: LazyLock<u64> = LazyLock::new(|| {
         let machine = machine_bytes();
-        let cgroup = cgroup_limit(|path| std::fs::read_to_string(path).ok());
+        let cgroup = CGROUP.as_ref().map(|(bytes, _)| *bytes);
         cgroup
             .into_iter()
             .chain(configured_bytes())
@@ -69,7 +78,7 @@ fn parse_size(text: &str) -> Option<u64> {
 
 /// The lowest limit of the process's cgroup and its ancestors. A container without a cgroup namespace sees its own
 /// cgroup at the root of the mount, which is the last of them.
-fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<(u64, PathBuf)> {
     let memberships = read(Path::new("/proc/self/cgroup"))?;
     let memberships = ProcessCGroups::from_read(memberships.as_bytes()).ok()?;
     let limits = memberships.into_iter().filter_map(|membership| {
@@ -82,10 +91,9 @@ fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             _ => return None,
         };
         let limit = |cgroup: &Path| {
-            read(&Path::new(mount).join(cgroup).join(file))?
-                .trim()
-                .parse::<u64>()
-                .ok()
+            let directory = Path::new(mount).join(cgroup);
+            let bytes = read(&directory.join(file))?.trim().parse::<u64>().ok()?;
+            Some((bytes, directory))
         };
         Path::new(path).ancestors().filter_map(limit).min()
     });
@@ -104,6 +112,7 @@ mod tests {
                 .map(|(_, text)| format!("{text}\n")),
             Err(_) => Some(memberships.to_owned()),
         })
+        .map(|(bytes, _)| bytes)
     }
 
     #[test]

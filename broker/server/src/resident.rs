@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use procfs_core::FromRead as _;
 use procfs_core::process::StatM;
-use sockets::{Hub, SOCKET_BYTES};
+use sockets::Hub;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The check interval while less than a quarter of the limit is resident.
@@ -52,7 +52,7 @@ pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
             );
         }
         // The charges include the kernel's sockets, so the measurement must too.
-        let socket_bytes = hub.router.clients.lock().len() as u64 * SOCKET_BYTES;
+        let socket_bytes = crate::socket_memory::bytes(&hub);
         let resident_bytes = process_bytes + socket_bytes;
         // The sessions that overflow the pool have to fit into the slack.
         pool.charge_unexplained(|used| excess.update(resident_bytes, used));

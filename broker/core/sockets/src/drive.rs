@@ -49,6 +49,7 @@ use crate::{
     shared::Shared,
     stream::{AsyncStream, Tcp},
     transport::Transport,
+    unsent::UnsentLimit,
 };
 
 /// The read size before a login, under a rate limit, and while memory is short. The rest of a longer operation is read
@@ -171,6 +172,7 @@ pub(crate) struct Driver<P> {
     paused_subscriptions: Option<Arc<PausedSubscriptions>>,
     charges: Charges,
     claim_changes: Arc<AtomicU64>,
+    unsent_limit: Arc<UnsentLimit>,
     panics: Arc<PanicCounter>,
     open: OpenConnection,
 }
@@ -192,6 +194,7 @@ impl<P: Protocol> Driver<P> {
             paused_subscriptions: None,
             charges: Charges::new(&shared.anonymous_share),
             claim_changes: shared.claim_changes.clone(),
+            unsent_limit: shared.unsent_limit.clone(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
         }
@@ -229,6 +232,7 @@ impl<P: Protocol> Driver<P> {
     }
 
     async fn turns(&mut self) {
+        self.limit_unsent();
         loop {
             let turn = poll_fn(|cx| self.charged_turn(cx)).await;
             let outcome = match turn {
@@ -328,6 +332,7 @@ impl<P: Protocol> Driver<P> {
         let signals = self.connection.take_signals();
         if signals & signal::REFRESH_LIMITS != 0 {
             self.protocol.refresh_limits();
+            self.limit_unsent();
         }
         if signals & signal::RETRY_WRITE != 0 {
             if let Some(tcp) = &self.socket {
@@ -397,6 +402,17 @@ impl<P: Protocol> Driver<P> {
         }
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Routes and gateways are few, and keep the system's setting.
+    fn limit_unsent(&mut self) {
+        let bytes = self.unsent_limit.bytes();
+        let bytes = bytes.filter(|_| !self.connection.is_shared());
+        if let Some(tcp) = &self.socket {
+            tcp.limit_unsent(bytes);
+        } else if let Some(tcp) = self.transport_socket() {
+            tcp.limit_unsent(bytes);
+        }
     }
 
     fn transport_socket(&mut self) -> Option<&mut Tcp> {

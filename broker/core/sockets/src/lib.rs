@@ -28,6 +28,7 @@ mod route;
 mod shared;
 mod stream;
 mod transport;
+mod unsent;
 mod websocket;
 mod websocket_listener;
 

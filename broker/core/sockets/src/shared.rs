@@ -31,6 +31,7 @@ use crate::{
     linger::OpenConnections,
     options::{Advertised, JetStreamInfo, Limits, Options, WebSocketOptions},
     panics::PanicCounter,
+    unsent::UnsentLimit,
 };
 
 /// The lifecycle phase of the hub.
@@ -65,6 +66,7 @@ pub struct Shared {
     pub violations: crate::rejections::Rejections,
     pub(crate) panics: Arc<PanicCounter>,
     pub(crate) open: OpenConnections,
+    pub(crate) unsent_limit: Arc<UnsentLimit>,
     client_watcher: ArcSwapOption<ClientWatcher>,
     link_changes: Sender<u64>,
     phase: Sender<Phase>,
@@ -83,6 +85,7 @@ impl Shared {
             router,
             server_share: options.memory.share(SERVER_ACCOUNT),
             anonymous_share: options.memory.share(ANONYMOUS_ACCOUNT),
+            unsent_limit: Arc::new(UnsentLimit::new(options.memory.limit())),
             limits: ArcSwap::from_pointee(options.limits.clone()),
             advertised: ArcSwap::from_pointee(options.advertised.clone()),
             jetstream: ArcSwap::default(),

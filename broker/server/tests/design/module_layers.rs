@@ -17,7 +17,7 @@ const LAYERS: [(&str, &str); 5] = [
     ),
     (
         "sockets",
-        "address rejections auth close linger options panics stream compressed encrypted websocket shared transport login drive accept \
+        "address rejections auth close linger options panics unsent stream compressed encrypted websocket shared transport login drive accept \
          link route client gateway leaf mqtt websocket_listener hub",
     ),
     (
@@ -29,7 +29,7 @@ const LAYERS: [(&str, &str); 5] = [
     (
         "server",
         "archive bootstrap bus callout descriptors files https limits listen logging memory old_store operators sharing \
-         signals sizing resident runtime system_account store_location transport uplinks varz volume_id warnings mqtt websocket token_issuers auth_rules auth domain accounts routes \
+         signals sizing socket_memory resident runtime system_account store_location transport uplinks varz volume_id warnings mqtt websocket token_issuers auth_rules auth domain accounts routes \
          gateways leafnodes client_port links jetstream switch monitoring claims import listeners trust reload start check",
     ),
 ];

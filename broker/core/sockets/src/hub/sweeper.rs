@@ -76,6 +76,7 @@ async fn run(hub: Weak<Hub>) {
             hub.router.check_activations();
         }
         hub.router.memory().tick(TICK);
+        divide_unsent_limit(&hub);
         if tick.is_multiple_of(REPORT_TICKS) {
             let refused =
                 hub.clients.handshakes.take_refused() + hub.websockets.handshakes.take_refused();
@@ -87,6 +88,16 @@ async fn run(hub: Weak<Hub>) {
             if unlogged > 0 {
                 tracing::warn!("{unlogged} more client errors were not logged (rate limited)");
             }
+        }
+    }
+}
+
+fn divide_unsent_limit(hub: &Hub) {
+    let leafnodes = hub.router.live_leafnodes();
+    let clients = hub.router.clients.lock().len();
+    if (hub.shared.unsent_limit).divide_among(clients + leafnodes.len()) {
+        for connection in hub.router.live_clients().iter().chain(&leafnodes) {
+            connection.signal(signal::REFRESH_LIMITS);
         }
     }
 }

@@ -40,6 +40,14 @@ impl Tcp {
         self.ignores_readiness.store(true, Relaxed);
     }
 
+    /// Limits the bytes that the kernel holds and has not sent yet. `None` restores the system's setting. A socket that
+    /// rejects the option still works.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+    pub(crate) fn limit_unsent(&self, bytes: Option<u32>) {
+        #[cfg(target_os = "linux")]
+        let _ = SockRef::from(&self.stream).set_tcp_notsent_lowat(bytes.unwrap_or(0));
+    }
+
     /// Whether a transport has read any bytes since the last call.
     pub(crate) fn take_has_read(&mut self) -> bool {
         std::mem::take(&mut self.has_read)

@@ -160,3 +160,34 @@ async fn what_is_on_its_way_arrives_when_the_server_ends() {
     let drained = tokio::time::timeout(DEADLINE, server.hub.drained()).await;
     drained.expect("every connection has ended");
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_kernel_holds_little_for_each_of_many_readers() {
+    const READERS: usize = 40;
+    const MESSAGES: usize = 64;
+    let mut options = options("NUNSENT");
+    options.memory = budget::Pool::new(16 << 20);
+    let server = Server::with(options, Users::default()).await;
+    let mut readers = Vec::new();
+    for _ in 0..READERS {
+        let mut reader = server.modern().await;
+        reader.send("SUB flood 1\r\n").await;
+        reader.sync().await;
+        readers.push(reader);
+    }
+    // The server's first ping follows many sweeps, so the limit has been divided by then.
+    readers[READERS - 1].answer_ping().await;
+    let mut publisher = server.modern().await;
+    let payload = "x".repeat(64 * KIB);
+    let message = format!("PUB flood {}\r\n{payload}\r\n", 64 * KIB);
+    publisher.send(message.repeat(MESSAGES)).await;
+    publisher.sync().await;
+    // A reader's own socket takes some of the rest.
+    let clients = server.hub.router.connections();
+    let is_in_backlog = |bytes| bytes > (MESSAGES * 64 - 512) * KIB;
+    let backlogs = clients.iter().filter(|it| is_in_backlog(it.pending_bytes));
+    assert_eq!(backlogs.count(), READERS);
+    let expected = format!("MSG flood 1 {}\r\n{payload}\r\n", 64 * KIB);
+    readers[0].expect(expected.repeat(MESSAGES)).await;
+}
