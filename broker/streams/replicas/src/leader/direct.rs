@@ -6,6 +6,7 @@
 mod answer;
 mod barrier;
 mod lane;
+mod turnstile;
 
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -36,6 +37,7 @@ const UNAVAILABLE: &str = "503 No Leader";
 pub struct Gets {
     lanes: lane::Lanes,
     barrier: barrier::Barrier,
+    turnstile: turnstile::Turnstile,
     cold: Semaphore,
     long: Arc<Semaphore>,
     /// The account's line, from the first large reply on.
@@ -47,6 +49,7 @@ impl Gets {
         Gets {
             lanes: lane::Lanes::new(replica.memory_share()),
             barrier: barrier::Barrier::default(),
+            turnstile: turnstile::Turnstile::default(),
             cold: Semaphore::new(COLD_GETS_MAX),
             long: Arc::new(Semaphore::new(LONG_GETS_MAX)),
             line: OnceLock::new(),
@@ -106,9 +109,16 @@ impl Handler for GetHandler {
 
 /// Answers a get, unless that needs a wait or much work.
 fn answer_at_once(local: &LocalStream, is_leader: bool, message: &Incoming<'_>) -> bool {
-    barrier::is_open(local, is_leader)
-        && Answer::parse(message)
-            .is_ok_and(|mut answer| answer.read_single(&local.replica) && answer.try_send(local))
+    let turnstile = &local.gets.turnstile;
+    if !barrier::is_open(local, is_leader) || turnstile.is_needed() {
+        return false;
+    }
+    Answer::parse(message).is_ok_and(|mut answer| {
+        answer.read_single(&local.replica) && {
+            turnstile.note_reply(answer.size());
+            answer.try_send(local)
+        }
+    })
 }
 
 /// Sends a get to the leader. False if that is unreachable, or the get was forwarded before.

@@ -39,6 +39,8 @@ pub struct Receiver {
     is_congested: Arc<AtomicBool>,
     /// Present from a good answer until the reply that waited for it is sent.
     clearance: Option<OwnedSemaphorePermit>,
+    /// Its rank in the line, from its first wait on.
+    number: Option<u64>,
     waiting: Option<Waiting>,
 }
 
@@ -68,6 +70,7 @@ impl Receiver {
             probed_bytes: None,
             is_congested: Arc::default(),
             clearance: None,
+            number: None,
             waiting: None,
         }
     }
@@ -80,8 +83,9 @@ impl Receiver {
             return Admission::Send;
         }
         let share = self.replica.memory_share();
+        let number = *self.number.get_or_insert_with(|| self.line.next_number());
         let waiting = self.waiting.get_or_insert_with(|| Waiting {
-            place: self.line.join(),
+            place: self.line.join(number),
             bytes,
             memory: share.holding(Purpose::Queues),
         });

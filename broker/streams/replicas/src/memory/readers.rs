@@ -65,8 +65,12 @@ pub(crate) struct Place {
 }
 
 impl Line {
-    pub(crate) fn join(self: &Arc<Self>) -> Place {
-        let number = self.arrivals.fetch_add(1, Relaxed);
+    /// The rank of a get that begins to wait. It keeps that for all pieces of its response.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.arrivals.fetch_add(1, Relaxed)
+    }
+
+    pub(crate) fn join(self: &Arc<Self>, number: u64) -> Place {
         let wake = Arc::<Notify>::default();
         self.waiting.lock().insert(number, wake.clone());
         Place {
@@ -114,7 +118,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn both_ends_of_a_long_line_poll_often_and_the_rest_seldom() {
         let line = Lines::default().of("A");
-        let mut places = Vec::from_iter((0..1000).map(|_| line.join()));
+        let mut places = Vec::from_iter((0..1000).map(|_| line.join(line.next_number())));
         tokio::time::advance(Duration::from_secs(10)).await;
         let pauses = Vec::from_iter(places.iter().map(Place::pause_length));
         assert_eq!([pauses[0], pauses[999]], [PAUSE_MIN; 2]);

@@ -272,7 +272,9 @@ async fn replies(
         }
         ticket = local.gets.barrier.ticket();
     }
+    local.gets.turnstile.pass().await;
     let mut rest = answer.read_piece(local).await;
+    local.gets.turnstile.note_reply(answer.size());
     // The leader cannot forward the get, so it repairs the corrupt message itself.
     if let Rest::Unreadable(Some(seq)) = rest
         && replica.is_leader()
