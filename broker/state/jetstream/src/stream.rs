@@ -35,6 +35,7 @@ mod manage;
 pub mod objects;
 mod prefetch;
 mod publish;
+mod purge_steps;
 mod rehearse;
 mod republish;
 mod restore;

@@ -10,6 +10,7 @@ mod growth;
 mod limits;
 mod objects;
 mod publish;
+mod purges;
 mod rehearse;
 mod restore;
 mod schedules;

@@ -16,7 +16,7 @@ use jetstream::api::stream::{
     PurgeResponse, StreamInfo,
 };
 use jetstream::api::{ClusterInfo, LIST_PAGE, NAMES_PAGE, Paged, Verb, respond};
-use jetstream::command::Action;
+use jetstream::command::{Action, Purge};
 use jetstream::stream::Answer;
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, level};
@@ -29,6 +29,8 @@ use serde_json::Value;
 
 use super::{Handled, Job, Outcome, offline};
 
+/// The messages that one command of a long purge removes. The stream takes no writes meanwhile.
+const PURGE_STEP_MESSAGES: u64 = 100_000;
 /// How long other servers are waited for when a list is put together.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -306,15 +308,45 @@ impl Infos {
 }
 
 pub(crate) async fn purge(replica: &Replica, job: &Job) -> Handled {
-    let action = Action::Purge(job.read_if_any::<PurgeRequest>()?.command()?);
-    let Answer::Purged { purged } = replica.execute(job.id(), action).await?? else {
+    let mut purge = job.read_if_any::<PurgeRequest>()?.command()?;
+    let end_seq = replica.read(|machine| machine.store().last_seq()) + 1;
+    let mut total = 0;
+    while let Some(step) = next_step(replica, &purge) {
+        // Only the last command counts as the request's execution, so that the next leader may finish the purge.
+        let decision = match replica.submit(None, Action::Purge(step)).await {
+            Ok(outcome) => outcome.await,
+            Err(decision) => decision,
+        };
+        if let Answer::Purged { purged } = decision?? {
+            total += purged;
+        }
+        if purge.upto_seq == 0 && purge.keep == 0 {
+            // What is published meanwhile stays.
+            purge.upto_seq = end_seq;
+        }
+    }
+    let Answer::Purged { purged } = replica.execute(job.id(), Action::Purge(purge)).await?? else {
         return Ok(Outcome::Silent);
     };
     let response = PurgeResponse {
         success: true,
-        purged,
+        purged: total + purged,
     };
     Ok(Outcome::respond(Verb::StreamPurge, &response))
+}
+
+fn next_step(replica: &Replica, purge: &Purge) -> Option<Purge> {
+    let is_long = replica.read(|machine| {
+        let store = machine.store();
+        let is_one_subject = !purge.filter.is_empty() && subject::is_literal(&purge.filter);
+        let messages = match is_one_subject {
+            true => store.subject_count(&purge.filter),
+            false => store.state().messages,
+        };
+        messages > PURGE_STEP_MESSAGES
+    });
+    let find = || replica.query(|machine| machine.purge_step(purge, PURGE_STEP_MESSAGES));
+    is_long.then(|| replicas::blocking::run(true, find))?
 }
 
 fn name_of(info: &Value) -> Option<&str> {
