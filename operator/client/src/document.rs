@@ -67,7 +67,7 @@ impl<'de, T: DeserializeOwned + Default> Deserialize<'de> for Document<T> {
 pub(crate) fn known_fields<'de, D: Deserializer<'de>, T: DeserializeOwned>(
     from: D,
 ) -> Result<T, D::Error> {
-    json::read(Value::deserialize(from)?, Unknown::PassedOver)
+    json::read(&Value::deserialize(from)?, Unknown::PassedOver)
         .map_err(|error| D::Error::custom(error.description))
 }
 

@@ -9,6 +9,7 @@
 mod block;
 mod consumer;
 mod index;
+mod settings;
 mod tar;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -258,7 +259,7 @@ impl LegacyReader {
     }
 
     fn read_stream(&mut self, content: &[u8]) -> Result<(), Error> {
-        let config: Value = serde_json::from_slice(content).unwrap_or_default();
+        let config = Value::Object(settings::read(content).unwrap_or_default());
         let name = config["name"].as_str().filter(|_| self.stream.is_none());
         let name = name.ok_or_else(|| self.corrupt("invalid stream configuration"))?;
         self.stream = Some(Stream {

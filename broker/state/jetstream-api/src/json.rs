@@ -1,5 +1,5 @@
 //! Parses the JSON of API requests. Unknown fields are errors by default, `null` means unset, and names are
-//! case-insensitive.
+//! case-insensitive. Parsing takes memory only for the result, and refuses lists that are far larger than their text.
 
 mod fields;
 
@@ -7,18 +7,29 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use crate::error::ApiError;
-use fields::Given;
 
 pub use fields::Unknown;
+
+/// Part of every error about a list that is too long, by which such refusals are counted.
+pub const TOO_LARGE: &str = "request too large";
 
 /// Reads a request. A field that is `null` counts as absent, and a request that is `null` or empty
 /// has no fields; an unknown field is an error, if `T` denies unknown fields. Errors are
 /// [`ApiError::invalid_json`].
 pub fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
-    match parse_document(or_no_fields(text)) {
-        Err(error) if error == cut_off() => Err(ApiError::invalid_json("unexpected EOF")),
-        parsed => parsed,
-    }
+    parse_except(text, Unknown::Shown, None)
+}
+
+/// Like [`parse`], for a request that has one field besides those of `T`, which the caller reads itself.
+pub fn parse_except<T: DeserializeOwned>(
+    text: &[u8],
+    unknown: Unknown,
+    except: Option<&'static str>,
+) -> Result<T, ApiError> {
+    fields::read(or_no_fields(text), unknown, except).map_err(|error| match error.is_eof() {
+        true => ApiError::invalid_json("unexpected EOF"),
+        false => refused(error),
+    })
 }
 
 fn or_no_fields(text: &[u8]) -> &[u8] {
@@ -30,8 +41,7 @@ fn or_no_fields(text: &[u8]) -> &[u8] {
 
 /// Parses one of the few requests that may not be empty.
 pub fn parse_document<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError> {
-    let value = serde_json::from_slice(text).map_err(refused)?;
-    read(value, Unknown::Shown)
+    strictly(text).map_err(refused)
 }
 
 /// Like [`parse`], but ignores unknown fields.
@@ -40,20 +50,23 @@ pub fn parse_tolerantly<T: DeserializeOwned>(text: &[u8]) -> Result<T, ApiError>
 }
 
 /// Like [`parse`], but for an already parsed JSON value.
-pub fn read<T: DeserializeOwned>(value: Value, unknown: Unknown) -> Result<T, ApiError> {
-    T::deserialize(Given { value, unknown }).map_err(refused)
+pub fn read<T: DeserializeOwned>(value: &Value, unknown: Unknown) -> Result<T, ApiError> {
+    fields::read(&to_vec(value), unknown, None).map_err(refused)
 }
 
 /// Parses JSON that is not a regular API request, such as a pull request, and ignores unknown fields.
 pub fn pass_over<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Error> {
-    let value = serde_json::from_slice(text)?;
-    let unknown = Unknown::PassedOver;
-    T::deserialize(Given { value, unknown })
+    fields::read(text, Unknown::PassedOver, None)
+}
+
+/// Like [`pass_over`], but `T` may refuse unknown fields.
+pub fn strictly<T: DeserializeOwned>(text: &[u8]) -> Result<T, serde_json::Error> {
+    fields::read(text, Unknown::Shown, None)
 }
 
 /// Reads the fields of `T` one by one, and skips those that cannot be read.
 pub fn understood<T: DeserializeOwned + Default>(text: &Value) -> T {
-    let read = |fields: Map<String, Value>| read(fields.into(), Unknown::PassedOver);
+    let read = |fields: Map<String, Value>| read(&fields.into(), Unknown::PassedOver);
     let fields = text.as_object().cloned().unwrap_or_default();
     let is_known = |(name, value): &(String, Value)| {
         let alone = [(name.clone(), value.clone())];
@@ -95,10 +108,6 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 fn refused(error: serde_json::Error) -> ApiError {
     ApiError::invalid_json(words(&error))
-}
-
-fn cut_off() -> ApiError {
-    ApiError::invalid_json(CUT_OFF)
 }
 
 const CUT_OFF: &str = "unexpected end of JSON input";
@@ -182,6 +191,44 @@ mod tests {
         let expected =
             r#"invalid JSON: json: max_ack_pending: invalid type: string "5", expected i64"#;
         assert_eq!(error.description, expected);
+    }
+
+    #[test]
+    fn white_space_and_escapes_may_be_anywhere() {
+        let text = b" { \"\\u0063ount\" : 1 , \"names\" : [ \"]\" , \"\\\",\" ] } ";
+        let names = vec!["]".to_owned(), "\",".to_owned()];
+        assert_eq!(parse(text), Ok(Request { count: 1, names }));
+        assert_eq!(parse(br#"{"names":[ ]}"#), Ok(Request::default()));
+    }
+
+    #[test]
+    fn a_list_that_takes_far_more_than_its_text_is_refused() {
+        use crate::config::StreamConfig;
+        let with = |source: &str, count| {
+            let text = format!(r#"{{"sources":[{}]}}"#, vec![source; count].join(","));
+            parse::<StreamConfig>(text.as_bytes()).map(|config| config.sources.len())
+        };
+        let error = with("{}", 5000).unwrap_err();
+        let expected = "invalid JSON: json: request too large: a list of 5000 entries";
+        assert_eq!(error.description, expected);
+        // The most that fit into the default `max_payload`.
+        assert_eq!(with(r#"{"name":"A"}"#, 80_000), Ok(80_000));
+        assert!(with(r#"{"name":"A"}"#, 100_000).is_err());
+    }
+
+    #[test]
+    fn nested_lists_share_one_budget() {
+        let source = format!(r#"{{"subject_transforms":[{}]}}"#, ["{}"; 1000].join(","));
+        let text = format!(r#"{{"sources":[{}]}}"#, vec![source; 400].join(","));
+        let error = parse::<crate::config::StreamConfig>(text.as_bytes()).unwrap_err();
+        assert!(error.description.contains(TOO_LARGE), "{error}");
+    }
+
+    #[test]
+    fn deep_values_are_passed_over_but_not_read() {
+        let deep = format!(r#"{{"x":{}{}}}"#, "[".repeat(10_000), "]".repeat(10_000));
+        assert_eq!(parse_tolerantly(deep.as_bytes()), Ok(Request::default()));
+        assert!(parse::<Value>(deep.as_bytes()).is_err());
     }
 
     #[test]

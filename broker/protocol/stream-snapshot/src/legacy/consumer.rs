@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::{number, signed_number};
 
@@ -35,8 +35,7 @@ pub struct Delivery {
 }
 
 pub fn config(content: &[u8]) -> Result<Value, &'static str> {
-    let mut fields: Map<String, Value> =
-        serde_json::from_slice(content).map_err(|_| "invalid consumer configuration")?;
+    let mut fields = super::settings::read(content).ok_or("invalid consumer configuration")?;
     fields.remove("Created");
     fields.remove("Name");
     Ok(Value::Object(fields))

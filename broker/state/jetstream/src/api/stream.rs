@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 pub use jetstream_api::stream::*;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
 use super::{Paged, is_default};
 use crate::config::StreamConfig;
@@ -23,16 +22,13 @@ pub struct ConfigRequest {
 impl ConfigRequest {
     /// Reads the body of a create or update.
     pub fn parse(text: &[u8], unknown: Unknown) -> Result<ConfigRequest, ApiError> {
-        let mut fields: Map<String, Value> = json::parse(text)?;
-        let mut names = fields.keys();
-        let pedantic = names.find(|name| name.eq_ignore_ascii_case("pedantic"));
-        let pedantic = pedantic.cloned().and_then(|name| fields.remove(&name));
-        let pedantic = match pedantic {
-            None | Some(Value::Null) => false,
-            Some(Value::Bool(pedantic)) => pedantic,
-            Some(_) => return Err(ApiError::invalid_json("json: pedantic: is no boolean")),
-        };
-        let config = json::read(fields.into(), unknown)?;
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        struct Flags {
+            pedantic: bool,
+        }
+        let Flags { pedantic } = json::parse(text)?;
+        let config = json::parse_except(text, unknown, Some("pedantic"))?;
         Ok(ConfigRequest { config, pedantic })
     }
 }

@@ -26,7 +26,7 @@ impl ConsumerFile {
         if config.get().len() > MAX_CONFIG_BYTES {
             return Err(serde::de::Error::custom("its configuration is too large"));
         }
-        let config = serde_json::from_str(config.get())?;
+        let config = crate::json::strictly(config.get().as_bytes())?;
         Ok(ConsumerFile { config, state })
     }
 }

@@ -322,7 +322,7 @@ fn state(entry: &Entry) -> Result<Held, RestoreError> {
     if entry.name != STATE_FILE {
         return Err(RestoreError::NoState);
     }
-    let held: Held = serde_json::from_slice(&entry.payload).map_err(RestoreError::State)?;
+    let held: Held = crate::json::pass_over(&entry.payload).map_err(RestoreError::State)?;
     let is_possible =
         |it: &SourcePosition| it.seq <= SEQ_MAX && it.identity.len() <= TEXT_BYTES_MAX;
     if !held

@@ -1,11 +1,13 @@
 //! The audit trail: who changed what. Each change is logged, and published for a stream that keeps the trail.
 
 use jetstream::api::{ApiRequest, Verb};
+use jetstream::json;
 use jetstream::timestamp::Timestamp;
 use replicas::bus::Outgoing;
 use replicas::env::Env;
 use replicas::replica::Replica;
-use serde::Serialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use wire::reserved::AUDIT;
 
@@ -34,14 +36,29 @@ struct Event<'a> {
     host: &'a str,
 }
 
+/// What the trail reads of a request to create a consumer.
+#[derive(Deserialize)]
+struct Creation {
+    config: Durable,
+}
+
+#[derive(Deserialize)]
+struct Durable {
+    durable_name: String,
+}
+
+#[derive(Deserialize)]
+struct Response {
+    error: Option<IgnoredAny>,
+}
+
 /// Whether a request belongs in the trail. Requests for consumers without a durable name do not, because those come and
 /// go with their clients.
 pub(crate) fn records(request: &ApiRequest<'_>, payload: &[u8], replica: Option<&Replica>) -> bool {
     use Verb::*;
     match request.verb {
         ConsumerCreate | ConsumerDurableCreate => {
-            let body = serde_json::from_slice::<Value>(payload).unwrap_or_default();
-            !text(&body["config"]["durable_name"]).is_empty()
+            json::pass_over(payload).is_ok_and(|it: Creation| !it.config.durable_name.is_empty())
         }
         ConsumerDelete | ConsumerPause | ConsumerReset => replica.is_some_and(|replica| {
             replica.read(|machine| {
@@ -64,8 +81,7 @@ pub(crate) fn record(env: &Env, account: &str, subject: &str, client: &Value, re
     let Some(request) = ApiRequest::parse(subject).filter(|it| is_change(it.verb)) else {
         return;
     };
-    let response = serde_json::from_slice::<Value>(response).unwrap_or_default();
-    if !response["error"].is_null() {
+    if json::pass_over(response).is_ok_and(|it: Response| it.error.is_some()) {
         return;
     }
     let users = [&client["name_tag"], &client["user"]].map(text);
