@@ -6,6 +6,9 @@ use std::ops::Bound;
 
 use crate::pattern::{is_wildcard, overlaps, tokens};
 
+/// Each token costs a lookup of all that precedes it. After this many, the patterns that begin alike are compared instead.
+const LOOKUPS_MAX: usize = 32;
+
 /// Patterns, each with the values that were added for it.
 ///
 /// Two patterns that overlap have the same tokens up to the first wildcard of either. So those that overlap with another
@@ -42,9 +45,9 @@ impl<T> PatternMap<T> {
     pub fn overlapping(&self, pattern: &[u8]) -> Vec<&T> {
         let mut found = Vec::new();
         let mut at = 0;
-        for token in tokens(pattern) {
+        for (count, token) in tokens(pattern).enumerate() {
             let before = &pattern[..at];
-            if is_wildcard(token) {
+            if is_wildcard(token) || count == LOOKUPS_MAX {
                 self.add_overlapping(before, pattern, &mut found);
                 return found;
             }
@@ -93,6 +96,16 @@ mod tests {
             }
             tokens.join(".")
         })
+    }
+
+    #[test]
+    fn a_pattern_may_have_very_many_tokens() {
+        let start = "a.".repeat(500_000);
+        let mut map = PatternMap::default();
+        for (value, end) in ["b", "c", "*"].into_iter().enumerate() {
+            map.insert(format!("{start}{end}").as_bytes(), value);
+        }
+        assert_eq!(map.overlapping(format!("{start}b").as_bytes()), [&2, &0]);
     }
 
     proptest! {

@@ -83,14 +83,6 @@ impl StreamSubjects {
     }
 }
 
-fn overlap(ours: &[String], theirs: &[String]) -> bool {
-    let is_theirs = |subject: &String| {
-        let mut theirs = theirs.iter();
-        theirs.any(|their| subject::overlaps(subject.as_bytes(), their.as_bytes()))
-    };
-    ours.iter().any(is_theirs)
-}
-
 /// The inputs of validation besides the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
@@ -139,9 +131,10 @@ impl Origin {
 
 /// Fails if the subjects overlap with those of another stream.
 fn check_overlap(config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
-    let mut others = context.streams.iter();
-    if others.any(|other| other.name != config.name && overlap(&config.subjects, &other.subjects)) {
-        return Err(ApiError::STREAM_SUBJECT_OVERLAP);
+    let others = context.streams.iter().filter(|it| it.name != config.name);
+    let taken = Vec::from_iter(others.flat_map(|other| &other.subjects));
+    match subject::overlap_between(&config.subjects, &taken) {
+        Some(_) => Err(ApiError::STREAM_SUBJECT_OVERLAP),
+        None => Ok(()),
     }
-    Ok(())
 }

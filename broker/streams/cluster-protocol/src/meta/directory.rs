@@ -184,8 +184,5 @@ impl Entry {
 
 /// Whether any subject matches a pattern in both lists.
 pub fn overlap(ours: &[String], theirs: &[String]) -> bool {
-    ours.iter().any(|one| {
-        let mut others = theirs.iter();
-        others.any(|other| subject::overlaps(one.as_bytes(), other.as_bytes()))
-    })
+    subject::overlap_between(ours, theirs).is_some()
 }

@@ -4,6 +4,7 @@
 //! limit together, or undo each other.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::repeat;
 use std::time::Duration;
 
 use consensus::{NodeId, ProposeError};
@@ -62,6 +63,10 @@ impl Underway {
 /// How long [`Commit::applied`] waits: a little less than clients do.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
 
+/// Up to this many subjects are looked up one by one. A lookup with a wildcard can visit all of the account's subjects, so
+/// a longer list is compared with them as a whole.
+const LOOKED_UP_MAX: usize = 64;
+
 /// A proposed command whose outcome can be awaited.
 #[must_use]
 pub struct Commit(oneshot::Receiver<()>);
@@ -113,8 +118,8 @@ impl<'a> Plan<'a> {
         let mut visited = BTreeSet::new();
         let mut neighbours = Vec::new();
         while let Some(name) = to_visit.pop() {
-            if let Some(neighbour) = self.neighbour(account, &name)
-                && visited.insert(name)
+            if visited.insert(name.clone())
+                && let Some(neighbour) = self.neighbour(account, &name)
             {
                 to_visit.extend(origins(&neighbour));
                 neighbours.push(neighbour);
@@ -148,7 +153,8 @@ impl<'a> Plan<'a> {
         self.underway.latest(account, name).is_some()
     }
 
-    /// The names of this cluster's existing and planned streams whose subjects overlap those of a configuration.
+    /// The names of this cluster's existing and planned streams whose subjects overlap those of a configuration. For a long
+    /// list of subjects, they may be only some, but include a stream other than the configuration's if there is one.
     pub fn takers(&self, account: &str, config: &StreamConfig) -> Vec<String> {
         let subjects = subjects_of(config);
         let planned = self.planned_of(account).filter(|(_, stream)| {
@@ -156,10 +162,22 @@ impl<'a> Plan<'a> {
         });
         let mut names: Vec<String> = planned.map(|(name, _)| name.clone()).collect();
         self.meta.read(|meta| {
-            for subject in subjects {
-                let applied = meta.streams().overlapping(account, subject);
-                names.extend(applied.into_iter().cloned());
+            if subjects.len() <= LOOKED_UP_MAX {
+                let applied = subjects.iter();
+                let applied = applied.flat_map(|it| meta.streams().overlapping(account, it));
+                return names.extend(BTreeSet::from_iter(applied).into_iter().cloned());
             }
+            let others = meta.streams().of(account).filter(|it| {
+                let name = &it.config.name;
+                !it.is_staged()
+                    && *name != config.name
+                    && self.underway.latest(account, name).is_none()
+            });
+            let taken =
+                others.flat_map(|it| it.config.subjects.iter().zip(repeat(&it.config.name)));
+            let (taken, owners): (Vec<&String>, Vec<&String>) = taken.unzip();
+            let found = subject::overlap_between(subjects, &taken);
+            names.extend(found.map(|(_, at)| owners[at].clone()));
         });
         names
     }

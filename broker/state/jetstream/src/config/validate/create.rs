@@ -255,12 +255,11 @@ fn complete_subjects(config: &mut StreamConfig) -> Result<(), ApiError> {
         config.subjects = vec![config.name.clone()];
         return Ok(());
     }
+    let colliding = subject::overlap_within(&config.subjects);
     for (index, subject) in config.subjects.iter().enumerate() {
         check_subject(subject, config)?;
-        let colliding = config.subjects[index + 1..]
-            .iter()
-            .find(|other| subject::overlaps(other.as_bytes(), subject.as_bytes()));
-        if let Some(other) = colliding {
+        if let Some((_, other)) = colliding.filter(|(first, _)| *first == index) {
+            let other = &config.subjects[other];
             return refuse(format_args!("subject {subject:?} overlaps with {other:?}"));
         }
     }

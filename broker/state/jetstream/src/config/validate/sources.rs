@@ -1,9 +1,9 @@
 //! The rules for mirrors and sources.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::*;
-use crate::config::StreamSource;
+use crate::config::{External, StreamSource};
 use subject::Transform;
 
 /// The prefix of the API that every account has, without its last dot.
@@ -11,10 +11,11 @@ const API_PREFIX: &str = "$JS.API";
 
 /// Validates the mirror and the sources, and fills in the settings that a mirror inherits from its origin.
 pub(super) fn complete(config: &mut StreamConfig, context: &Context) -> Result<(), ApiError> {
+    let streams = Streams::from_iter(context.streams.iter().map(|it| (it.name.as_str(), it)));
     if let Some(mirror) = &config.mirror {
-        check_mirror(config, mirror, context)?;
+        check_mirror(config, mirror, &streams)?;
         if mirror.external.is_none()
-            && let Some(origin) = find(&mirror.name, context)
+            && let Some(origin) = find(&mirror.name, &streams)
         {
             if config.mirror_direct != origin.allow_direct {
                 context
@@ -24,23 +25,32 @@ pub(super) fn complete(config: &mut StreamConfig, context: &Context) -> Result<(
         }
     }
     for source in &config.sources {
-        check_source(config, source, context)?;
+        check_source(config, source, &streams)?;
     }
     check_distinct(&config.sources)?;
-    for origin in config.mirror.iter().chain(&config.sources) {
-        check_external(origin, config, context)?;
+    let root = StreamSubjects::of(config);
+    let open_ended = open_ended_subjects(&root, &streams);
+    let mut checked = BTreeSet::new();
+    let origins = config.mirror.iter().chain(&config.sources);
+    for external in origins.filter_map(|origin| origin.external.as_ref()) {
+        if checked.insert((&external.api, &external.deliver)) {
+            check_external(external, &open_ended)?;
+        }
     }
-    check_cycles(config, context)
+    check_cycles(&root, &streams)
 }
 
-fn find<'a>(name: &str, context: &'a Context) -> Option<&'a StreamSubjects> {
-    context.streams.iter().find(|stream| stream.name == name)
+/// The account's existing streams by name.
+type Streams<'a> = BTreeMap<&'a str, &'a StreamSubjects>;
+
+fn find<'a>(name: &str, streams: &Streams<'a>) -> Option<&'a StreamSubjects> {
+    streams.get(name).copied()
 }
 
 fn check_mirror(
     config: &StreamConfig,
     mirror: &StreamSource,
-    context: &Context,
+    streams: &Streams<'_>,
 ) -> Result<(), ApiError> {
     let excluded = [
         (config.first_seq > 0, ApiError::MIRROR_WITH_FIRST_SEQ),
@@ -75,7 +85,7 @@ fn check_mirror(
     if !is_valid_name(&mirror.name) {
         return Err(ApiError::MIRROR_INVALID_STREAM_NAME);
     }
-    if mirror.external.is_none() && has_smaller_messages(config, mirror, context) {
+    if mirror.external.is_none() && has_smaller_messages(config, mirror, streams) {
         return Err(ApiError::MIRROR_MAX_MESSAGE_SIZE_TOO_BIG);
     }
     if !is_valid_filter(&mirror.filter_subject) {
@@ -90,7 +100,7 @@ fn check_mirror(
 fn check_source(
     config: &StreamConfig,
     source: &StreamSource,
-    context: &Context,
+    streams: &Streams<'_>,
 ) -> Result<(), ApiError> {
     if config.allow_msg_schedules {
         return Err(ApiError::SOURCE_WITH_MSG_SCHEDULES);
@@ -98,7 +108,7 @@ fn check_source(
     if !is_valid_name(&source.name) {
         return Err(ApiError::SOURCE_INVALID_STREAM_NAME);
     }
-    if source.external.is_none() && has_smaller_messages(config, source, context) {
+    if source.external.is_none() && has_smaller_messages(config, source, streams) {
         return Err(ApiError::SOURCE_MAX_MESSAGE_SIZE_TOO_BIG);
     }
     if !source.filter_subject.is_empty() && !source.subject_transforms.is_empty() {
@@ -139,8 +149,12 @@ fn is_valid_filter(filter: &str) -> bool {
 }
 
 /// Whether messages of the origin may be too large for the stream.
-fn has_smaller_messages(config: &StreamConfig, origin: &StreamSource, context: &Context) -> bool {
-    find(&origin.name, context).is_some_and(|stream| {
+fn has_smaller_messages(
+    config: &StreamConfig,
+    origin: &StreamSource,
+    streams: &Streams<'_>,
+) -> bool {
+    find(&origin.name, streams).is_some_and(|stream| {
         config.max_msg_size > 0
             && stream.max_msg_size > 0
             && config.max_msg_size < stream.max_msg_size
@@ -153,18 +167,16 @@ fn check_rewrites(
     bad_destination: impl Fn(String) -> ApiError,
     overlapping: ApiError,
 ) -> Result<(), ApiError> {
+    let filters = origin.subject_transforms.iter();
+    let filters = filters.map(|it| if it.src.is_empty() { ">" } else { &it.src });
+    let colliding = subject::overlap_within(&Vec::<&str>::from_iter(filters));
     for (index, rewrite) in origin.subject_transforms.iter().enumerate() {
         let source = &rewrite.src;
         if !is_valid_filter(source) {
             return Err(bad_source(format!("invalid subject {source}")));
         }
         Transform::new(source, &rewrite.dest).map_err(|why| bad_destination(why.to_string()))?;
-        let overlaps = |other: &str| {
-            let [one, other] = [source, other].map(|it| if it.is_empty() { ">" } else { it });
-            subject::overlaps(one.as_bytes(), other.as_bytes())
-        };
-        let mut others = origin.subject_transforms[index + 1..].iter();
-        if others.any(|other| overlaps(&other.src)) {
+        if colliding.is_some_and(|(first, _)| first == index) {
             return Err(overlapping);
         }
     }
@@ -189,20 +201,13 @@ fn has_twins(names: impl Iterator<Item = String>) -> bool {
     names.windows(2).any(|pair| pair[0] == pair[1])
 }
 
-fn check_external(
-    origin: &StreamSource,
-    config: &StreamConfig,
-    context: &Context,
-) -> Result<(), ApiError> {
-    let Some(external) = &origin.external else {
-        return Ok(());
-    };
+fn check_external(external: &External, open_ended: &[&String]) -> Result<(), ApiError> {
     let (api, deliver) = (&external.api, &external.deliver);
     if !deliver.is_empty() {
         if !subject::is_valid_publish(deliver.as_bytes()) {
             return Err(ApiError::stream_invalid_external_delivery_subj(deliver));
         }
-        check_delivery(deliver, config, context)?;
+        check_delivery(deliver, open_ended)?;
     }
     if api.is_empty() {
         return Ok(());
@@ -218,14 +223,22 @@ fn check_external(
     }
 }
 
+/// The subjects of the local origins that end in `>`. No other subject overlaps with a longer one.
+fn open_ended_subjects<'a>(root: &StreamSubjects, streams: &Streams<'a>) -> Vec<&'a String> {
+    let mut visited = BTreeSet::new();
+    let origins = root
+        .origins
+        .iter()
+        .filter(|it| visited.insert(it.name.as_str()));
+    let origins = origins.filter_map(|origin| find(&origin.name, streams));
+    let subjects = origins.flat_map(|stream| &stream.subjects);
+    subjects.filter(|subject| subject.ends_with('>')).collect()
+}
+
 /// Checks that messages delivered from another account or domain cannot be mistaken for those of
 /// local origins.
-fn check_delivery(prefix: &str, config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
-    let origins = StreamSubjects::of(config).origins;
-    let streams = origins
-        .iter()
-        .filter_map(|origin| find(&origin.name, context));
-    let mut subjects = streams.flat_map(|stream| &stream.subjects);
+fn check_delivery(prefix: &str, open_ended: &[&String]) -> Result<(), ApiError> {
+    let mut subjects = open_ended.iter().copied();
     let is_taken = |subject: &&String| {
         let delivered = format!("{prefix}.{subject}");
         subject::overlaps(subject.as_bytes(), delivered.as_bytes())
@@ -243,11 +256,10 @@ fn check_delivery(prefix: &str, config: &StreamConfig, context: &Context) -> Res
 ///
 /// As in nats-server, a second path counts only if a breadth-first walk has already visited its origin, so the order of
 /// the sources matters.
-fn check_cycles(config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
-    let root = StreamSubjects::of(config);
+fn check_cycles(root: &StreamSubjects, streams: &Streams<'_>) -> Result<(), ApiError> {
     // An existing stream with two paths can still be updated in other respects.
-    let has_new_origins = find(&root.name, context).is_none_or(|old| old.origins != root.origins);
-    let mut queue = VecDeque::from([&root]);
+    let has_new_origins = find(&root.name, streams).is_none_or(|old| old.origins != root.origins);
+    let mut queue = VecDeque::from([root]);
     let mut visited = BTreeSet::new();
     while let Some(stream) = queue.pop_front() {
         let is_first_visit = visited.insert(&stream.name);
@@ -259,7 +271,7 @@ fn check_cycles(config: &StreamConfig, context: &Context) -> Result<(), ApiError
                     return refuse("detected cycle");
                 }
             } else if is_first_visit {
-                queue.extend(find(&origin.name, context));
+                queue.extend(find(&origin.name, streams));
             }
         }
     }
