@@ -83,6 +83,8 @@ reasons! {
         "raise jetstream.limits.batch";
     RequestQueue "request_queue" "too many requests are waiting"
         "send fewer at once; request_queue_limit sets the limit for the JetStream API";
+    RequestSize "request_size" "a list in a request is too long"
+        "use wildcards, or divide it among several streams, consumers or requests";
     PendingResponses "pending_responses" "too many requests to another account's service are unanswered"
         "make the service respond, or lower the export's response_threshold";
     Backups "backups" "the broker is sending as many backups as it may"

@@ -220,6 +220,21 @@ impl StreamConfig {
             .is_some_and(|value| value == "true")
     }
 
+    /// Every subject, filter, destination and prefix in the configuration. Those that are unset may be empty.
+    pub fn all_subjects(&self) -> impl Iterator<Item = &String> {
+        let origins = || self.mirror.iter().chain(&self.sources);
+        let transforms = origins().flat_map(|it| &it.subject_transforms);
+        let transforms = transforms.chain(&self.subject_transform);
+        let externals = origins().flat_map(|it| &it.external);
+        let consumers = origins().flat_map(|it| &it.consumer);
+        (self.subjects.iter())
+            .chain(origins().map(|it| &it.filter_subject))
+            .chain(transforms.flat_map(|it| [&it.src, &it.dest]))
+            .chain(externals.flat_map(|it| [&it.api, &it.deliver]))
+            .chain(consumers.map(|it| &it.deliver_subject))
+            .chain(self.republish.iter().flat_map(|it| [&it.src, &it.dest]))
+    }
+
     /// Why this server cannot serve the stream, in nats-server's words; `None` if it can.
     pub fn unsupported(&self) -> Option<String> {
         match &self.newer {

@@ -5,6 +5,7 @@
 
 pub mod advisory;
 pub mod consumer;
+pub mod lists;
 pub mod publish;
 pub mod stream;
 mod subject;

@@ -385,7 +385,7 @@ async fn dispatch(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcom
     if is_creation
         && api.cluster.env.is_clustered()
         && api.cluster.meta.is_leader()
-        && let Some((config, _)) = federated::requested_config(job, request)
+        && let Some((config, _)) = federated::requested_config(&api.cluster.meta, job, request)
         && federated::placed_elsewhere(&api.federation, &config).is_none()
         && !api.cluster.meta.has_stream(&job.account, &config.name)
     {

@@ -216,6 +216,9 @@ fn is_reachable(
 
 /// Maps an API error to the limit that caused it, for refusals that were decided without access to the account's counters.
 pub(super) fn limit_behind(error: &ApiError, is_disk_full: bool) -> Option<Reason> {
+    if jetstream::api::lists::is_refusal(error) {
+        return Some(Reason::RequestSize);
+    }
     let storage = match is_disk_full {
         true => Reason::DiskFull,
         false => Reason::Reservation,

@@ -13,7 +13,7 @@ use coordination::sizes::Sizes;
 use coordination::{Cluster, Registry, Servers, assignment};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jetstream::api::{ApiRequest, Verb};
+use jetstream::api::{ApiRequest, Verb, lists};
 use jetstream::command::MAX_CONFIG_BYTES;
 use jetstream::config::{
     ConsumerLimits, Context, Limits, is_same_config, validate_create, validate_update,
@@ -140,7 +140,7 @@ impl StreamChanges {
 
     /// Returns the creation time if the stream exists already, or is being created. Otherwise the request ends here.
     fn propose_unless_exists(&self, job: &Job, request: &ApiRequest<'_>) -> Result<i64, Outcome> {
-        let (config, pedantic) = checked_config(job, request)?;
+        let (config, pedantic) = checked_config(&self.meta, job, request)?;
         admission::check_tier(&self.accounts, &job.account, &config)?;
         let mut plan = self.meta.plan();
         let context = self.context(&plan, &job.account, &config, pedantic);
@@ -199,7 +199,7 @@ impl StreamChanges {
         request: &ApiRequest<'_>,
         known: &Known,
     ) -> Result<Update, ApiError> {
-        let (config, pedantic) = checked_config(job, request)?;
+        let (config, pedantic) = checked_config(&self.meta, job, request)?;
         let mut plan = self.meta.plan();
         let old = plan.stream(&job.account, &config.name);
         let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
@@ -409,6 +409,7 @@ pub(crate) async fn committed(commit: Result<Commit, ProposeError>) -> Result<()
 }
 
 pub(crate) fn checked_config(
+    meta: &MetaGroup,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Result<(StreamConfig, bool), ApiError> {
@@ -417,5 +418,7 @@ pub(crate) fn checked_config(
     if body.config.name != request.stream {
         return Err(ApiError::STREAM_MISMATCH);
     }
+    let stored = || Some(meta.stream(&job.account, request.stream)?.config);
+    lists::check_stream(&body.config, stored)?;
     Ok((body.config, body.pedantic))
 }

@@ -10,7 +10,7 @@ use jetstream::api::consumer::{
     PauseResponse, ReleaseRequest, ReleaseResponse, ResetRequest, ResetResponse, UnpinRequest,
 };
 use jetstream::api::unacked::{InfoRequest, InfoResponse};
-use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, respond};
+use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, lists, respond};
 use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::dead_letter::refusal;
@@ -231,6 +231,8 @@ fn parse_create(
         // If the subject names the consumer, clients may leave the name out of the body.
         ("", name) | (name, _) => name.to_owned(),
     };
+    let stored = || replica.read(|it| Some(it.consumers().get(&config.name)?.config.clone()));
+    lists::check_consumer(&config, stored)?;
     config.adapt_to_origin(replica.config().retention, &chosen_name(&env.random));
     Ok(CreateRequest { config, ..body })
 }

@@ -127,7 +127,7 @@ pub(super) fn check_unjoined(
         ));
     }
     if membership.has_gateway
-        && let Some((asked, _)) = requested_config(job, request)
+        && let Some((asked, _)) = requested_config(meta, job, request)
         && let Some(cluster) = placed_elsewhere(federation, &asked)
         && old.is_none_or(|old| old.config.placement != asked.placement)
     {
@@ -193,11 +193,12 @@ pub(super) fn placed_elsewhere<'a>(
 
 /// `None` if the request is malformed, which its handler reports.
 pub(super) fn requested_config(
+    meta: &MetaGroup,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Option<(StreamConfig, bool)> {
     if request.verb != Verb::StreamRestore {
-        return changes::checked_config(job, request).ok();
+        return changes::checked_config(meta, job, request).ok();
     }
     let RestoreRequest { mut config, .. } = job.read(jetstream::json::parse).ok()?;
     if config.name.is_empty() {
@@ -209,7 +210,7 @@ pub(super) fn requested_config(
 }
 
 async fn create(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Routed {
-    let Some((asked, pedantic)) = requested_config(job, request) else {
+    let Some((asked, pedantic)) = requested_config(&api.cluster.meta, job, request) else {
         return Ok(None);
     };
     let (federation, meta, account) = (&api.federation, &api.cluster.meta, &job.account);
@@ -285,7 +286,7 @@ async fn refresh_origins(federation: &Federation, account: &str, config: &Stream
 }
 
 async fn update(api: &Api, job: &Job, request: &ApiRequest<'_>, old: &Assignment) -> Routed {
-    let Some((asked, pedantic)) = requested_config(job, request) else {
+    let Some((asked, pedantic)) = requested_config(&api.cluster.meta, job, request) else {
         return Ok(None);
     };
     let added = |subjects: &[String]| -> Vec<String> {

@@ -51,6 +51,8 @@ pub(super) struct Answer {
 }
 
 impl Answer {
+    pub(super) const TOO_LARGE: &str = "413 Too Many Filters Or Tokens";
+
     /// Parses a direct get. The error is the status to send to the client.
     pub(super) fn parse(message: &Incoming<'_>) -> Result<Answer, &'static str> {
         const MALFORMED: &str = "408 Malformed Request";
@@ -63,8 +65,10 @@ impl Answer {
         if message.payload.is_empty() && key.is_empty() {
             return Err("408 Empty Request");
         }
+        let request = read::parse_request(message.payload, key).map_err(|_| MALFORMED)?;
+        jetstream::api::lists::check_get(&request).map_err(|_| Answer::TOO_LARGE)?;
         Ok(Answer {
-            request: read::parse_request(message.payload, key).map_err(|_| MALFORMED)?,
+            request,
             reply: Bytes::copy_from_slice(message.reply.unwrap_or_default()),
             get: None,
             piece: Vec::new(),

@@ -257,7 +257,11 @@ async fn replies(
     get: &Get,
     message: &Incoming<'_>,
 ) -> Result<Replies, &'static str> {
-    let (replica, mut answer, mut ticket) = (&local.replica, Answer::parse(message)?, get.ticket);
+    let parsed = Answer::parse(message);
+    if matches!(parsed, Err(Answer::TOO_LARGE)) {
+        local.replica.memory_share().refuse(Reason::RequestSize, 1);
+    }
+    let (replica, mut answer, mut ticket) = (&local.replica, parsed?, get.ticket);
     if let Some(unsettled) = &get.unsettled {
         unsettled.wait().await;
     }
