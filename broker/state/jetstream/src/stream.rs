@@ -132,7 +132,7 @@ impl StreamMachine {
         store.skip_to(config.first_seq);
         let mut machine = StreamMachine {
             begins_at_one: config.first_seq > 0,
-            config_bytes: config_memory::of(&config),
+            config_bytes: config_memory::of_stream(&config),
             config,
             assignment_version: 0,
             created_ns,

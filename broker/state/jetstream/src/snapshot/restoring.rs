@@ -265,7 +265,13 @@ impl Restoring {
         let is_valid = !name.is_empty()
             && (config.durable_name.is_empty() || config.durable_name == name)
             && !self.consumers.contains(name);
+        let bytes = crate::stream::config_memory::of_large_consumer(&config);
+        let fits = self
+            .limits
+            .restored_bytes_max
+            .is_none_or(|max| bytes <= max);
         let checked = match is_valid {
+            true if !fits => Err(ApiError::MEMORY_RESOURCES_EXCEEDED),
             true => validate_restored(config, &self.config, self.counted_consumers, &self.limits),
             false => Err(ApiError::CONSUMER_BAD_DURABLE_NAME),
         };

@@ -168,7 +168,7 @@ impl StreamMachine {
         }
         let config: crate::StreamConfig = read_json(&mut input, UNLIMITED)?;
         let mut machine = StreamMachine {
-            config_bytes: super::config_memory::of(&config),
+            config_bytes: super::config_memory::of_stream(&config),
             config,
             assignment_version: 0,
             created_ns: input.i64("creation time")?,

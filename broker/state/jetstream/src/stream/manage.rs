@@ -208,7 +208,7 @@ impl StreamMachine {
         }
         self.update_gaps(config);
         self.config = config.clone();
-        self.config_bytes = super::config_memory::of(config);
+        self.config_bytes = super::config_memory::of_stream(config);
         self.index_config();
         if !self.config.allow_batched {
             self.batches.clear();

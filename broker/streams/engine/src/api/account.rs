@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use budget::Share;
 use coordination::accounts::Accounts;
 use coordination::meta_group::MetaGroup;
 use futures::future::join_all;
@@ -11,7 +10,6 @@ use jetstream::ApiError;
 use jetstream::api::Verb;
 use jetstream::api::account::{AccountInfo, AccountLimits, ApiStats, Tier};
 use jetstream::level::API_LEVEL;
-use jetstream::stream::config_memory;
 use replicas::meta::Promised;
 use replicas::meta::allowance::{Allowance, TierUsage, add, total};
 use replicas::peer::{AccountReport, rpc};
@@ -107,14 +105,6 @@ async fn report(api: &Api, account: &str) -> AccountReport {
     }
     api.federation.add_usage(account, &mut report.usage);
     report
-}
-
-/// Whether the account has the memory for a configuration, new or in place of `old`.
-pub(super) fn config_fits<T: serde::Serialize>(share: &Share, new: &T, old: Option<&T>) -> bool {
-    config_memory::of(new)
-        <= old
-            .map_or(0, config_memory::of)
-            .saturating_add(share.headroom())
 }
 
 /// An account's quotas; unlimited if the account is unknown.

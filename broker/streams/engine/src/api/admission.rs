@@ -7,13 +7,14 @@ use coordination::candidates::required_tags;
 use coordination::meta_group::plan::Plan;
 use jetstream::config::{Storage, validate_restore};
 use jetstream::consumer::CreateLimits;
+use jetstream::stream::config_memory;
 use jetstream::{ApiError, StreamConfig};
 use replicas::env::Env;
 use replicas::memory;
 use replicas::meta::Promises;
 use replicas::meta::allowance::{Allowance, max_bytes, replicas_of};
 
-use super::account::{allowance_of, config_fits};
+use super::account::allowance_of;
 use super::{Api, changes, consumers};
 
 /// A stream that is admitted.
@@ -74,8 +75,10 @@ impl changes::StreamChanges {
             return Err(insufficient(Storage::Memory));
         }
         let share = env.memory.pool.share(account);
+        let before = old.map_or(0, config_memory::of_stream);
+        let growth = config_memory::of_stream(config).saturating_sub(before);
         let has_memory = match old {
-            _ if !config_fits(&share, config, old) => Err(share.state_limit()),
+            _ if growth > share.headroom() => Err(share.state_limit()),
             None if config.name == mqtt::limits::STREAM && admits_devices(env, &share) => Ok(()),
             None => self.check_memory_for_stream(plan, &share),
             Some(_) => Ok(()),

@@ -22,7 +22,6 @@ use replicas::leader::{ConsumerLock, LocalStream};
 use replicas::random::Random;
 use replicas::replica::{Replica, advisory};
 
-use super::account::config_fits;
 use super::consumer_info::describe;
 use super::{Handled, Infos, Job, Outcome, account, dead_letters, offline, readers};
 
@@ -270,6 +269,10 @@ fn prepare(
             if body.action == CreateAction::Update {
                 return Err(ApiError::CONSUMER_DOES_NOT_EXIST);
             }
+            // Validation builds an index of the filters, so their memory is checked first.
+            if !config_fits(replica.memory_share(), &config, None) {
+                return Err(replica.refusal(replica.memory_share().state_limit(), 1));
+            }
             let resumes_watcher =
                 config.mem_storage && config.flow_control && config.opt_start_seq > 0;
             let config = match rules::validate_create(config, &facts, &limits) {
@@ -282,10 +285,7 @@ fn prepare(
                 }
                 validated => validated?,
             };
-            let admitted = match config_fits(replica.memory_share(), &config, None) {
-                true => replica.admit_consumer(facts.consumer_count as usize),
-                false => Err(replica.memory_share().state_limit()),
-            };
+            let admitted = replica.admit_consumer(facts.consumer_count as usize);
             admitted.map_err(|limit| replica.refusal(limit, 1))?;
             return Ok(Prepared::Create(Box::new(config)));
         };
@@ -331,6 +331,12 @@ fn prepare(
         }
         Ok(Prepared::Update(Box::new(updated?)))
     })
+}
+
+/// Whether the account has the memory for a configuration, new or in place of `old`.
+fn config_fits(share: &budget::Share, new: &ConsumerConfig, old: Option<&ConsumerConfig>) -> bool {
+    let before = old.map_or(0, config_memory::of_large_consumer);
+    config_memory::of_large_consumer(new).saturating_sub(before) <= share.headroom()
 }
 
 /// The durable names in the subject and in the body must match.
@@ -398,6 +404,7 @@ pub(crate) fn limits(
         default_max_consumers: of_server.max_consumers,
         clustered: env.is_clustered(),
         pedantic,
+        restored_bytes_max: Some(env.memory.pool.share(account).headroom()),
     }
 }
 

@@ -45,6 +45,8 @@ pub struct CreateLimits {
     pub clustered: bool,
     /// Reject invalid settings instead of correcting them silently.
     pub pedantic: bool,
+    /// The memory for the large configuration of a consumer in a backup, whose lists have no other limit.
+    pub restored_bytes_max: Option<u64>,
 }
 
 /// Validates the configuration of a new consumer and completes it with defaults.
