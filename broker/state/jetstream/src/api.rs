@@ -26,6 +26,8 @@ pub use subject::{ApiRequest, Verb};
 pub const NAMES_PAGE: usize = 1024;
 /// Most entries in one page of a list response.
 pub const LIST_PAGE: usize = 256;
+/// The estimated memory of the configurations in such a page. Their text takes at most an eighth of it.
+pub const LIST_CONFIG_BYTES: u64 = 32 << 20;
 /// Most subjects in one page of a stream info response.
 pub const SUBJECTS_PAGE: usize = 100_000;
 
@@ -38,6 +40,22 @@ pub struct Paged {
 }
 
 impl Paged {
+    /// A page of a list of streams or consumers. It ends early with the one at which the memory of their configurations
+    /// exceeds [`LIST_CONFIG_BYTES`]. Also returns that memory.
+    pub fn of_infos<T>(
+        items: &[T],
+        offset: usize,
+        config_bytes: impl Fn(&T) -> u64,
+    ) -> (Paged, &[T], u64) {
+        let mut bytes = 0;
+        let last = items.iter().skip(offset).take(LIST_PAGE).position(|item| {
+            bytes += config_bytes(item);
+            bytes > LIST_CONFIG_BYTES
+        });
+        let (paged, page) = Paged::slice(items, offset, last.map_or(LIST_PAGE, |last| last + 1));
+        (paged, page, bytes)
+    }
+
     /// The page of `items` that starts at `offset`, and its description.
     pub fn slice<T>(items: &[T], offset: usize, limit: usize) -> (Paged, &[T]) {
         let offset = offset.min(items.len());

@@ -24,6 +24,7 @@ mod mqtt_sessions;
 mod offline;
 pub(crate) mod readers;
 mod replacement;
+mod scratch;
 mod servers;
 mod streams;
 mod unarchive;
@@ -75,6 +76,7 @@ pub(crate) struct Api {
     moves: moves::Moves,
     servers: servers::ServerRequests,
     backups: backup::slots::Slots,
+    large_requests: scratch::Scratch,
     /// See [`offline::MAX_WAITING`].
     refusals: Arc<Semaphore>,
 }
@@ -99,6 +101,7 @@ impl Api {
             import_finished: Notify::new(),
             mqtt_stores: Stores::default(),
             backups: backup::slots::Slots::default(),
+            large_requests: scratch::Scratch::default(),
             refusals: Arc::new(Semaphore::new(offline::MAX_WAITING)),
         })
     }

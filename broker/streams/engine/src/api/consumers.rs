@@ -10,7 +10,7 @@ use jetstream::api::consumer::{
     PauseResponse, ReleaseRequest, ReleaseResponse, ResetRequest, ResetResponse, UnpinRequest,
 };
 use jetstream::api::unacked::{InfoRequest, InfoResponse};
-use jetstream::api::{ApiRequest, LIST_PAGE, NAMES_PAGE, Paged, SUCCESS, Verb, lists, respond};
+use jetstream::api::{ApiRequest, NAMES_PAGE, Paged, SUCCESS, Verb, lists, respond};
 use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::dead_letter::refusal;
@@ -105,7 +105,16 @@ impl ConsumerRequests {
 
     pub(crate) fn list(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
         let request: ListRequest = job.read_if_any()?;
-        let (paged, page) = public_names(&local.replica, &request, LIST_PAGE);
+        let (paged, page) = local.replica.read(|machine| {
+            let all = Vec::from_iter(machine.public_consumers());
+            let (paged, page, _) = Paged::of_infos(&all, request.offset, |(_, consumer)| {
+                config_memory::of_consumer(&consumer.config)
+            });
+            (
+                paged,
+                Vec::from_iter(page.iter().map(|(name, _)| String::clone(name))),
+            )
+        });
         let consumers = page
             .iter()
             .filter_map(|name| self.infos.consumer_info(local, name))
@@ -410,17 +419,13 @@ pub(crate) fn limits(
 
 pub(crate) fn names(replica: &Replica, job: &Job) -> Handled {
     let request: ListRequest = job.read_if_any()?;
-    let (paged, consumers) = public_names(replica, &request, NAMES_PAGE);
+    let (paged, consumers) = replica.read(|machine| {
+        let names: Vec<&String> = machine.public_consumers().map(|(name, _)| name).collect();
+        let (paged, page) = Paged::slice(&names, request.offset, NAMES_PAGE);
+        (paged, page.iter().copied().cloned().collect())
+    });
     let response = NamesResponse { paged, consumers };
     Ok(Outcome::respond(Verb::ConsumerNames, &response))
-}
-
-fn public_names(replica: &Replica, request: &ListRequest, limit: usize) -> (Paged, Vec<String>) {
-    replica.read(|machine| {
-        let names: Vec<&String> = machine.public_consumers().map(|(name, _)| name).collect();
-        let (paged, page) = Paged::slice(&names, request.offset, limit);
-        (paged, page.iter().copied().cloned().collect())
-    })
 }
 
 pub(crate) async fn delete(

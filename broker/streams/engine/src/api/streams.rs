@@ -15,9 +15,9 @@ use jetstream::api::stream::{
     Alternate, CreateResponse, InfoRequest, InfoResponse, ListRequest, NamesResponse, PurgeRequest,
     PurgeResponse, StreamInfo,
 };
-use jetstream::api::{ClusterInfo, LIST_PAGE, NAMES_PAGE, Paged, Verb, respond};
+use jetstream::api::{ClusterInfo, NAMES_PAGE, Paged, Verb, respond};
 use jetstream::command::{Action, Purge};
-use jetstream::stream::Answer;
+use jetstream::stream::{Answer, config_memory};
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, level};
 use replicas::env::Env;
@@ -27,6 +27,7 @@ use replicas::replica::{Replica, advisory};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::scratch::Scratch;
 use super::{Handled, Job, Outcome, offline};
 
 /// The messages that one command of a long purge removes. The stream takes no writes meanwhile.
@@ -40,6 +41,9 @@ const AWAITED_NS: i64 = 10_000_000_000;
 /// The names in a page of subjects may take the free memory divided by this, and always the second value.
 const FREE_PER_SUBJECTS: u64 = 4;
 const SUBJECTS_BYTES_MIN: u64 = 8 << 20;
+/// While a list is gathered, an info takes the first value, and a large configuration's memory divided by the second.
+const INFO_BYTES: u64 = 8 << 10;
+const CONFIG_PER_INFO: u64 = 4;
 
 pub(crate) async fn names(meta: &MetaGroup, federation: &Federation, job: &Job) -> Handled {
     let request: ListRequest = job.read_if_any()?;
@@ -71,6 +75,7 @@ pub(crate) struct Infos {
     pub(super) meta: Arc<MetaGroup>,
     pub(super) servers: Arc<Servers>,
     registry: Arc<Registry>,
+    large_lists: Scratch,
 }
 
 impl Infos {
@@ -80,13 +85,21 @@ impl Infos {
             meta: cluster.meta.clone(),
             servers: cluster.servers.clone(),
             registry: cluster.registry.clone(),
+            large_lists: Scratch::default(),
         }
     }
 
     pub(crate) async fn list(&self, federation: &Federation, job: &Job) -> Handled {
         let request: ListRequest = job.read_if_any()?;
         let names = names_matching(&self.meta, federation, &job.account, &request.subject).await;
-        let (paged, page) = Paged::slice(&names, request.offset, LIST_PAGE);
+        let config_bytes = |name: &String| self.config_bytes(&job.account, name);
+        let (paged, page, bytes) = Paged::of_infos(&names, request.offset, config_bytes);
+        let needed = page.len() as u64 * INFO_BYTES + bytes / CONFIG_PER_INFO;
+        let pool = &self.env.memory.pool;
+        let _memory = self
+            .large_lists
+            .reserve(pool, &job.account, 0, needed)
+            .await;
         let mut streams = self.gather_everywhere(federation, &job.account, page).await;
         let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
         let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
@@ -115,6 +128,19 @@ impl Infos {
             offline,
         };
         Ok(Outcome::respond(Verb::StreamList, &response))
+    }
+
+    /// The memory of a large configuration, in this cluster or another.
+    fn config_bytes(&self, account: &str, name: &str) -> u64 {
+        self.meta.read(|meta| {
+            if let Some(stream) = meta.stream(account, name) {
+                return config_memory::of_stream(&stream.config);
+            }
+            let remote = meta.directory().holders(account, name).next();
+            remote.map_or(0, |(_, it)| {
+                config_memory::of_lists(it.subjects.iter(), it.origins.len())
+            })
+        })
     }
 
     pub(crate) fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {

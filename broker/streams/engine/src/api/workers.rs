@@ -15,14 +15,17 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Api, serve};
-use crate::router::Lane;
+use crate::router::{Job, Lane};
 
-/// The maximum number of one lane's requests that are handled concurrently. They start in arrival order.
+/// The maximum number of one lane's requests that are handled concurrently. They start in arrival order,
+/// unless a large one has to wait for memory.
 const BEGUN_MAX: usize = 64;
 /// A [turn](replicas::turns) of requests: its normal and its slow size for each worker thread, and its maximum duration.
 const TURN_REQUESTS: usize = 1;
 const SLOW_TURN_REQUESTS: usize = 16;
 const TURN_TIME: Duration = Duration::from_millis(10);
+/// The memory of a request in progress, as a multiple of its size: its text, its parsed form and its proposal.
+const MEMORY_PER_BYTE: u64 = 8;
 
 /// Handles requests until JetStream stops.
 pub(crate) fn start(api: &Arc<Api>) {
@@ -46,6 +49,17 @@ async fn refuse_overflow(api: Arc<Api>) {
     }
 }
 
+async fn serve_in_turn(api: &Arc<Api>, job: Job) {
+    let pool = &api.cluster.env.memory.pool;
+    let bytes = job.size() as u64;
+    let needed = bytes * MEMORY_PER_BYTE;
+    let _memory = api
+        .large_requests
+        .reserve(pool, &job.account, bytes, needed)
+        .await;
+    serve(api, job).await;
+}
+
 /// Handles the requests of one lane, and ends when the lane is idle.
 async fn work(api: Arc<Api>, lane: Lane) {
     let mut begun = FuturesUnordered::new();
@@ -61,7 +75,7 @@ async fn work(api: Arc<Api>, lane: Lane) {
             && let Some((job, more_wait)) = lane.pop()
         {
             turns.spend(1);
-            begun.push(serve(&api, job));
+            begun.push(serve_in_turn(&api, job));
             has_more = more_wait && begun.len() < BEGUN_MAX;
         }
         if begun.is_empty() && lane.try_close() {
