@@ -20,7 +20,9 @@ pub mod directory;
 mod ownership;
 mod streams;
 
-pub use assignment::{Assignment, Move, Origin, StreamKey, replaced_key, staged_key};
+pub use assignment::{
+    Assignment, Move, Origin, StreamKey, is_session_store, replaced_key, staged_key,
+};
 pub use command::{Audit, MetaCommand, MetaEvent, ReplyTo};
 pub use ownership::{Departure, Ownership, Phase};
 pub use streams::{Load, Promised, Promises, Streams};

@@ -11,7 +11,7 @@ pub use calls::PeerCalls;
 pub use forwarded::{BatchId, Forwarded, ForwardedRequest, PullReport, RequestKey, WaitingPulls};
 pub use hello::{Hello, Lineage};
 pub use replies::{
-    AccountReport, DeadLetterReceipt, Exclusion, GroupReports, ImportPage, ImportTopic, LogEnd,
-    MessageCopy, PressureReport, Space,
+    AccountReport, DeadLetterReceipt, Exclusion, GroupReports, Headroom, ImportPage, ImportTopic,
+    LogEnd, MemoryReport, MessageCopy, PressureReport, Space,
 };
 pub use rpc::{Request, Rpc, UnsupportedRpc};

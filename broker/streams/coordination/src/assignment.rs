@@ -5,6 +5,7 @@ use std::time::Duration;
 use consensus::{Group, NodeId};
 use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
+use replicas::memory;
 use replicas::meta::Assignment;
 use replicas::meta::allowance::max_bytes;
 
@@ -12,6 +13,7 @@ use crate::Servers;
 use crate::candidates::{Candidates, required_tags};
 use crate::meta_group::plan::Plan;
 use crate::placement::{Reason, Refusal, tag_mismatch};
+use crate::pools::Demand;
 use crate::sizes::Sizes;
 
 /// How long connected servers may take to report their facts.
@@ -62,12 +64,13 @@ pub fn expects_servers(servers: &Servers) -> bool {
         || servers.meta.read(|meta| meta.servers().len()) < expected
 }
 
-/// Whether this cluster or standalone server could hold a stream now. Reserves nothing.
+/// Whether this cluster or standalone server could hold a stream now. Reserves nothing. It ignores memory, because a
+/// shortage that may pass must not decide a stream's cluster.
 pub fn probe(servers: &Servers, config: &StreamConfig, keep: &[NodeId]) -> Result<(), Refusal> {
     let (env, plan) = (&servers.env, servers.meta.plan());
     if env.is_clustered() {
         return Candidates::new(servers, &plan, Sizes::default())
-            .place_requested(config, keep)
+            .place_requested(config, None, keep)
             .map(drop);
     }
     if let Some(reason) = tag_mismatch(&servers.tags(), required_tags(config)) {
@@ -90,14 +93,23 @@ pub fn lacks_servers(error: &ApiError) -> bool {
 }
 
 /// A new stream on the servers that suit it; a proposal for [`replicas::meta::MetaCommand::AddStream`].
+/// `expected_bytes` is a guess at the memory of the state that it is about to get.
 pub fn assign(
     servers: &Servers,
     plan: &Plan<'_>,
     account: &str,
     config: StreamConfig,
+    expected_bytes: u64,
 ) -> Result<Assignment, ApiError> {
-    let place = |it: &mut Candidates| it.place_requested(&config, &[]);
-    let replicas = choose(servers, plan, &Sizes::default(), place)?;
+    let demand = Demand::of_new(plan, account, &config).expecting(expected_bytes);
+    let place = |it: &mut Candidates| {
+        let chosen = it.place_requested(&config, Some(demand), &[])?;
+        let copies = it.pools.check_copies(&demand);
+        copies
+            .map(|()| chosen)
+            .map_err(|limit| Refusal::from(Reason::Memory(limit)))
+    };
+    let replicas = choose(servers, plan, &Sizes::default(), account, place)?;
     Ok(assign_to(servers, account, config, replicas))
 }
 
@@ -128,16 +140,27 @@ pub fn choose(
     servers: &Servers,
     plan: &Plan<'_>,
     sizes: &Sizes,
+    account: &str,
     rule: impl FnOnce(&mut Candidates) -> Result<Vec<NodeId>, Refusal>,
 ) -> Result<Vec<NodeId>, ApiError> {
     match servers.env.is_clustered() {
-        true => rule(&mut Candidates::new(servers, plan, sizes.clone()))
-            .map_err(ApiError::cluster_no_peers),
+        true => {
+            rule(&mut Candidates::new(servers, plan, sizes.clone())).map_err(
+                |refusal| match refusal.memory_limit() {
+                    Some(limit) => refuse(servers, account, limit),
+                    None => ApiError::cluster_no_peers(refusal),
+                },
+            )
+        }
         false => Ok(vec![servers.env.node()]),
     }
 }
 
-/// Checks that the servers which keep a stream can reserve what an update adds to its `max_bytes`.
+fn refuse(servers: &Servers, account: &str, limit: budget::Reason) -> ApiError {
+    memory::refuse(&servers.env.memory.pool.share(account), limit, 1)
+}
+
+/// Checks that a stream's servers have what an update adds to its `max_bytes` and to the memory of its configuration.
 pub fn check_growth(
     servers: &Servers,
     plan: &Plan<'_>,
@@ -146,10 +169,18 @@ pub fn check_growth(
     replicas: &[NodeId],
 ) -> Result<(), ApiError> {
     let growth = max_bytes(config).saturating_sub(max_bytes(&old.config));
-    if growth == 0 || !servers.env.is_clustered() {
+    let demand = Demand::of_growth(&old.account, config, Some(&old.config));
+    if growth == 0 && demand.is_nothing() || !servers.env.is_clustered() {
         return Ok(());
     }
     let candidates = Candidates::new(servers, plan, Sizes::default());
+    let pools = &candidates.pools;
+    let shortage = replicas
+        .iter()
+        .find_map(|node| pools.fit(*node, &demand).shortage);
+    if let Some(limit) = shortage.or(pools.check_copies(&demand).err()) {
+        return Err(refuse(servers, &old.account, limit));
+    }
     let mut staying = replicas.iter().filter(|node| old.is_held_by(**node));
     match config.storage {
         storage if staying.all(|node| candidates.has_space(*node, storage, growth)) => Ok(()),

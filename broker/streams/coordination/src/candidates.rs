@@ -10,15 +10,27 @@ use replicas::meta::allowance::max_bytes;
 use replicas::meta::{Assignment, Load, MetaState};
 
 use crate::meta_group::plan::Plan;
-use crate::placement::{Candidate, Fit, Refusal, Requirements, Spread, place, tag_mismatch};
+use crate::placement::{
+    Candidate, Fit, MemoryFit, Refusal, Requirements, Spread, place, tag_mismatch,
+};
+use crate::pools::{Demand, Occasion, Pools};
 use crate::sizes::Sizes;
 use crate::{Servers, Standing};
+
+/// The stream that is placed.
+#[derive(Clone, Copy)]
+enum Placed<'a> {
+    /// It has no messages. Without a demand, memory is ignored.
+    New(Option<Demand<'a>>),
+    Existing(&'a Assignment, Occasion),
+}
 
 /// The servers' state after all placements so far.
 pub struct Candidates {
     by_node: BTreeMap<NodeId, Candidate>,
     free_memory_bytes: BTreeMap<NodeId, u64>,
     sizes: Sizes,
+    pub(crate) pools: Pools,
     /// The groups and targets of the running moves that lack space.
     too_small: BTreeSet<(u64, NodeId)>,
     cluster: String,
@@ -30,10 +42,11 @@ impl Candidates {
     /// Uses the plan, so that replicas which are proposed but not applied count towards every limit. `sizes` must
     /// cover the streams that are to move.
     pub fn new(servers: &Servers, plan: &Plan<'_>, mut sizes: Sizes) -> Candidates {
-        let too_small = match sizes.0.is_empty() {
-            true => BTreeSet::new(),
-            false => sizes.charge_moves(plan.streams(|stream| stream.moving.is_some())),
+        let mut moving = match sizes.0.is_empty() {
+            true => Vec::new(),
+            false => plan.streams(|stream| stream.moving.is_some()),
         };
+        let too_small = sizes.charge_moves(&mut moving);
         let (env, standing) = (&servers.env, Standing::of(servers));
         let nodes = servers.meta.read(|meta| {
             let nodes = meta.servers().keys().copied();
@@ -68,10 +81,21 @@ impl Candidates {
                 servers.is_online(node) && !is_contested(node) && has_disk(node)
             })
         });
+        let mut pools = Pools::of_cluster(servers, &loads);
+        for stream in &moving {
+            for node in stream.replicas.iter().copied() {
+                let bytes = sizes.lacking_state_bytes(node, stream.group);
+                pools.reserve(
+                    node,
+                    &Demand::of_copy(&stream.account, Occasion::Move, 0, bytes),
+                );
+            }
+        }
         Candidates {
             by_node,
             free_memory_bytes,
             sizes,
+            pools,
             too_small,
             cluster: servers.cluster_name().unwrap_or_default(),
             unique_tag: env.options.unique_tag.clone(),
@@ -96,10 +120,12 @@ impl Candidates {
     pub(crate) fn place_requested(
         &mut self,
         config: &StreamConfig,
+        demand: Option<Demand<'_>>,
         keep: &[NodeId],
     ) -> Result<Vec<NodeId>, Refusal> {
-        let chosen = self.choose(None, config, keep, &[], true)?;
-        Ok(self.reserve(None, config, keep, chosen))
+        let placed = Placed::New(demand);
+        let chosen = self.choose(placed, config, keep, &[])?;
+        Ok(self.reserve(placed, config, keep, chosen))
     }
 
     /// The same for a stream that exists, and is to get this configuration.
@@ -109,8 +135,9 @@ impl Candidates {
         config: &StreamConfig,
         keep: &[NodeId],
     ) -> Result<Vec<NodeId>, Refusal> {
-        let chosen = self.choose(Some(stream), config, keep, &[], true)?;
-        Ok(self.reserve(Some(stream), config, keep, chosen))
+        let placed = Placed::Existing(stream, Occasion::Request);
+        let chosen = self.choose(placed, config, keep, &[])?;
+        Ok(self.reserve(placed, config, keep, chosen))
     }
 
     /// Places a stream for a move with tags, on online servers other than `leaving`. Added servers must also match `tags`.
@@ -126,7 +153,7 @@ impl Candidates {
         }
         self.by_node
             .retain(|node, it| keep.contains(node) || tag_mismatch(&it.tags, tags).is_none());
-        self.replace(stream, keep, &[])
+        self.replace(stream, Occasion::Move, keep, &[])
     }
 
     /// Replaces the replicas that are not in `keep`, on online servers and without reducing the spread.
@@ -137,7 +164,17 @@ impl Candidates {
     ) -> Result<Vec<NodeId>, Refusal> {
         let mut leaving = stream.replicas.clone();
         leaving.retain(|node| !keep.contains(node));
-        self.replace(stream, keep, &leaving)
+        let can_stay = |node: &NodeId| {
+            self.by_node
+                .get(node)
+                .is_some_and(|it| it.online && !it.evacuating)
+        };
+        let is_complete = stream.replicas.len() >= desired_replicas(&stream.config);
+        let occasion = match is_complete && leaving.iter().all(can_stay) {
+            true => Occasion::Move,
+            false => Occasion::Repair,
+        };
+        self.replace(stream, occasion, keep, &leaving)
     }
 
     /// Replaces the targets of a running move that have no space for it. `None` if all of them have.
@@ -147,17 +184,20 @@ impl Candidates {
         // A former target has no copy to give up, and may have space by now.
         let mut leaving = stream.moving.as_ref()?.leaving.clone();
         leaving.retain(|node| self.sizes.lacking_bytes(*node, stream.group) == 0);
-        (keep.len() < stream.replicas.len()).then(|| self.replace(stream, &keep, &leaving))
+        (keep.len() < stream.replicas.len())
+            .then(|| self.replace(stream, Occasion::Repair, &keep, &leaving))
     }
 
     fn replace(
         &mut self,
         stream: &Assignment,
+        occasion: Occasion,
         keep: &[NodeId],
         leaving: &[NodeId],
     ) -> Result<Vec<NodeId>, Refusal> {
-        let chosen = self.choose(Some(stream), &stream.config, keep, leaving, false)?;
-        Ok(self.reserve(Some(stream), &stream.config, keep, chosen))
+        let placed = Placed::Existing(stream, occasion);
+        let chosen = self.choose(placed, &stream.config, keep, leaving)?;
+        Ok(self.reserve(placed, &stream.config, keep, chosen))
     }
 
     /// Moves one replica out of a zone that the stream's quorum depends on, if that improves the spread. Nothing forces
@@ -173,11 +213,10 @@ impl Candidates {
         let mut excluded: Vec<NodeId> = self.by_node.keys().copied().collect();
         excluded.retain(|node| *node == leaving || !keep.contains(node) && !has_space(*node));
         let config = &stream.config;
-        let chosen = self
-            .choose(Some(stream), config, &keep, &excluded, false)
-            .ok()?;
+        let placed = Placed::Existing(stream, Occasion::Move);
+        let chosen = self.choose(placed, config, &keep, &excluded).ok()?;
         let is_better = Overlap::of(self.locations(&chosen)).zones < Overlap::of(before).zones;
-        is_better.then(|| self.reserve(Some(stream), config, &keep, chosen))
+        is_better.then(|| self.reserve(placed, config, &keep, chosen))
     }
 
     /// Whether every server is online and has a zone.
@@ -192,14 +231,23 @@ impl Candidates {
         locations.map(Option::unwrap_or_default).collect()
     }
 
-    /// `stream` is `None` for a new one, which has no messages.
+    /// The memory that a replica would take on this server.
+    fn demand<'a>(&self, placed: Placed<'a>, node: NodeId) -> Option<Demand<'a>> {
+        match placed {
+            Placed::New(demand) => demand,
+            Placed::Existing(stream, occasion) => {
+                let bytes = self.sizes.lacking_state_bytes(node, stream.group);
+                Some(Demand::of_copy(&stream.account, occasion, 1, bytes))
+            }
+        }
+    }
+
     fn choose(
         &self,
-        stream: Option<&Assignment>,
+        placed: Placed<'_>,
         config: &StreamConfig,
         keep: &[NodeId],
         leaving: &[NodeId],
-        can_wait: bool,
     ) -> Result<Vec<NodeId>, Refusal> {
         let placement = config.placement.clone().unwrap_or_default();
         if !placement.cluster.is_empty() && placement.cluster != self.cluster {
@@ -213,11 +261,21 @@ impl Candidates {
             max_replicated: self.max_replicated,
             keep,
             leaving,
-            can_wait,
+            can_wait: matches!(
+                placed,
+                Placed::New(_) | Placed::Existing(_, Occasion::Request)
+            ),
         };
         let candidates = self.by_node.values().map(|candidate| Candidate {
             free_bytes: self.free_bytes(candidate, config.storage),
-            fit: stream.map_or(Fit::Ample, |it| self.sizes.fit(candidate.node, it)),
+            fit: match placed {
+                Placed::New(_) => Fit::Ample,
+                Placed::Existing(stream, _) => self.sizes.fit(candidate.node, stream),
+            },
+            memory: match self.demand(placed, candidate.node) {
+                Some(demand) => self.pools.fit(candidate.node, &demand),
+                None => MemoryFit::default(),
+            },
             ..candidate.clone()
         });
         place(&Vec::from_iter(candidates), &required)
@@ -226,17 +284,20 @@ impl Candidates {
     /// Counts the new replicas among `chosen` towards the next placement.
     fn reserve(
         &mut self,
-        stream: Option<&Assignment>,
+        placed: Placed<'_>,
         config: &StreamConfig,
         keep: &[NodeId],
         chosen: Vec<NodeId>,
     ) -> Vec<NodeId> {
         let bytes = max_bytes(config);
         for node in chosen.iter().filter(|node| !keep.contains(node)) {
+            if let Some(demand) = self.demand(placed, *node) {
+                self.pools.reserve(*node, &demand);
+            }
             let Some(candidate) = self.by_node.get_mut(node) else {
                 continue;
             };
-            if let Some(stream) = stream {
+            if let Placed::Existing(stream, _) = placed {
                 self.sizes.charge(*node, stream);
             }
             candidate.replicas += 1;
@@ -316,6 +377,7 @@ fn survey(
             replicated: load.replicated,
             free_bytes: left(facts.max_file_bytes, load.replicas.file_bytes),
             fit: Fit::Ample,
+            memory: MemoryFit::default(),
         };
         candidates.insert(*node, candidate);
     }
@@ -387,6 +449,7 @@ mod tests {
             by_node,
             free_memory_bytes,
             sizes: Sizes::default(),
+            pools: Pools::default(),
             too_small: BTreeSet::new(),
             cluster: "C".into(),
             unique_tag: None,
@@ -432,7 +495,7 @@ mod tests {
             ..StreamConfig::default()
         };
         assert_eq!(
-            candidates.place_requested(&elsewhere, &[]),
+            candidates.place_requested(&elsewhere, None, &[]),
             Err(Refusal::default())
         );
     }
@@ -471,6 +534,7 @@ mod tests {
                 free_memory_bytes: 10,
                 replica_bytes: replicas.iter().copied().collect(),
                 archived_bytes: BTreeMap::new(),
+                state_bytes: BTreeMap::new(),
             };
             (NodeId(*node), space)
         };
@@ -539,7 +603,7 @@ mod tests {
         });
         for (third, redirected) in [(50, Ok(vec![NodeId(3)])), (49, Err(Reason::Storage.into()))] {
             let mut candidates = with_space(99, third);
-            candidates.too_small = candidates.sizes.charge_moves(moving.to_vec());
+            candidates.too_small = candidates.sizes.charge_moves(&mut moving.clone());
             assert_eq!(candidates.redirect(&moving[0]), None);
             assert_eq!(candidates.redirect(&moving[1]), Some(redirected));
             let next = candidates.relocate(&unlimited(2, &[1]), &[]);

@@ -1,9 +1,9 @@
 //! Chooses the servers that hold a stream's replicas: pure, so that a choice can be explained.
 //!
 //! A server qualifies when it is online and not evacuated, carries every required tag and none of the excluded ones
-//! (`!tag`), and has room for the stream's `max_bytes` and for its messages. Among those, the server that shares a
-//! zone, and then a node, with the fewest replicas of the stream wins. Then ample space, the fewest replicas, the most
-//! free storage and the name decide.
+//! (`!tag`), and has space for the stream's `max_bytes` and for its messages, and the memory for its replica. Among those,
+//! the server that shares a zone, and then a node, with the fewest replicas of the stream wins. Then ample space, free
+//! memory if that is scarce, the fewest replicas, the most free storage and the name decide.
 //! For a client's request, only a majority of the chosen servers must be online. The rest may be offline, if there are
 //! no better ones.
 //!
@@ -36,6 +36,16 @@ pub struct Candidate {
     /// Storage of the required kind that is not yet promised to other streams, in bytes.
     pub free_bytes: u64,
     pub fit: Fit,
+    pub memory: MemoryFit,
+}
+
+/// How a server's memory compares with what the replica needs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MemoryFit {
+    /// The limit that refuses the replica.
+    pub shortage: Option<budget::Reason>,
+    /// By how many eighths the server would be more than half full.
+    pub crowding: u64,
 }
 
 /// How a server's free space compares with the messages that the stream has now.
@@ -80,11 +90,24 @@ pub enum Reason {
     UnwantedTag(String),
     /// The move would reduce the spread. This occurs only for moves, so it is never sent to another cluster.
     LessSpread,
+    /// Probes ignore memory, so this is never sent to another cluster either.
+    #[serde(skip)]
+    Memory(budget::Reason),
 }
 
 /// Why no placement was found; the text is nats-server's for error 10005. Empty if there are just too few servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal(pub BTreeSet<Reason>);
+
+impl Refusal {
+    /// The limit on memory that excluded a server which qualified otherwise.
+    pub fn memory_limit(&self) -> Option<budget::Reason> {
+        self.0.iter().find_map(|reason| match reason {
+            Reason::Memory(limit) => Some(*limit),
+            _ => None,
+        })
+    }
+}
 
 impl From<Reason> for Refusal {
     fn from(reason: Reason) -> Refusal {
@@ -104,9 +127,13 @@ impl fmt::Display for Refusal {
                 Reason::NotUnique => f.write_str(", server tag not unique")?,
                 Reason::MaxHaAssets => f.write_str(", miscellaneous issue")?,
                 Reason::LessSpread => f.write_str(", more replicas would share a zone or node")?,
+                Reason::Memory(_) => {}
                 Reason::MissingTag(tag) => missing.push(tag.as_str()),
                 Reason::UnwantedTag(tag) => excluded.push(tag.as_str()),
             }
+        }
+        if self.memory_limit().is_some() {
+            f.write_str(", insufficient memory")?;
         }
         for (label, tags) in [("not matched", missing), ("excluded", excluded)] {
             if !tags.is_empty() {
@@ -190,6 +217,7 @@ fn reduces_spread(candidates: &[Candidate], required: &Requirements<'_>, after: 
         replicated: 0,
         free_bytes: u64::MAX,
         fit: Fit::Ample,
+        memory: MemoryFit::default(),
         ..c.clone()
     });
     let unhindered: Vec<Candidate> = unhindered.collect();
@@ -214,8 +242,10 @@ fn objection(candidate: &Candidate, required: &Requirements<'_>) -> Option<Reaso
         && candidate.replicated >= required.max_replicated
     {
         Some(Reason::MaxHaAssets)
+    } else if !candidate.online && !required.can_wait {
+        Some(Reason::Offline)
     } else {
-        (!candidate.online && !required.can_wait).then_some(Reason::Offline)
+        candidate.memory.shortage.map(Reason::Memory)
     }
 }
 
@@ -231,6 +261,7 @@ fn rank<'a>(
         overlap(chosen.iter().copied().chain([candidate])),
         preference,
         candidate.fit,
+        candidate.memory.crowding,
         candidate.replicas,
         std::cmp::Reverse(candidate.free_bytes),
         &candidate.name,
@@ -296,6 +327,7 @@ mod tests {
             replicated: replicas,
             free_bytes,
             fit: Fit::Ample,
+            memory: MemoryFit::default(),
         }
     }
 
@@ -368,6 +400,24 @@ mod tests {
             ..Requirements::default()
         };
         assert_eq!(place(&servers, &required), Ok(vec![NodeId(2), NodeId(3)]));
+    }
+
+    #[test]
+    fn free_memory_wins_over_few_replicas_and_a_shortage_is_named() {
+        let mut servers = [server(1, &[], 0, 10), server(2, &[], 9, 10)];
+        let required = |replicas| Requirements {
+            replicas,
+            ..Requirements::default()
+        };
+        servers[0].memory.crowding = 1;
+        assert_eq!(place(&servers, &required(1)), Ok(vec![NodeId(2)]));
+        assert!(place(&servers, &required(2)).is_ok());
+        servers[0].memory.shortage = Some(budget::Reason::Memory);
+        let refusal = place(&servers, &required(2)).unwrap_err().to_string();
+        assert_eq!(
+            refusal,
+            "no suitable peers for placement, insufficient memory"
+        );
     }
 
     #[test]

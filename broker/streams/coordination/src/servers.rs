@@ -2,13 +2,13 @@
 
 pub(crate) mod standing;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use consensus::{Group, NodeId, Role};
 use parking_lot::{Mutex, RwLock};
 use replicas::env::Env;
-use replicas::peer::rpc;
+use replicas::peer::{MemoryReport, rpc};
 use tokio::time::Instant;
 
 use super::RPC_TIMEOUT;
@@ -26,6 +26,8 @@ pub struct Servers {
     /// When this server started, and how many servers its configuration lists.
     pub(super) start: OnceLock<(Instant, usize)>,
     connected: Mutex<BTreeSet<NodeId>>,
+    /// The latest report of each server, including this one.
+    memory_reports: Mutex<BTreeMap<NodeId, Arc<MemoryReport>>>,
 }
 
 impl Servers {
@@ -36,6 +38,7 @@ impl Servers {
             tags: RwLock::new(env.options.tags.clone()),
             start: OnceLock::new(),
             connected: Mutex::default(),
+            memory_reports: Mutex::default(),
             env,
             meta,
         }
@@ -44,6 +47,14 @@ impl Servers {
     /// Records when the bootstrap began, and how many servers the configuration lists.
     pub fn set_start(&self, at: Instant, configured: usize) {
         self.start.set((at, configured)).ok();
+    }
+
+    pub(crate) fn memory_report(&self, node: NodeId) -> Option<Arc<MemoryReport>> {
+        self.memory_reports.lock().get(&node).cloned()
+    }
+
+    pub fn set_memory_report(&self, node: NodeId, report: MemoryReport) {
+        self.memory_reports.lock().insert(node, Arc::new(report));
     }
 
     /// The peers that have been reported as connected.

@@ -68,6 +68,13 @@ impl Sizes {
         enough.unwrap_or(0).saturating_sub(own.map_or(0, on_disk))
     }
 
+    /// The memory that a server must still give to the state of a stream.
+    pub(crate) fn lacking_state_bytes(&self, node: NodeId, group: u64) -> u64 {
+        let state = |space: &Space| space.state_bytes.get(&group).copied().unwrap_or(0);
+        let largest = self.0.values().map(state).max().unwrap_or(0);
+        largest.saturating_sub(self.0.get(&node).map_or(0, state))
+    }
+
     /// How well a server could take a replica of a stream.
     pub(crate) fn fit(&self, node: NodeId, stream: &Assignment) -> Fit {
         let bytes = self.lacking_bytes(node, stream.group);
@@ -99,10 +106,10 @@ impl Sizes {
     }
 
     /// Charges the moves that are under way, oldest first. Returns the groups and targets for which no space is left.
-    pub(crate) fn charge_moves(&mut self, mut moving: Vec<Assignment>) -> BTreeSet<(u64, NodeId)> {
+    pub(crate) fn charge_moves(&mut self, moving: &mut [Assignment]) -> BTreeSet<(u64, NodeId)> {
         moving.sort_by_key(|it| (it.moving.as_ref().map(|it| it.begun_ns), it.group));
         let mut too_small = BTreeSet::new();
-        for stream in &moving {
+        for stream in &*moving {
             for node in stream.replicas.iter().copied() {
                 if self.fit(node, stream) == Fit::TooSmall {
                     too_small.insert((stream.group, node));
@@ -143,6 +150,7 @@ pub fn report(env: &Env, registry: &Registry, groups: &[u64]) -> Space {
         free_memory_bytes: offer.max_memory_bytes.saturating_sub(memory_bytes),
         replica_bytes: BTreeMap::new(),
         archived_bytes: BTreeMap::new(),
+        state_bytes: BTreeMap::new(),
     };
     for local in groups.iter().filter_map(|group| registry.of_group(*group)) {
         let group = local.replica.id();
@@ -150,6 +158,8 @@ pub fn report(env: &Env, registry: &Registry, groups: &[u64]) -> Space {
             .replica
             .read(|it| (it.store().bytes(), it.store().archived().0));
         space.replica_bytes.insert(group, bytes);
+        let state_bytes = local.replica.read(|it| it.memory_bytes());
+        space.state_bytes.insert(group, state_bytes);
         space
             .archived_bytes
             .extend((archived > 0).then_some((group, archived)));

@@ -264,6 +264,12 @@ impl Engine {
             tasks.spawn(api.membership.clone().run());
             tasks.spawn(exclusion::run(cluster.member.clone()));
             tasks.spawn(memory_reports::run(env()));
+            tasks.spawn(crate::controllers::pool_reports::run(
+                env(),
+                meta(),
+                servers(),
+                registry(),
+            ));
             tasks.spawn(crate::controllers::checksums::run(env()));
             tasks.spawn(waiting_pulls::run(api.router.clone()));
             tasks.spawn(QuorumRecovery::new(cluster, api.losses.clone()).run());

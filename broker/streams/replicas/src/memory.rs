@@ -101,7 +101,7 @@ impl Memory {
         }
     }
 
-    pub(crate) fn server_share(&self) -> &Arc<Share> {
+    pub fn server_share(&self) -> &Arc<Share> {
         self.cache_charge.share()
     }
 

@@ -159,6 +159,7 @@ pub struct ReplaceRequest {
 #[serde(default)]
 pub struct BackupState {
     pub bytes: u64,
+    pub num_subjects: u64,
 }
 
 /// The body of a restore response.

@@ -91,6 +91,11 @@ impl Origin {
     }
 }
 
+/// Whether this is the stream without which an account's MQTT devices cannot connect.
+pub fn is_session_store(config: &StreamConfig) -> bool {
+    config.name == mqtt::limits::STREAM
+}
+
 impl Assignment {
     pub fn for_mqtt(&self) -> mqtt::capture::Stream {
         mqtt::capture::Stream {

@@ -7,6 +7,7 @@ use std::iter::Sum;
 use consensus::NodeId;
 use jetstream::StreamConfig;
 use jetstream::config::Storage;
+use jetstream::stream::config_memory;
 use serde::{Deserialize, Serialize, Serializer};
 use subject::PatternMap;
 
@@ -22,6 +23,7 @@ type ByAccount = BTreeMap<String, BTreeMap<String, Assignment>>;
 pub struct Streams {
     accounts: BTreeMap<String, AccountStreams>,
     loads: BTreeMap<NodeId, Load>,
+    config_bytes: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -57,18 +59,22 @@ pub struct Load {
     pub replicas: Promised,
     /// How many of the replicas belong to replicated streams.
     pub replicated: usize,
+    /// The memory of their large configurations.
+    pub config_bytes: u64,
 }
 
 impl Load {
     pub fn add(&mut self, stream: &Assignment) {
         self.replicas.add(&stream.config);
         self.replicated += usize::from(stream.counts_as_replicated());
+        self.config_bytes += config_memory::of_stream(&stream.config);
     }
 
     /// Reverses `add` for the same assignment.
     pub fn remove(&mut self, stream: &Assignment) {
         self.replicas.remove(&stream.config);
         self.replicated -= usize::from(stream.counts_as_replicated());
+        self.config_bytes -= config_memory::of_stream(&stream.config);
     }
 }
 
@@ -166,10 +172,16 @@ impl Streams {
         self.loads.get(&node).copied().unwrap_or_default()
     }
 
+    /// The memory of all large configurations, for one replica of each.
+    pub fn config_bytes(&self) -> u64 {
+        self.config_bytes
+    }
+
     /// Adds a stream, replacing any stream with the same name.
     pub(crate) fn insert(&mut self, stream: Assignment) {
         let (account, name) = stream.key();
         self.remove(&account, &name);
+        self.config_bytes += config_memory::of_stream(&stream.config);
         for node in stream.holders() {
             self.loads.entry(node).or_default().add(&stream);
         }
@@ -191,6 +203,7 @@ impl Streams {
     pub(crate) fn remove(&mut self, account: &str, name: &str) -> Option<Assignment> {
         let streams = self.accounts.get_mut(account)?;
         let stream = streams.by_name.remove(name)?;
+        self.config_bytes -= config_memory::of_stream(&stream.config);
         for subject in &stream.config.subjects {
             streams.subjects.remove(subject.as_bytes(), name);
         }
@@ -281,6 +294,7 @@ mod tests {
         let load = |replicas, replicated| Load {
             replicas: promised(replicas),
             replicated,
+            config_bytes: 0,
         };
         assert_eq!(streams.load(NodeId(2)), load(2, 1));
         assert_eq!(streams.overlapping(ACCOUNT, "*.x"), ["S", "T"]);

@@ -29,6 +29,34 @@ pub struct Space {
     /// The part of each size that is only in the archive, where there is one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub archived_bytes: BTreeMap<u64, u64>,
+    /// The memory of the replicas' state, by group.
+    #[serde(default)]
+    pub state_bytes: BTreeMap<u64, u64>,
+}
+
+/// A server's memory pool, for placement.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryReport {
+    pub limit_bytes: u64,
+    /// The state that one account can reach on an empty server.
+    pub capacity_bytes: u64,
+    /// The state and sessions of all accounts.
+    pub used_bytes: u64,
+    /// What an account without state or a quota may add.
+    pub headroom_bytes: u64,
+    /// The accounts that may add clearly less than that, and than their whole quota.
+    pub accounts: BTreeMap<String, Headroom>,
+    /// The open replicas, which these figures include, and the memory of their large configurations.
+    pub streams: usize,
+    pub config_bytes: u64,
+}
+
+/// The state that an account may add on one server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Headroom {
+    pub bytes: u64,
+    /// Its quota is the limit, and not the pool.
+    pub is_quota: bool,
 }
 
 /// The end of one stream replica's log.

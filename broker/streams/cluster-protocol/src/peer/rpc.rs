@@ -18,8 +18,8 @@ use serde_json::Value;
 
 use super::{
     AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
-    GroupReports, ImportPage, ImportTopic, LogEnd, MessageCopy, PeerCalls, PressureReport,
-    RequestKey, Space, WaitingPulls,
+    GroupReports, ImportPage, ImportTopic, LogEnd, MemoryReport, MessageCopy, PeerCalls,
+    PressureReport, RequestKey, Space, WaitingPulls,
 };
 use crate::archive_record::{History, PeerClaim};
 use crate::level::Level;
@@ -174,6 +174,8 @@ rpcs! {
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         consumers: PressureReport,
     } -> ();
+    /// Reports the caller's memory pool, in place of its last such report.
+    "memory" since 6: ReportMemory { report: MemoryReport } -> ();
     /// Reports the fault of the caller's disk. It is repeated while it lasts.
     "disk": ReportDisk { fault: Option<DiskFault> } -> ();
     /// The recent peak delay of the callee's disk, if that is known.

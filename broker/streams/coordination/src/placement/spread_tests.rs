@@ -16,6 +16,7 @@ fn cluster(places: &str) -> Vec<Candidate> {
         replicated: id,
         free_bytes: 100,
         fit: Fit::Ample,
+        memory: MemoryFit::default(),
     };
     places.split(' ').enumerate().map(server).collect()
 }

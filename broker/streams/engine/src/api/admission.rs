@@ -1,13 +1,13 @@
 //! Decides whether an account may have a stream. Creations, restores, updates and scaling all pass through `admit`.
 
-use budget::{Pressure, Reason, Share};
+use budget::Reason;
 use coordination::accounts::Accounts;
 use coordination::assignment::{insufficient, probe};
 use coordination::candidates::required_tags;
 use coordination::meta_group::plan::Plan;
+use coordination::pools::{Demand, Pools};
 use jetstream::config::{Storage, validate_restore};
 use jetstream::consumer::CreateLimits;
-use jetstream::stream::config_memory;
 use jetstream::{ApiError, StreamConfig};
 use replicas::env::Env;
 use replicas::memory;
@@ -74,16 +74,11 @@ impl changes::StreamChanges {
         if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
             return Err(insufficient(Storage::Memory));
         }
-        let share = env.memory.pool.share(account);
-        let before = old.map_or(0, config_memory::of_stream);
-        let growth = config_memory::of_stream(config).saturating_sub(before);
-        let has_memory = match old {
-            _ if growth > share.headroom() => Err(share.state_limit()),
-            None if config.name == mqtt::limits::STREAM && admits_devices(env, &share) => Ok(()),
-            None => self.check_memory_for_stream(plan, &share),
-            Some(_) => Ok(()),
+        let demand = match old {
+            None => Demand::of_new(plan, account, config),
+            Some(_) => Demand::of_growth(account, config, old),
         };
-        has_memory.map_err(|reason| memory::refuse(&share, reason, 1))?;
+        self.check_memory(plan, account, demand)?;
         if let Admitted::Overcommits(reason) = admitted {
             tracing::warn!(
                 account,
@@ -95,31 +90,19 @@ impl changes::StreamChanges {
         Ok(())
     }
 
-    /// Whether the account has the memory for one more stream. Its replicas are not placed yet, so every server counts.
-    fn check_memory_for_stream(&self, plan: &Plan<'_>, share: &Share) -> Result<(), Reason> {
-        /// The memory kept free for each of the account's streams, so that it can store its first messages.
-        const STATE_BYTES: u64 = 16 << 10;
-        let env = &self.env;
-        let (pressure, limit) = env.memory.pressure(share, |_| true);
-        // Replicas are charged when they open, which is after their proposal.
-        let planned = plan.load(env.node()).replicas.streams;
-        let promises = plan.promises(share.account()).into_values();
-        let own = planned.min(promises.map(|tier| tier.streams).sum()) as u64;
-        let unopened = own.min(planned.saturating_sub(self.registry.count()) as u64);
-        let needed =
-            (unopened + 1) * memory::idle_stream_bytes(env.is_clustered()) + own * STATE_BYTES;
-        match pressure {
-            Pressure::Exhausted | Pressure::Critical => Err(limit),
-            _ if needed > share.headroom() => Err(share.state_limit()),
-            _ => Ok(()),
+    /// Checks the memory of a standalone server. In a cluster, placement checks that of the servers which it chooses.
+    pub(crate) fn check_memory(
+        &self,
+        plan: &Plan<'_>,
+        account: &str,
+        demand: Demand<'_>,
+    ) -> Result<(), ApiError> {
+        if self.env.is_clustered() {
+            return Ok(());
         }
+        let checked = Pools::check_standalone(&self.servers, &self.registry, plan, &demand);
+        checked.map_err(|limit| memory::refuse(&self.env.memory.pool.share(account), limit, 1))
     }
-}
-
-/// MQTT devices need their stream to connect, so the pool admits it for as long as it admits their sessions.
-fn admits_devices(env: &Env, share: &Share) -> bool {
-    let (pressure, limit) = env.memory.pressure(share, |_| true);
-    pressure < Pressure::Critical && limit != Reason::StateQuota
 }
 
 /// Whether the account's limits and the servers' tags would let a stream be imported, after those whose reservations are

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coordination::assignment;
 use coordination::meta_group::plan::Plan;
+use coordination::pools::Demand;
 use jetstream::api::stream::{RestoreRequest, SnapshotRequest, SnapshotResponse};
 use jetstream::api::{ApiRequest, Verb, respond};
 use jetstream::config::validate_restore;
@@ -19,6 +20,9 @@ use super::import::Inherited;
 use super::messages::stated;
 use super::{Handled, Job, Outcome, changes};
 use crate::api::{Api, backup};
+
+/// The most memory that a subject takes with the default `max_control_line`. A backup does not state their lengths.
+const SUBJECT_BYTES_MAX: u64 = 4 << 10;
 
 pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled {
     let request: SnapshotRequest = stated(job)?;
@@ -115,6 +119,18 @@ impl StreamChanges {
         let mut filled = config.clone();
         filled.max_bytes = filled.max_bytes.max(bytes);
         self.admit(plan, &job.account, &filled, live.as_ref())?;
+        if live.is_some() {
+            // The replacement's configuration takes memory beside the live one's.
+            self.check_memory(
+                plan,
+                &job.account,
+                Demand::of_growth(&job.account, &config, None),
+            )?;
+        }
+        let subjects = body.state.num_subjects;
+        let expected = subjects
+            .saturating_mul(SUBJECT_BYTES_MAX)
+            .min(body.state.bytes);
         // A replacement is told from the live stream by its creation time.
         let inherited = match ownership {
             None => Inherited::read(&self.env, &job.payload),
@@ -122,7 +138,7 @@ impl StreamChanges {
         };
         let stream = match inherited.weir_replicas {
             Some(replicas) => assignment::assign_to(&self.servers, &job.account, config, replicas),
-            None => assignment::assign(&self.servers, plan, &job.account, config)?,
+            None => assignment::assign(&self.servers, plan, &job.account, config, expected)?,
         };
         Ok(Assignment {
             is_restored: true,

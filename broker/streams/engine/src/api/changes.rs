@@ -160,7 +160,7 @@ impl StreamChanges {
         }
         check_after(&config, None)?;
         self.admit(&plan, &job.account, &config, None)?;
-        let stream = assignment::assign(&self.servers, &plan, &job.account, config)?;
+        let stream = assignment::assign(&self.servers, &plan, &job.account, config, 0)?;
         let command = MetaCommand::AddStream {
             stream: Box::new(stream),
             reply: Some(job.reply_to()),
@@ -238,12 +238,14 @@ impl StreamChanges {
         let replicas = match known.sizes.as_ref().filter(|_| moves) {
             None if moves => return Ok(Update::Moves(old.group)),
             None => old.replicas.clone(),
-            Some(sizes) => match assignment::choose(&self.servers, &plan, sizes, place) {
-                Err(_) if keep.len() < old.replicas.len() => {
-                    return Err(ApiError::INSUFFICIENT_RESOURCES);
+            Some(sizes) => {
+                match assignment::choose(&self.servers, &plan, sizes, &job.account, place) {
+                    Err(_) if keep.len() < old.replicas.len() => {
+                        return Err(ApiError::INSUFFICIENT_RESOURCES);
+                    }
+                    placed => placed?,
                 }
-                placed => placed?,
-            },
+            }
         };
         assignment::check_growth(&self.servers, &plan, &old, &config, &replicas)?;
         if self.storage.archive.is_some() && unarchive::is_needed(&old.config, &config) {

@@ -59,7 +59,7 @@ impl Moves {
             let leaving =
                 holder(&self.servers, &stream, &peer).ok_or(ApiError::CLUSTER_PEER_NOT_MEMBER)?;
             let staying = others(&stream, Some(leaving));
-            let replicas = choose(&self.servers, &plan, &sizes, |it| {
+            let replicas = choose(&self.servers, &plan, &sizes, &stream.account, |it| {
                 it.relocate(&stream, &staying)
             });
             let replicas = replicas.map_err(|reason| {
@@ -126,12 +126,14 @@ impl Moves {
         let one = leaving.or(stream.replicas.last().copied());
         let rest = others(stream, one);
         let replicas = if body.tags.is_empty() {
-            choose(&self.servers, plan, sizes, |it| it.relocate(stream, &rest))?
+            choose(&self.servers, plan, sizes, &stream.account, |it| {
+                it.relocate(stream, &rest)
+            })?
         } else {
             // If too few servers have the tags for all replicas, as with a tag unique to one server, only one replica
             // moves to them.
-            let place = |stream, keep, leaving, tags| {
-                choose(&self.servers, plan, sizes, |it| {
+            let place = |stream: &Assignment, keep, leaving, tags| {
+                choose(&self.servers, plan, sizes, &stream.account, |it| {
                     it.place_without(stream, keep, leaving, tags)
                 })
             };
@@ -173,7 +175,7 @@ impl Moves {
                 // One of the original servers has since been removed or replaced.
                 false => {
                     let keep = Vec::from_iter(origin.replicas.into_iter().chain(stream.holders()));
-                    choose(&self.servers, &plan, &sizes, |it| {
+                    choose(&self.servers, &plan, &sizes, &stream.account, |it| {
                         it.place_updated(&stream, &stream.config, &keep)
                     })?
                 }

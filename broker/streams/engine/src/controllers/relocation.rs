@@ -138,7 +138,9 @@ impl Relocator<'_> {
             let (account, name) = stream.key();
             let replicas = match placed {
                 Some(Ok(replicas)) => replicas,
-                Some(Err(refusal)) if refusal.0.contains(&Reason::Storage) => {
+                Some(Err(refusal))
+                    if refusal.0.contains(&Reason::Storage) || refusal.memory_limit().is_some() =>
+                {
                     if self.waiting.insert(stream.group) && !logged.contains(&stream.group) {
                         tracing::warn!(account, stream = name, %refusal, "stream cannot move until a server has space for it");
                     }

@@ -81,6 +81,10 @@ impl Engine {
                 env.memory.set_report(from, report);
                 rpc.reply(())
             }
+            Request::ReportMemory(rpc) => {
+                cluster.servers.set_memory_report(from, rpc.report.clone());
+                rpc.reply(())
+            }
             Request::ReportDisk(rpc) => {
                 env.disk.set_report(from, rpc.fault);
                 env.consensus.set_disk_fault(from, rpc.fault);
