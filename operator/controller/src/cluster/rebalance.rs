@@ -2,7 +2,8 @@
 //!
 //! A move names only the source broker. The meta leader picks the eligible target that spreads the stream best, and among equals
 //! the one with the fewest replicas. A replica is therefore moved only if that improves the stream's spread, or keeps it and the
-//! target has at least two fewer replicas. Every move is thus an improvement.
+//! target has at least two fewer replicas. Every move is thus an improvement. The leader passes over a broker whose
+//! memory is filling up, so such a broker attracts no move from an emptier one, however few replicas it has.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +25,9 @@ use crate::names;
 const MAX_REFUSALS: usize = 16;
 const MOVE_IN_PROGRESS: u64 = 10124;
 const STREAMS_PAGE: &str = "/jsz?streams=true&config=true&limit=65536";
+const DIAGNOSIS_PAGE: &str = "/diagz";
+/// Up to about this part of its pool, a broker's memory does not affect placement.
+const PLENTIFUL_PERCENT: u64 = 40;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -77,6 +81,8 @@ struct Group {
 struct Layout {
     /// The tags of each broker.
     brokers: BTreeMap<String, Vec<String>>,
+    /// How full each broker's memory pool is.
+    memory_percent: BTreeMap<String, u64>,
     /// The streams, by account and name.
     streams: BTreeMap<(String, String), Stream>,
     unique_tag: Option<String>,
@@ -187,6 +193,13 @@ impl Layout {
                 .map(|pool| cluster.tags(pool, name))
                 .unwrap_or_default();
             layout.add(name, tags, page);
+            let port = names::MONITOR_PORT as u16;
+            let report = pages::read::<diagnostics::Report>(address, port, DIAGNOSIS_PAGE, 200);
+            let capacities = report.await.unwrap_or_default().capacities;
+            if let Some(memory) = capacities.iter().find(|it| it.resource == "memory") {
+                let percent = memory.used / (memory.limit / 100).max(1);
+                layout.memory_percent.insert(name.clone(), percent);
+            }
         }
         Ok(layout)
     }
@@ -228,6 +241,7 @@ impl Layout {
                     let now = (self.overlap(stream, from, from), load);
                     (self.overlap(stream, from, to), its + 1) < now
                         && self.may_take(to, stream, from)
+                        && self.has_memory(to, from)
                 };
                 if loads.iter().any(helps) {
                     let one = Move {
@@ -241,6 +255,11 @@ impl Layout {
         }
         moves.sort_by_key(|(rank, _)| *rank);
         moves.into_iter().map(|(_, one)| one).collect()
+    }
+
+    fn has_memory(&self, to: &str, from: &str) -> bool {
+        let percent = |broker: &str| self.memory_percent.get(broker).copied().unwrap_or(0);
+        percent(to) <= percent(from).max(PLENTIFUL_PERCENT)
     }
 
     /// The overlap that a stream would have after its replica moved from `from` to `to`.
@@ -325,6 +344,15 @@ mod tests {
             first(&layout(&[("a", "", &["X", "Y"]), ("b", "", &["Z"])])),
             None
         );
+    }
+
+    #[test]
+    fn a_broker_that_few_streams_have_filled_attracts_none() {
+        let mut uneven = layout(&[("a", "", &["X", "Y", "Z"]), ("b", "", &["LARGE"])]);
+        uneven.memory_percent.insert("b".to_owned(), 30);
+        assert_eq!(first(&uneven), Some(("X", "a")));
+        uneven.memory_percent.insert("b".to_owned(), 80);
+        assert_eq!(first(&uneven), None);
     }
 
     #[test]
