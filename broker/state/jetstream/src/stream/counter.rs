@@ -32,7 +32,38 @@ struct Value {
 }
 
 /// The contributions of other streams, by stream and by their subject.
-type Shares = BTreeMap<String, BTreeMap<String, String>>;
+type Shares = BTreeMap<String, BySubject>;
+
+/// A map as a sorted list. A publisher can name any number of streams in the header, and a tree takes 500 bytes for each.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(from = "BTreeMap<String, String>")]
+struct BySubject(Vec<(String, String)>);
+
+impl BySubject {
+    fn insert(&mut self, subject: String, total: String) -> Option<String> {
+        match self.0.binary_search_by(|(other, _)| other.cmp(&subject)) {
+            Ok(at) => Some(std::mem::replace(&mut self.0[at].1, total)),
+            Err(at) => {
+                self.0.insert(at, (subject, total));
+                None
+            }
+        }
+    }
+}
+
+impl From<BTreeMap<String, String>> for BySubject {
+    fn from(map: BTreeMap<String, String>) -> Self {
+        let mut entries = Vec::with_capacity(map.len());
+        entries.extend(map);
+        BySubject(entries)
+    }
+}
+
+impl Serialize for BySubject {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(subject, total)| (subject, total)))
+    }
+}
 
 /// The state of one counter.
 #[derive(Clone, Debug, Default)]
