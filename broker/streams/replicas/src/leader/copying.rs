@@ -8,11 +8,13 @@ mod source;
 
 use std::collections::BTreeMap;
 
+use budget::Reason;
 use bytes::Bytes;
 use external::Retired;
 use jetstream::ApiError;
 use jetstream::api::source::SourceInfo;
 use jetstream::copier::{Copier, Setup};
+use jetstream::stream::config_memory;
 use schedule::{Key, Schedule};
 use source::Source;
 
@@ -45,7 +47,22 @@ impl Copying {
         let domain = &replica.env.options.domain;
         let mut before = std::mem::take(&mut self.sources);
         self.order.clear();
-        for mut setup in Setup::all(&replica.account(), domain, &replica.config()) {
+        let config = replica.config();
+        let setups = match config_memory::of_stream(&config) <= replica.env.memory.pool.limit() {
+            true => Setup::all(&replica.account(), domain, &config),
+            // An earlier release or a larger broker has admitted the stream. It must stay readable and deletable.
+            false => {
+                let (account, stream) = replica.key();
+                tracing::error!(
+                    account,
+                    stream,
+                    "the stream's sources need more memory than this broker has, so none of them runs"
+                );
+                replica.memory_share().refuse(Reason::Memory, 1);
+                Vec::new()
+            }
+        };
+        for mut setup in setups {
             let key = Key::from(setup.source.key());
             if let Some(start_ns) = replica.read(|machine| machine.source_start_ns(&key)) {
                 setup.start_after(start_ns);
