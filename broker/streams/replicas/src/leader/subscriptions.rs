@@ -1,5 +1,6 @@
 //! The subjects a stream's leader listens on.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -22,7 +23,7 @@ pub struct Subscriptions {
     bus: Arc<dyn Bus>,
     account: String,
     /// The stream's subjects, each with its subscription.
-    subjects: Vec<(String, Listening)>,
+    subjects: BTreeMap<String, Listening>,
     _requests: Vec<Listening>,
     /// The direct get subjects that are served, each with its subscription.
     direct: Vec<(String, Listening)>,
@@ -77,7 +78,7 @@ impl Subscriptions {
             _requests: requests.collect(),
             bus,
             account,
-            subjects: Vec::new(),
+            subjects: BTreeMap::new(),
             direct: Vec::new(),
             gets: GetHandler::new(local),
             rate_limit: Arc::default(),
@@ -107,7 +108,8 @@ impl Subscriptions {
         let config = replica.config();
         self.rate_limit.follow(&config);
         self.no_ack.store(config.no_ack, Ordering::Relaxed);
-        self.subjects.retain(|(it, _)| config.subjects.contains(it));
+        let desired = BTreeSet::from_iter(&config.subjects);
+        self.subjects.retain(|it, _| desired.contains(it));
         let captured = replica.assignment().for_mqtt();
         let publishes: Arc<dyn Handler> = Arc::new(Publishes {
             bus: self.bus.clone(),
@@ -121,10 +123,9 @@ impl Subscriptions {
         });
         // The MQTT session store proposes its records itself.
         for subject in config.subjects {
-            let is_known = self.subjects.iter().any(|(known, _)| *known == subject);
-            if !is_known && subject != wire::mqtt::STATE {
+            if !self.subjects.contains_key(&subject) && subject != wire::mqtt::STATE {
                 let opened = Listening::open(&self.bus, &self.account, &subject, publishes.clone());
-                self.subjects.push((subject, opened));
+                self.subjects.insert(subject, opened);
             }
         }
     }
