@@ -139,6 +139,9 @@ fn fetch_span(
     core.shared.lock().stats.file_reads += 1;
     let bytes = Bytes::from(bytes);
     let seed = core.store.seed(span.segment);
+    // An entry keeps its buffer alive, which must not consist mostly of other groups' records.
+    let own_bytes: usize = span.places.iter().map(|it| record_len(it.body_len())).sum();
+    let is_sparse = own_bytes < bytes.len() / 2;
     for place in span.places {
         let at = (u64::from(place.offset()) - span.start) as usize;
         let index = first + entries.len() as u64;
@@ -146,7 +149,10 @@ fn fetch_span(
         let Some(body) = entry_body(bytes.slice(at..), seed, keys, group, index) else {
             return Err(damaged(entries.len()));
         };
-        entries.push(body);
+        entries.push(match is_sparse {
+            true => Bytes::copy_from_slice(&body),
+            false => body,
+        });
     }
     Ok(())
 }
