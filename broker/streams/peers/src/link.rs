@@ -33,6 +33,9 @@ const SMALL_BYTES_MAX: usize = 32 * 1024;
 const KEPT_BYTES_MAX: usize = 4 * SMALL_BYTES_MAX;
 /// Maximum number of requests handled concurrently per connection.
 const CONCURRENT_REQUESTS_MAX: usize = 4096;
+/// A Raft request counts as one more for each this many bytes. So a connection is not read while 8 MiB of entries or
+/// snapshot chunks wait for the disk, however many groups it serves.
+const BYTES_PER_REQUEST: usize = 2048;
 /// Keepalives have their own flow, so that no backlog delays them.
 const KEEPALIVE_FLOW: u64 = u64::MAX;
 /// A dial, with its handshakes, may take this many keepalive timeouts.
@@ -410,13 +413,17 @@ impl Link {
         let mut input = BytesMut::new();
         while let Some((Kind::Request, id, body)) = self.read_frame(&mut reader, &mut input).await?
         {
+            let is_raft = body.first() == Some(&(Channel::Consensus as u8));
+            let bytes = body.len();
+            let weight = match is_raft {
+                true => (1 + bytes / BYTES_PER_REQUEST).min(CONCURRENT_REQUESTS_MAX),
+                false => 1,
+            };
             self.is_throttled.store(true, Ordering::Relaxed);
-            let slot = slots.clone().acquire_owned().await;
+            let slot = slots.clone().acquire_many_owned(weight as u32).await;
             self.is_throttled.store(false, Ordering::Relaxed);
             // Dispatched here to preserve request order; only the response is awaited in another
             // task.
-            let is_raft = body.first() == Some(&(Channel::Consensus as u8));
-            let bytes = body.len();
             let Some(response) = handle(body) else { break };
             let link = self.clone();
             let respond = async move {
