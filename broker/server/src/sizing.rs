@@ -52,6 +52,8 @@ impl Sizing {
                 .min((self.volume_bytes / 32) as usize),
             append_bytes_max: usual.append_bytes_max.min(share(1024)),
             snapshot_window: usual.snapshot_window.min(share(32 * MIB)),
+            snapshot_transfers: share(128 * MIB).clamp(2, usual.snapshot_transfers),
+            apply_bytes_max: usual.apply_bytes_max.min(share(32)),
             ..usual
         }
     }

@@ -9,6 +9,7 @@ use futures::future::join_all;
 
 use crate::kind::Kind;
 use crate::local::Local;
+use crate::log_reads::LogReads;
 use crate::raft::{self, Replica, Request};
 use crate::registry::{Driver, Shared};
 use crate::{
@@ -65,7 +66,13 @@ impl Consensus {
     ) -> Result<Group, OpenError> {
         let opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        let local = Local::open(&self.shared.options, group, machine, opening.stop.clone());
+        let local = Local::open(
+            &self.shared.options,
+            self.log_reads(),
+            group,
+            machine,
+            opening.stop.clone(),
+        );
         let local = opening.run(local).await??;
         let driver = Driver::Local(local);
         opening.finish(driver.clone());
@@ -95,7 +102,8 @@ impl Consensus {
     ) -> Result<(), OpenError> {
         let opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        let converted = raft::convert_to_local(&self.shared.options, group, machine);
+        let converted =
+            raft::convert_to_local(&self.shared.options, self.log_reads(), group, machine);
         Ok(opening.run(converted).await??)
     }
 
@@ -115,7 +123,8 @@ impl Consensus {
     ) -> Result<(), OpenError> {
         let opening = self.shared.begin(group)?;
         self.shared.check_loss(group)?;
-        let converted = raft::convert_to_replicated(&self.shared.options, group, machine);
+        let converted =
+            raft::convert_to_replicated(&self.shared.options, self.log_reads(), group, machine);
         Ok(opening.run(converted).await??)
     }
 
@@ -271,7 +280,7 @@ impl Consensus {
         machine: Arc<dyn Machine>,
     ) -> Result<(), OpenError> {
         let opening = self.shared.begin(group)?;
-        let written = raft::checkpoint_all(&self.shared.options, group, machine);
+        let written = raft::checkpoint_all(&self.shared.options, self.log_reads(), group, machine);
         Ok(opening.run(written).await??)
     }
 
@@ -286,6 +295,10 @@ impl Consensus {
         drivers
             .map(|(id, driver)| self.handle_of(id, driver))
             .collect()
+    }
+
+    fn log_reads(&self) -> &LogReads {
+        &self.shared.resources.log_reads
     }
 
     fn handle_of(&self, id: GroupId, driver: Driver) -> Group {

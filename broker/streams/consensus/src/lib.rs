@@ -42,6 +42,7 @@ mod in_flight;
 mod kind;
 mod lease;
 mod local;
+mod log_reads;
 mod log_report;
 mod machine;
 mod node;

@@ -17,6 +17,7 @@ use crate::checkpoint::{Captured, Checkpointer};
 use crate::codec::{Malformed, expect_end, put_varint, take_u8, take_varint};
 use crate::in_flight::{InFlight, Permit};
 use crate::kind::{CHECKSUMMED_SEAL, Kind, LOCAL_SEAL, REPLICATED_SEAL};
+use crate::log_reads::{LogReads, Piece};
 use crate::stop::Stop;
 use crate::{
     ChangeError, GroupId, Machine, MachineError, OpenError, Options, PendingApply, Progress,
@@ -25,10 +26,6 @@ use crate::{
 
 /// Most commands given to the machine in one call.
 const APPLY_BATCH_MAX: usize = 256;
-
-/// How much of the log is held in memory at a time during replay. The allocator reuses buffers of this size, whereas
-/// larger ones leave it holding megabytes.
-const REPLAY_READ_BYTES_MAX: u64 = 64 * 1024;
 
 /// A single server is its own leader for ever.
 const TERM: u64 = 1;
@@ -76,13 +73,14 @@ impl Local {
     /// and takes the lead.
     pub(crate) async fn open(
         options: &Options,
+        reads: &LogReads,
         group: GroupId,
         machine: Arc<dyn Machine>,
         stop: Stop,
     ) -> Result<Arc<Self>, OpenError> {
         let log = options.wal.log(group);
         Kind::Local.claim(group, &log)?;
-        let next = apply_all(group, &log, &*machine).await? + 1;
+        let next = apply_all(reads, &log, &*machine).await? + 1;
         let limits = &options.limits;
         let local = Arc::new(Self {
             group,
@@ -351,24 +349,26 @@ impl Durable {
 /// Applies what the log holds after the machine's last checkpoint. Returns the index of the last command, 0 if there never
 /// was any.
 pub(crate) async fn apply_all(
-    group: GroupId,
+    reads: &LogReads,
     log: &Log,
     machine: &dyn Machine,
 ) -> Result<u64, StorageError> {
+    let group = log.group();
     let sealed = match machine.seal() {
         Some(seal) => decode_seal(seal).map_err(|error| StorageError::machine(group, error))?,
         None => 0,
     };
-    Ok(replay(group, log, machine, sealed).await? - 1)
+    Ok(replay(reads, log, machine, sealed).await? - 1)
 }
 
 /// Applies the log after `sealed` again. Returns the next index.
 async fn replay(
-    group: GroupId,
+    reads: &LogReads,
     log: &Log,
     machine: &dyn Machine,
     sealed: u64,
 ) -> Result<u64, StorageError> {
+    let group = log.group();
     let stored: Range<u64> = log.first_index()..log.next_index();
     if stored.end <= sealed + 1 {
         // Nothing is newer than the checkpoint, which may have outlived the log.
@@ -387,12 +387,12 @@ async fn replay(
     }
     let mut next = sealed + 1;
     while next < stored.end {
-        let commands = log
-            .read(next..stored.end, REPLAY_READ_BYTES_MAX)
-            .map_err(|error| StorageError::log(group, error))?;
-        let count = commands.len() as u64;
-        let mut batch: Vec<(u64, Bytes)> = (next..).zip(commands).collect();
+        let piece = reads.next(log, next..stored.end).await;
+        let Piece { records, memory } = piece.map_err(|error| StorageError::log(group, error))?;
+        let count = records.len() as u64;
+        let mut batch: Vec<(u64, Bytes)> = (next..).zip(records).collect();
         OptionFuture::from(machine.apply_batch(&mut batch)).await;
+        drop((batch, memory));
         next += count;
         task_cpu::yield_now().await;
     }

@@ -115,7 +115,7 @@ impl Timing {
     }
 }
 
-/// Bounds of queues and messages, each per group.
+/// Bounds of queues and messages, each per group unless it says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
     /// Commands proposed and not yet applied; above it `propose` answers `Busy`.
@@ -130,6 +130,10 @@ pub struct Limits {
     pub append_window: usize,
     /// The number of snapshot chunks that may be in flight across all groups, in addition to one per transfer.
     pub snapshot_window: usize,
+    /// The snapshot transfers to one peer that send at a time, across all groups.
+    pub snapshot_transfers: usize,
+    /// The bytes of entries that have been read from the log and are being applied, across all groups.
+    pub apply_bytes_max: usize,
 }
 
 impl Default for Limits {
@@ -141,6 +145,8 @@ impl Default for Limits {
             append_bytes_max: 1024 * 1024,
             append_window: 8,
             snapshot_window: 24,
+            snapshot_transfers: 8,
+            apply_bytes_max: 128 * 1024 * 1024,
         }
     }
 }

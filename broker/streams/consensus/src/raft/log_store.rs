@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::stream::{self, Stream, StreamExt, TryStreamExt};
+use futures::stream::{self, Stream};
 use openraft::entry::RaftEntry as _;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
@@ -37,8 +37,8 @@ pub(super) mod key {
     pub(in crate::raft) const FORMER_END: u8 = 5;
 }
 
-/// How much of the log is held in memory at a time while committed entries are read to be applied.
-const APPLY_READ_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// The pieces of a backlog that are read before other tasks get the thread.
+const PIECES_PER_YIELD: usize = 16;
 
 /// The retry delay while the disk is full. The replica makes no progress meanwhile: others take over, and it resumes by
 /// itself.
@@ -81,7 +81,7 @@ impl LogStore {
         {
             store.log.purge_to(purged.index).map_err(to_io)?;
         }
-        let committed = store.position(key::COMMITTED)?;
+        let committed = store.committed()?;
         store.invariants.check(Step::Commit(committed))?;
         Ok(store)
     }
@@ -112,6 +112,11 @@ impl LogStore {
     /// The last position that was purged.
     pub(super) fn purged(&self) -> io::Result<Option<LogId>> {
         self.position(key::PURGED)
+    }
+
+    /// The last position that this replica knew to be committed.
+    pub(super) fn committed(&self) -> io::Result<Option<LogId>> {
+        self.position(key::COMMITTED)
     }
 
     fn position(&self, key: u8) -> io::Result<Option<LogId>> {
@@ -151,16 +156,8 @@ impl LogStore {
         }
         let first = range.start;
         let records = self.log.read(range, bytes_max).map_err(to_io)?;
-        let entries: Vec<Entry> = records
-            .into_iter()
-            .map(|record| decode_entry(record).map_err(malformed))
-            .collect::<io::Result<_>>()?;
-        for (entry, index) in entries.iter().zip(first..) {
-            if entry.log_id.index != index {
-                return Err(malformed(Malformed("entry index")));
-            }
-        }
-        Ok(entries)
+        let indexed = records.into_iter().zip(first..);
+        indexed.map(|(it, index)| decode_at(it, index)).collect()
     }
 
     /// The log, for a change that this thread may write at once. That blocks if the disk hangs.
@@ -196,6 +193,7 @@ impl LogStore {
 }
 
 impl RaftLogReader<Types> for LogStore {
+    /// openraft needs only positions and memberships from this, so commands are [stubs](Entry::stub).
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -203,10 +201,18 @@ impl RaftLogReader<Types> for LogStore {
         let range = self.clamp(&range);
         let mut entries = Vec::new();
         let mut next = range.start;
+        let mut pieces = 0_usize;
         while next < range.end {
-            let part = self.read(next..range.end, u64::MAX)?;
+            pieces += 1;
+            if pieces.is_multiple_of(PIECES_PER_YIELD) {
+                task_cpu::yield_now().await;
+            }
+            let part = self.read(next..range.end, self.append_bytes_max)?;
             next += part.len() as u64;
-            entries.extend(part);
+            entries.extend(part.into_iter().map(|entry| match entry.payload {
+                EntryPayload::Normal(_) => Entry::stub(entry.log_id),
+                payload => Entry::new(entry.log_id, payload),
+            }));
         }
         Ok(entries)
     }
@@ -223,24 +229,17 @@ impl RaftLogReader<Types> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let held = self.clamp(&range);
+        // openraft's shutdown does not wait for the task that applies, so a deleted group may have lost its log.
         let is_cut_short = held.is_empty() || range.contains(&held.end);
-        let store = self.clone();
-        stream::try_unfold(held, move |rest| {
-            let store = store.clone();
-            async move {
-                let entries = store.read(rest.clone(), APPLY_READ_BYTES_MAX)?;
-                if entries.is_empty() {
-                    // openraft's shutdown does not wait for the task that applies, so a deleted group may have lost its log.
-                    if (is_cut_short || !rest.is_empty()) && store.invariants.stop().is_raised() {
-                        return Err(io::Error::other("the Raft group was removed"));
-                    }
-                    return Ok::<_, io::Error>(None);
-                }
-                let rest = rest.start + entries.len() as u64..rest.end;
-                Ok(Some((stream::iter(entries).map(Ok), rest)))
-            }
-        })
-        .try_flatten()
+        let read = match is_cut_short && self.invariants.stop().is_raised() {
+            true => Err(io::Error::other("the Raft group was removed")),
+            false => self.try_get_log_entries(held).await,
+        };
+        let (entries, error) = match read {
+            Ok(entries) => (entries, None),
+            Err(error) => (Vec::new(), Some(Err(error))),
+        };
+        stream::iter(entries.into_iter().map(Ok).chain(error))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -302,7 +301,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        self.position(key::COMMITTED)
+        self.committed()
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
@@ -374,6 +373,14 @@ impl RaftLogStorage<Types> for LogStore {
             .await?;
         self.with_room(|| self.log_for_write().purge_to(upto.index))
             .await
+    }
+}
+
+/// Decodes the record that the log holds at this index.
+pub(super) fn decode_at(record: Bytes, index: u64) -> io::Result<Entry> {
+    match decode_entry(record).map_err(malformed)? {
+        entry if entry.log_id.index == index => Ok(entry),
+        _ => Err(malformed(Malformed("entry index"))),
     }
 }
 

@@ -4,6 +4,7 @@ mod backoff;
 mod commits;
 mod reversions;
 mod snapshot;
+mod turns;
 mod unanswered;
 
 use std::collections::VecDeque;
@@ -45,6 +46,7 @@ use crate::{
 };
 
 pub(crate) use reversions::Reversions;
+pub(crate) use turns::Turns;
 pub(crate) use unanswered::Unanswered;
 
 /// Makes clients for the peers of one group.
@@ -71,6 +73,8 @@ pub(crate) struct Network {
     pub transfers: Arc<AtomicU64>,
     /// See [`Limits::snapshot_window`].
     pub snapshot_window: Arc<tokio::sync::Semaphore>,
+    /// See [`Limits::snapshot_transfers`].
+    pub snapshot_turns: Arc<Turns>,
 }
 
 /// A client for one peer.

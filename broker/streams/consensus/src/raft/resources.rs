@@ -5,7 +5,9 @@ use std::sync::atomic::AtomicU64;
 
 use tokio::sync::Semaphore;
 
+use super::network::Turns;
 use super::replica::Divergences;
+use crate::log_reads::LogReads;
 use crate::reachable::Reachable;
 use crate::{Gate, Limits};
 
@@ -17,7 +19,9 @@ pub(crate) struct Resources {
     pub(crate) gate: Gate,
     pub(crate) log_reversions: Arc<AtomicU64>,
     pub(crate) divergences: Arc<Divergences>,
+    pub(crate) log_reads: LogReads,
     pub(super) snapshot_window: Arc<Semaphore>,
+    pub(super) snapshot_turns: Arc<Turns>,
     pub(super) election_slots: Arc<Semaphore>,
 }
 
@@ -29,6 +33,8 @@ impl Resources {
             log_reversions: Arc::default(),
             divergences: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
+            snapshot_turns: Arc::new(Turns::new(limits.snapshot_transfers)),
+            log_reads: LogReads::new(limits.apply_bytes_max),
             election_slots: Arc::new(Semaphore::new(ELECTIONS_MAX)),
         }
     }

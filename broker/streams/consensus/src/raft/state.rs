@@ -1,7 +1,8 @@
 //! Drives a machine from the committed log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,14 +12,17 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
+use storage::wal::Log;
 
 use super::continuity::Continuity;
 use super::invariants::{Invariants, Step};
+use super::log_store::decode_at;
 use super::record::Seal;
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
 use crate::blocking;
 use crate::checkpoint::{Captured, Checkpointer};
 use crate::checksum::{Checksum, Recent, STRIDE_MIN};
+use crate::log_reads::{LogReads, Piece};
 use crate::stop::Stop;
 use crate::{
     Blocking, GroupId, Machine, MachineError, NodeId, Role, SnapshotReader, SnapshotWriter,
@@ -27,8 +31,9 @@ use crate::{
 /// How often a received snapshot checks again for free disk space.
 const ROOM_RETRY: Duration = Duration::from_millis(500);
 
-/// Entries that are applied before other tasks get the thread.
+/// The entries or bytes that are applied before other tasks get the thread.
 const ENTRIES_PER_YIELD: usize = 256;
+const BYTES_PER_YIELD: usize = 4 << 20;
 
 /// A group's applied state, as seen from outside the apply task.
 #[derive(Debug, Default)]
@@ -92,6 +97,8 @@ impl Applied {
 /// The machine and its applied position. It is owned by openraft's state machine task.
 pub(crate) struct State {
     group: GroupId,
+    log: Log,
+    reads: LogReads,
     machine: Arc<dyn Machine>,
     applied: Arc<Applied>,
     blocking: Blocking,
@@ -105,7 +112,12 @@ pub(crate) struct State {
     commands: Vec<(u64, Bytes)>,
     /// Of the entries that have been taken, which the seal has only once they are applied.
     checksum: Option<u64>,
-    responders: Vec<ApplyResponder<Types>>,
+    /// Each with the index of its entry.
+    responders: VecDeque<(u64, ApplyResponder<Types>)>,
+    /// The last entry that has been taken but not applied.
+    taken: Option<LogId>,
+    /// The entries and bytes that have been applied since other tasks last had the thread.
+    since_yield: (usize, usize),
 }
 
 /// The forms that snapshot data can take.
@@ -122,7 +134,8 @@ pub(crate) enum SnapshotData {
 impl State {
     /// Continues from the machine's last checkpoint.
     pub(crate) fn open(
-        group: GroupId,
+        log: Log,
+        reads: LogReads,
         machine: Arc<dyn Machine>,
         blocking: Blocking,
         invariants: Invariants,
@@ -140,7 +153,9 @@ impl State {
         *applied.seal.lock() = seal;
         let state = Self {
             checksum,
-            group,
+            group: log.group(),
+            log,
+            reads,
             checkpointer: Checkpointer::new(&machine, blocking, invariants.stop().clone()),
             machine,
             applied: Arc::new(applied),
@@ -151,7 +166,9 @@ impl State {
             stop: invariants.stop().clone(),
             invariants,
             commands: Vec::new(),
-            responders: Vec::new(),
+            responders: VecDeque::new(),
+            taken: None,
+            since_yield: (0, 0),
         };
         state.record_checksum();
         Ok(state)
@@ -305,7 +322,60 @@ impl State {
         }
     }
 
-    fn take(&mut self, entry: Entry, responder: Option<ApplyResponder<Types>>) {
+    /// Applies the entries that this replica knew to be committed before it was opened. openraft would read them twice.
+    /// A log that lacks some of them is left to its checks.
+    pub(super) async fn replay(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        let end = committed.map_or(0, |it| it.index + 1);
+        match end <= self.log.next_index() && self.applied.position() < committed {
+            true => self.apply_stored(self.next_index()..end).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Reads and applies entries of the log, a piece at a time.
+    async fn apply_stored(&mut self, mut range: Range<u64>) -> io::Result<()> {
+        const UNREADABLE: &str = "cannot read the Raft log";
+        while !range.is_empty() {
+            let piece = self.reads.next(&self.log, range.clone()).await;
+            let piece = piece.map_err(io::Error::other);
+            let Piece { records, memory } = piece.inspect_err(|it| self.fail(UNREADABLE, it))?;
+            for record in records {
+                self.since_yield.0 += 1;
+                self.since_yield.1 += record.len();
+                let entry = decode_at(record, range.start);
+                self.take(entry.inspect_err(|it| self.fail(UNREADABLE, it))?)?;
+                if range.start.is_multiple_of(STRIDE_MIN) {
+                    self.flush().await?;
+                    self.pause_if_due().await;
+                }
+                range.start += 1;
+            }
+            self.flush().await?;
+            drop(memory);
+            if !range.is_empty() {
+                self.pause_if_due().await;
+            }
+        }
+        self.since_yield = (0, 0);
+        Ok(())
+    }
+
+    /// A long replay must leave the thread to others now and then.
+    async fn pause_if_due(&mut self) {
+        let (entries, bytes) = self.since_yield;
+        if entries >= ENTRIES_PER_YIELD || bytes >= BYTES_PER_YIELD {
+            self.since_yield = (0, 0);
+            task_cpu::yield_now().await;
+        }
+    }
+
+    fn take(&mut self, entry: Entry) -> io::Result<()> {
+        let previous = self.taken.or_else(|| self.applied.position());
+        self.invariants.check(Step::Apply {
+            previous,
+            entry: entry.log_id,
+        })?;
+        self.taken = Some(entry.log_id);
         self.checksum = entry.extend_checksum(self.checksum);
         match entry.payload {
             EntryPayload::Normal(command) if !command.begins_checksum => {
@@ -317,10 +387,14 @@ impl State {
                 seal.membership = StoredMembership::new(Some(entry.log_id), membership);
             }
         }
-        self.responders.extend(responder);
+        Ok(())
     }
 
-    async fn flush(&mut self, last: LogId) -> io::Result<()> {
+    /// Applies the entries that have been taken.
+    async fn flush(&mut self) -> io::Result<()> {
+        let Some(last) = self.taken.take() else {
+            return Ok(());
+        };
         if !self.commands.is_empty() {
             let applied = self.stop.apply(&*self.machine, &mut self.commands);
             applied.await.map_err(io::Error::other)?;
@@ -331,7 +405,7 @@ impl State {
             seal.checksum = self.checksum;
         }
         self.record_checksum();
-        for responder in self.responders.drain(..) {
+        while let Some((_, responder)) = self.responders.pop_front_if(|it| it.0 <= last.index) {
             responder.send(());
         }
         if matches!(self.wanted, Role::Leader { .. }) {
@@ -364,33 +438,26 @@ impl RaftStateMachine<Types> for State {
     where
         Strm: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + OptionalSend,
     {
-        let mut last = None;
-        let mut taken = 0_usize;
-        let mut previous = self.applied.seal.lock().applied;
+        let mut stubs: Option<Range<u64>> = None;
         while let Some(item) = entries.next().await {
             let (entry, responder) =
                 item.inspect_err(|error| self.fail("cannot read the Raft log", error))?;
-            let log_id = entry.log_id;
-            self.invariants.check(Step::Apply {
-                previous: previous.replace(log_id),
-                entry: log_id,
-            })?;
-            self.take(entry, responder);
-            last = Some(log_id);
-            if log_id.index.is_multiple_of(STRIDE_MIN) {
-                self.flush(log_id).await?;
-                last = None;
+            let index = entry.log_id.index;
+            self.responders.extend(responder.map(|it| (index, it)));
+            if entry.is_stub() {
+                stubs.get_or_insert(index..index).end = index + 1;
+                continue;
             }
-            taken += 1;
-            if taken.is_multiple_of(ENTRIES_PER_YIELD) {
-                // A long replay must leave the thread to others now and then.
-                task_cpu::yield_now().await;
+            if let Some(stubs) = stubs.take() {
+                Box::pin(self.apply_stored(stubs)).await?;
+            }
+            self.take(entry)?;
+            if index.is_multiple_of(STRIDE_MIN) {
+                self.flush().await?;
             }
         }
-        if let Some(last) = last {
-            self.flush(last).await?;
-        }
-        Ok(())
+        self.apply_stored(stubs.unwrap_or_default()).await?;
+        self.flush().await
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {

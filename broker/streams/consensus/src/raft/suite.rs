@@ -20,6 +20,7 @@ use super::invariants::Invariants;
 use super::log_store::LogStore;
 use super::state::{Builder, SnapshotData, SnapshotOf, State};
 use super::types::{LogId, Runtime, SnapshotMeta, StoredMembership, Types};
+use crate::log_reads::LogReads;
 use crate::stop::Stop;
 use crate::{
     Blocking, GroupId, Limits, Machine, MachineError, PendingApply, Role, SnapshotReader,
@@ -137,10 +138,11 @@ impl StoreBuilder<Types, LogStore, Direct, Writer> for Stores {
         });
         let unchecked = || Invariants::unchecked(Stop::new(GROUP));
         let limit = Limits::default().append_bytes_max as u64;
-        let store = LogStore::open(log, unchecked(), limit).expect("opens");
+        let store = LogStore::open(log.clone(), unchecked(), limit).expect("opens");
         let machine: Arc<dyn Machine> = Arc::new(Sealed::default());
+        let reads = LogReads::new(Limits::default().apply_bytes_max);
         let state =
-            State::open(GROUP, machine.clone(), Blocking::Inline, unchecked()).expect("opens");
+            State::open(log, reads, machine.clone(), Blocking::Inline, unchecked()).expect("opens");
         Ok((Writer(writer), store, Direct { state, machine }))
     }
 }

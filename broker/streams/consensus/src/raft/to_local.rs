@@ -11,11 +11,13 @@ use storage::wal;
 use super::whole_log::apply_all;
 use crate::kind::{Kind, LOCAL_SEAL};
 use crate::local::encode_seal;
+use crate::log_reads::LogReads;
 use crate::{GroupId, Machine, Options, StorageError, blocking};
 
 /// Applies the whole log, checkpoints the machine as a local group, and removes the log.
 pub(crate) async fn convert_to_local(
     options: &Options,
+    reads: &LogReads,
     group: GroupId,
     machine: Arc<dyn Machine>,
 ) -> Result<(), StorageError> {
@@ -26,7 +28,7 @@ pub(crate) async fn convert_to_local(
     // checkpointed. Any other local seal does: a crash then left only the log to remove.
     let is_local = |seal: &Bytes| seal.first() == Some(&LOCAL_SEAL) && *seal != encode_seal(0);
     if !seal.as_ref().is_some_and(is_local) {
-        let applied = apply_all(&log, &*machine).await?;
+        let applied = apply_all(reads, &log, &*machine).await?;
         if let Some(last) = applied.next_index().checked_sub(1) {
             let checkpoint = move || machine.checkpoint(encode_seal(last));
             let done = blocking::run(options.blocking, checkpoint).await;

@@ -8,6 +8,7 @@ use super::record::Seal;
 use super::types::{LogId, Membership, StoredMembership};
 use crate::codec::Malformed;
 use crate::kind::Kind;
+use crate::log_reads::LogReads;
 use crate::{GroupId, Machine, Options, StorageError, blocking, local};
 
 /// The term given to a local group's entries. Every elected leader has a higher one.
@@ -16,6 +17,7 @@ const TERM: u64 = 0;
 /// Applies the whole log, checkpoints the machine as a replicated group, and removes the log.
 pub(crate) async fn convert_to_replicated(
     options: &Options,
+    reads: &LogReads,
     group: GroupId,
     machine: Arc<dyn Machine>,
 ) -> Result<(), StorageError> {
@@ -24,7 +26,7 @@ pub(crate) async fn convert_to_replicated(
     let is_converted =
         is_converted(&*machine).map_err(|error| StorageError::machine(group, error))?;
     if !is_converted {
-        let last = local::apply_all(group, &log, &*machine).await?;
+        let last = local::apply_all(reads, &log, &*machine).await?;
         if last > 0 {
             let seal = seal(options, last);
             let checkpoint = move || machine.checkpoint(seal.encode());

@@ -63,6 +63,8 @@ pub(crate) struct Command {
     pub proposal: Option<Arc<Proposal>>,
     /// The entry begins the group's checksum, and the machine does not get it. Its bytes are random.
     pub begins_checksum: bool,
+    /// The command was left in the log; see [`Entry::stub`].
+    pub is_stub: bool,
 }
 
 impl Command {
@@ -72,6 +74,7 @@ impl Command {
             bytes,
             proposal: None,
             begins_checksum: false,
+            is_stub: false,
         }
     }
 
@@ -111,6 +114,20 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// Stands for an entry that stays in the log until it is applied. openraft collects entries by their number, so it
+    /// gets no commands except those that it replicates.
+    pub(crate) fn stub(log_id: LogId) -> Self {
+        let command = Command {
+            is_stub: true,
+            ..Command::stored(Bytes::new())
+        };
+        Self::new(log_id, EntryPayload::Normal(command))
+    }
+
+    pub(crate) fn is_stub(&self) -> bool {
+        matches!(&self.payload, EntryPayload::Normal(command) if command.is_stub)
+    }
+
     /// The command for the machine, if the entry has one.
     pub(crate) fn command(&self) -> Option<&Bytes> {
         match &self.payload {

@@ -13,24 +13,27 @@ use super::record::{Seal, decode_entry};
 use super::types::StoredMembership;
 use crate::codec::Malformed;
 use crate::kind::Kind;
+use crate::log_reads::{LogReads, Piece};
 use crate::{GroupId, Machine, Options, StorageError, blocking};
-
-/// How much of the log is held in memory at a time while it is applied.
-const READ_BYTES_MAX: u64 = 4 << 20;
 
 /// Applies the whole log and checkpoints the machine. The log is left as it is.
 pub(crate) async fn checkpoint_all(
     options: &Options,
+    reads: &LogReads,
     group: GroupId,
     machine: Arc<dyn Machine>,
 ) -> Result<(), StorageError> {
-    let seal = apply_all(&options.wal.log(group), &*machine).await?;
+    let seal = apply_all(reads, &options.wal.log(group), &*machine).await?;
     let done = blocking::run(options.blocking, move || machine.checkpoint(seal.encode())).await;
     done.map_err(|error| StorageError::machine(group, error))
 }
 
 /// Applies the entries after the machine's checkpoint. Returns the seal of the result.
-pub(super) async fn apply_all(log: &Log, machine: &dyn Machine) -> Result<Seal, StorageError> {
+pub(super) async fn apply_all(
+    reads: &LogReads,
+    log: &Log,
+    machine: &dyn Machine,
+) -> Result<Seal, StorageError> {
     let group = log.group();
     let malformed = |error: Malformed| StorageError::log(group, error);
     let seal = machine.seal().map(Seal::decode).transpose();
@@ -39,9 +42,10 @@ pub(super) async fn apply_all(log: &Log, machine: &dyn Machine) -> Result<Seal, 
         return Err(missing(group, seal.next_index()));
     }
     while seal.next_index() < log.next_index() {
-        let records = log.read(seal.next_index()..log.next_index(), READ_BYTES_MAX);
+        let piece = reads.next(log, seal.next_index()..log.next_index()).await;
+        let Piece { records, memory } = piece.map_err(|error| StorageError::log(group, error))?;
         let mut commands = Vec::new();
-        for record in records.map_err(|error| StorageError::log(group, error))? {
+        for record in records {
             let entry = decode_entry(record).map_err(malformed)?;
             commands.extend(entry.command().map(|it| (entry.log_id.index, it.clone())));
             seal.applied = Some(entry.log_id);
@@ -51,6 +55,7 @@ pub(super) async fn apply_all(log: &Log, machine: &dyn Machine) -> Result<Seal, 
             }
         }
         OptionFuture::from(machine.apply_batch(&mut commands)).await;
+        drop(memory);
     }
     Ok(seal)
 }

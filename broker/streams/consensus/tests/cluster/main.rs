@@ -8,6 +8,7 @@ mod leaders;
 mod ledger;
 mod local;
 mod members;
+mod memory;
 mod network;
 mod quiescence;
 mod random;

@@ -9,6 +9,7 @@ use openraft::errors::{NetworkError, RPCError, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 
 use super::Peer;
+use super::turns::Turn;
 use crate::machine::SNAPSHOT_CHUNK_MAX_BYTES;
 use crate::raft::frame::{
     Request, SnapshotPart, SnapshotProgress, read_resume_answer, read_snapshot_answer,
@@ -36,6 +37,7 @@ impl Peer {
                 return Err(NetworkError::from_string("snapshot has no reader").into());
             }
         };
+        let mut turn = self.network.snapshot_turns.take(self.to).await;
         let timing = &self.network.timing;
         let point = self
             .call(
@@ -61,11 +63,14 @@ impl Peer {
         let (mut unanswered, mut permits) = (VecDeque::new(), Vec::new());
         loop {
             let (back, chunk) = self
-                .next_chunk(reader)
+                .next_chunk(reader, &mut turn)
                 .await
                 .map_err(|error| machine_error(&error))?;
             reader = back;
             let is_over = chunk.is_none();
+            // After a chunk of the greatest size, the reader may hold the rest of a record.
+            let is_pausing = turn.is_over()
+                && (chunk.as_ref()).is_some_and(|it| it.len() < SNAPSHOT_CHUNK_MAX_BYTES);
             if let Some(chunk) = chunk {
                 let request = Request::Snapshot(SnapshotPart {
                     chunk,
@@ -83,7 +88,11 @@ impl Peer {
             if is_pipelined && next.part > 1 {
                 permits.extend(self.network.snapshot_window.try_acquire());
             }
-            let window = if is_over { 0 } else { permits.len() };
+            let window = if is_over || is_pausing {
+                0
+            } else {
+                permits.len()
+            };
             while unanswered.len() > window
                 && let Some(answer) = unanswered.pop_front()
             {
@@ -94,6 +103,10 @@ impl Peer {
             if is_over {
                 break;
             }
+            if is_pausing {
+                permits.clear();
+                turn.renew().await;
+            }
         }
         drop(permits);
         let seal = Seal {
@@ -101,13 +114,11 @@ impl Peer {
             membership: snapshot.meta.last_membership,
             checksum,
         };
-        match self
-            .send_last_part(SnapshotPart {
-                seal: Some(seal.encode()),
-                ..next
-            })
-            .await?
-        {
+        let last = SnapshotPart {
+            seal: Some(seal.encode()),
+            ..next
+        };
+        match turn.finish_with(self.send_last_part(last)).await? {
             SnapshotProgress::Done(vote) => Ok(SnapshotResponse { vote }),
             SnapshotProgress::Next => Err(NetworkError::from_string(
                 "peer requested data past the end of the snapshot",
@@ -140,6 +151,7 @@ impl Peer {
     async fn next_chunk(
         &self,
         mut reader: Box<dyn SnapshotReader>,
+        turn: &mut Turn,
     ) -> Result<(Box<dyn SnapshotReader>, Option<Bytes>), MachineError> {
         let mut tries = SNAPSHOT_CHUNK_TRIES;
         loop {
@@ -153,7 +165,9 @@ impl Peer {
             tries -= 1;
             match chunk {
                 Err(error) if error.may_pass() && tries > 0 => {
+                    turn.end();
                     tokio::time::sleep(SNAPSHOT_CHUNK_PAUSE).await;
+                    turn.renew().await;
                 }
                 Ok(Some(chunk)) if chunk.len() > SNAPSHOT_CHUNK_MAX_BYTES => {
                     return Err(MachineError::new("snapshot chunk is too large"));

@@ -32,8 +32,7 @@ impl Replica {
             return Err(StorageError::Inconsistent { group, reason }.into());
         }
         let invariants = Invariants::new(stop.clone());
-        let mut state = State::open(group, machine.clone(), options.blocking, invariants.clone())
-            .map_err(|error| StorageError::machine(group, error))?;
+        let mut state = open_state(options, resources, group, &machine, &invariants)?;
         let settled = rejoin::settle(options, group, start.clone(), &mut state).await?;
         let (applied, continuity) = (state.applied(), state.continuity());
         let checkpointer = state.checkpointer();
@@ -79,6 +78,7 @@ impl Replica {
             requested_commit: CompactWatch::channel(0).0,
             machine: Arc::downgrade(&machine),
             snapshot_window: resources.snapshot_window.clone(),
+            snapshot_turns: resources.snapshot_turns.clone(),
             transfers: Arc::new(AtomicU64::new(0)),
         };
         let raft = run_raft(options, network.clone(), store, state).await?;
@@ -168,6 +168,23 @@ impl Replica {
     }
 }
 
+fn open_state(
+    options: &Options,
+    resources: &Resources,
+    group: GroupId,
+    machine: &Arc<dyn Machine>,
+    invariants: &Invariants,
+) -> Result<State, StorageError> {
+    State::open(
+        options.wal.log(group),
+        resources.log_reads.clone(),
+        machine.clone(),
+        options.blocking,
+        invariants.clone(),
+    )
+    .map_err(|error| StorageError::machine(group, error))
+}
+
 fn open_log(
     options: &Options,
     log: &Log,
@@ -195,15 +212,18 @@ fn is_continuous(group: GroupId, store: &LogStore, applied: &Applied) -> std::io
     Ok(purged <= applied)
 }
 
-/// Starts openraft, and waits until it has loaded the stored state.
+/// Replays the log, starts openraft, and waits until it has loaded the stored state.
 async fn run_raft(
     options: &Options,
     network: Network,
     store: LogStore,
-    state: State,
+    mut state: State,
 ) -> Result<Raft<Types, State>, OpenError> {
     let config = config::of(options).map_err(OpenError::Timing)?;
     let group = network.group;
+    let inconsistent = |reason: String| StorageError::Inconsistent { group, reason };
+    let replay = async { state.replay(store.committed()?).await };
+    replay.await.map_err(|it| inconsistent(it.to_string()))?;
     let applied = state.applied();
     let raft = Raft::build(options.node, Arc::new(config), network, store, state);
     let started = Runtime::scope(config::seed(options, group), async {
@@ -214,11 +234,7 @@ async fn run_raft(
         raft.is_initialized().await?;
         Ok::<_, openraft::errors::RaftError<Types, openraft::ConfigError>>(raft)
     });
-    let raft = started.await.map_err(|error| StorageError::Inconsistent {
-        group,
-        reason: error.to_string(),
-    })?;
-    Ok(raft)
+    Ok(started.await.map_err(|it| inconsistent(it.to_string()))?)
 }
 
 /// Returns the lease that the replica may have granted before a restart, and the time before which it
