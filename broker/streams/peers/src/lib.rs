@@ -386,6 +386,48 @@ mod tests {
         assert_eq!(*recorded.lock(), numbers);
     }
 
+    /// Counts the bytes of its requests, and answers none.
+    #[derive(Clone, Default)]
+    struct Stuck(Arc<Mutex<usize>>);
+    impl Service for Stuck {
+        fn admits(&self, _: &Hello) -> bool {
+            true
+        }
+
+        fn handle(&self, _: NodeId, request: Bytes) -> Reply {
+            *self.0.lock() += request.len();
+            Box::pin(std::future::pending())
+        }
+    }
+
+    impl Dialer for Stuck {
+        fn dial(&self, _: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
+            let (near, far) = tokio::io::duplex(100_000);
+            let service = Arc::new(self.clone());
+            tokio::spawn(serve(hello(Level::NEWEST), Box::new(far), service, RTT));
+            Box::pin(std::future::ready(
+                Ok(Box::new(near) as Box<dyn PeerStream>),
+            ))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_receiver_holds_a_limited_size_of_the_entries_of_all_groups() {
+        for (size, count) in [(1_000_000, 8), (9_000_000, 1)] {
+            let stuck = Stuck::default();
+            let peers = Peers::new(Arc::new(stuck.clone()), usize::MAX, RTT);
+            let entries = Bytes::from(vec![0; size]);
+            let send = |group| {
+                let lane = Lane::Append(consensus::GroupId(group));
+                peers.call(NodeId(2), lane, entries.clone(), RTT)
+            };
+            for outcome in futures::future::join_all((0..12).map(send)).await {
+                assert!(matches!(outcome, Err(TransportError::Timeout { .. })));
+            }
+            assert_eq!(*stuck.0.lock() / size, count);
+        }
+    }
+
     #[tokio::test]
     async fn a_peer_that_cannot_be_reached_fails_the_call_and_is_dialled_again() {
         let peers = Peers::new(Arc::new(EchoDialer(Level::NEWEST)), usize::MAX, RTT);
