@@ -185,6 +185,11 @@ impl Reader {
         (0..self.count(limit, what)?).map(|_| read(self)).collect()
     }
 
+    /// All that has not been read.
+    pub fn take_rest(&mut self) -> Bytes {
+        std::mem::take(&mut self.rest)
+    }
+
     /// Succeeds only if everything has been read.
     pub fn finish(self, what: &'static str) -> Result<(), Damaged> {
         if self.remaining() == 0 {

@@ -282,6 +282,16 @@ impl StreamMachine {
         self.checked_last_seq = 0;
     }
 
+    /// Takes the message IDs, TTLs and consumers out of a machine that is about to be replaced, and applies nothing more.
+    pub fn take_tracking(&mut self) -> impl Sized + use<> {
+        use std::mem::take;
+        (
+            take(&mut self.dedupe),
+            take(&mut self.ttls),
+            take(&mut self.consumers),
+        )
+    }
+
     /// The table of the objects that hold the stream's archived messages.
     pub fn archive(&self) -> &ObjectTable {
         &self.archive

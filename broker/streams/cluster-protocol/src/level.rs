@@ -55,6 +55,8 @@ features! {
         SparseGroupIds,
         /// A stream's snapshot announces its size.
         SnapshotSizes,
+        /// A stream's snapshot sends many message IDs in records of their own.
+        SnapshotIdPages,
         /// Replicas keep a checksum of what they have applied, and compare it.
         Checksums,
     }

@@ -70,6 +70,8 @@ pub struct Memory {
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
     checkpoints: Semaphore,
+    /// Held by the thread that installs a large snapshot.
+    pub(crate) large_installs: Mutex<()>,
     /// Separate from the permits for downloads, because an upload may have to wait for a download.
     uploads: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
@@ -95,6 +97,7 @@ impl Memory {
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
             checkpoints: Semaphore::new(CHECKPOINT_UNITS as usize),
+            large_installs: Mutex::default(),
             watched: Mutex::default(),
             has_watched: Notify::new(),
             reports: RwLock::default(),

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use ahash::RandomState;
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use slots::{Slot, Slots};
 
 use super::headers::PublishHeaders;
@@ -63,9 +63,18 @@ pub(super) struct Dedupe {
 
 #[derive(Debug, Default)]
 struct Page {
-    /// Shared only once the page is closed.
+    /// Shared with checkpoints once the page is closed, and with snapshots.
     entries: Arc<Vec<u8>>,
     key: OnceLock<u64>,
+}
+
+/// Lets [`Bytes`] refer to a page.
+struct SharedPage(Arc<Vec<u8>>);
+
+impl AsRef<[u8]> for SharedPage {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
 }
 
 struct Entry<'a> {
@@ -250,6 +259,34 @@ impl Dedupe {
             key
         });
         keys.collect()
+    }
+
+    /// The unexpired entries of each page, without a copy. `None` while the IDs would fit into one page.
+    pub(super) fn shared_pages(&self) -> Option<Vec<Bytes>> {
+        let share = |(at, page): (usize, &Page)| {
+            let start = if at == 0 { self.head } else { 0 };
+            Bytes::from_owner(SharedPage(page.entries.clone())).slice(start..)
+        };
+        (self.bytes > PAGE_BYTES).then(|| self.pages.iter().enumerate().map(share).collect())
+    }
+
+    /// Adds the entries of one of the [shared pages](Dedupe::shared_pages). `None` if it is corrupt.
+    pub(super) fn remember_page(&mut self, mut entries: &[u8]) -> Option<()> {
+        while !entries.is_empty() {
+            let entry = Entry::take(&mut entries).filter(|it| it.id.len() <= MAX_ID_BYTES)?;
+            self.remember(entry.id, entry.seq, entry.time_ns);
+        }
+        Some(())
+    }
+
+    /// Reads past the IDs of a state that has no page keys.
+    pub(super) fn skip(input: &mut Reader) -> Result<(), Damaged> {
+        for _ in 0..input.count(MAX_MESSAGE_IDS, "message id count")? {
+            input.bytes(MAX_ID_BYTES, "message id")?;
+            input.u64("message id sequence")?;
+            input.i64("message id time")?;
+        }
+        Ok(())
     }
 
     /// Writes the keys of the stored pages, if any, and then the entries of the remaining pages.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use messages::MessageStore;
+use messages::{MemoryStore, MessageStore};
 
 use super::StreamMachine;
 use super::consumer_set::{Consumer, ConsumerSet};
@@ -52,15 +52,29 @@ const MAX_NAME_BYTES: usize = 64 * 1024;
 impl StreamMachine {
     /// Everything but the messages: configuration, duplicate window, times to live, consumers.
     pub fn encode_state(&self) -> Bytes {
-        self.encode_with(&[])
+        self.encode_with(&self.dedupe, &[])
     }
 
     /// Encodes the state for a checkpoint, and stores most message IDs separately in `pages`.
     pub fn encode_paged_state(&self, pages: &mut dyn PageStore) -> Bytes {
-        self.encode_with(&self.dedupe.store_pages(pages))
+        self.encode_with(&self.dedupe, &self.dedupe.store_pages(pages))
     }
 
-    fn encode_with(&self, page_keys: &[u64]) -> Bytes {
+    /// Encodes the state for a snapshot. If it has many message IDs, it leaves them out and returns their pages, which it
+    /// does not copy. Pass them to [`add_id_page`](StreamMachine::add_id_page), in order.
+    pub fn encode_state_and_id_pages(&self) -> (Bytes, Vec<Bytes>) {
+        match self.dedupe.shared_pages() {
+            Some(pages) => (self.encode_with(&Dedupe::default(), &[]), pages),
+            None => (self.encode_state(), Vec::new()),
+        }
+    }
+
+    /// `None` if the page is corrupt.
+    pub fn add_id_page(&mut self, page: &[u8]) -> Option<()> {
+        self.dedupe.remember_page(page)
+    }
+
+    fn encode_with(&self, dedupe: &Dedupe, page_keys: &[u64]) -> Bytes {
         let mut out = Writer::with_capacity(4096);
         let has_dead_letters =
             (self.consumers.iter()).any(|(_, one)| one.state.dead_letters().is_some());
@@ -85,7 +99,7 @@ impl StreamMachine {
         out.i64(self.now_ns());
         out.u64(self.applied_index);
         out.bytes(&self.last_msg_id);
-        self.dedupe.encode(page_keys, &mut out);
+        dedupe.encode(page_keys, &mut out);
         self.ttls.encode(&mut out);
         out.u64(self.aged_below);
         out.u64(self.consumers.len() as u64);
@@ -155,6 +169,20 @@ impl StreamMachine {
         store: Box<dyn MessageStore>,
         pages: Option<&mut dyn PageStore>,
     ) -> Result<StreamMachine, Damaged> {
+        Self::decode(input, store, pages, false)
+    }
+
+    /// Decodes a state without its message IDs and consumers, to inspect it in little memory.
+    pub fn decode_outline(input: Bytes) -> Result<StreamMachine, Damaged> {
+        Self::decode(input, Box::new(MemoryStore::new()), None, true)
+    }
+
+    fn decode(
+        input: Bytes,
+        store: Box<dyn MessageStore>,
+        pages: Option<&mut dyn PageStore>,
+        is_outline: bool,
+    ) -> Result<StreamMachine, Damaged> {
         let mut input = Reader::new(input);
         let version = input.u8("stream state version")?;
         let is_paged = match version {
@@ -177,11 +205,14 @@ impl StreamMachine {
             timeline: Timeline::starting_at(input.i64("stream time")?),
             applied_index: input.u64("applied index")?,
             last_msg_id: input.bytes(MAX_NAME_BYTES, "last message id")?.to_vec(),
-            dedupe: Dedupe::decode(&mut input, pages)?,
+            dedupe: match is_outline {
+                true => Dedupe::skip(&mut input).map(|()| Dedupe::default())?,
+                false => Dedupe::decode(&mut input, pages)?,
+            },
             ids_recorded_after: None,
             ttls: Ttls::decode(&mut input)?,
             aged_below: input.u64("age limit position")?,
-            consumers: read_consumers(&mut input)?,
+            consumers: read_consumers(&mut input, is_outline)?,
             copied: match version {
                 VERSION_WITHOUT_SOURCES => BTreeMap::new(),
                 _ => super::copy::decode_positions(&mut input)?,
@@ -218,13 +249,16 @@ impl StreamMachine {
     }
 }
 
-fn read_consumers(input: &mut Reader) -> Result<ConsumerSet, Damaged> {
+fn read_consumers(input: &mut Reader, is_outline: bool) -> Result<ConsumerSet, Damaged> {
     let mut consumers = ConsumerSet::default();
     for _ in 0..input.count(UNLIMITED, "consumer count")? {
         let (name, config) = read_consumer(input)?;
         let created_ns = input.i64("consumer creation time")?;
-        let state = State::decode(input.bytes(UNLIMITED, "consumer state")?)?;
-        consumers.insert(name, Consumer::new(*config, created_ns, state));
+        let state = input.bytes(UNLIMITED, "consumer state")?;
+        if !is_outline {
+            let state = State::decode(state)?;
+            consumers.insert(name, Consumer::new(*config, created_ns, state));
+        }
     }
     Ok(consumers)
 }

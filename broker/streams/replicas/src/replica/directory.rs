@@ -185,6 +185,29 @@ impl Directory {
         }
     }
 
+    /// Opens the store of a generation that is being received, as of its last checkpoint.
+    pub(super) fn reopen_store(
+        &self,
+        env: &StorageEnv,
+        assignment: &Assignment,
+        generation: u64,
+    ) -> Result<Box<dyn MessageStore>, OpenError> {
+        let (store, seal, orphans) = self.open_store(env, assignment, generation)?;
+        if seal.is_none() {
+            return Err(OpenError::Damaged("a received store is gone".into()));
+        }
+        orphans.remove(&*env.fs)?;
+        Ok(store)
+    }
+
+    /// Creates the directory of a new generation for temporary files. The caller must [delete](Directory::give_up) it.
+    pub(super) fn next_scratch(&self, fs: &dyn FileSystem) -> io::Result<u64> {
+        let generation = self.begin_generation(fs)?;
+        let created = fs.create_dir(&self.generation_dir(generation));
+        created.inspect_err(|_| self.give_up(fs, generation))?;
+        Ok(generation)
+    }
+
     fn begin_generation(&self, fs: &dyn FileSystem) -> io::Result<u64> {
         let mut generations = self.generations.lock();
         self.clear(fs, &generations)?;
@@ -313,7 +336,7 @@ impl Directory {
         self.dir.join("current")
     }
 
-    fn generation_dir(&self, generation: u64) -> PathBuf {
+    pub(super) fn generation_dir(&self, generation: u64) -> PathBuf {
         self.dir.join(generation.to_string())
     }
 }

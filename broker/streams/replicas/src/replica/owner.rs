@@ -40,7 +40,7 @@ pub(super) struct State {
     pub machine: StreamMachine,
     /// Why this replica stopped applying; it then serves nothing.
     failed: Option<String>,
-    /// The store is taking the messages of a snapshot and is ahead of the machine.
+    /// A snapshot is being installed. The store may be ahead of the machine, and either may have been emptied.
     pub is_merging: bool,
     /// No command after this index has erased a message.
     pub erased_until: u64,

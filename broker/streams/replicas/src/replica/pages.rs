@@ -9,7 +9,7 @@ use jetstream::stream::PageStore;
 use parking_lot::Mutex;
 use storage::fs::{FileSystem, read_either_copy, write_file_twice};
 
-const PAGE_BYTES_MAX: u64 = 4 << 20;
+pub(super) const PAGE_BYTES_MAX: u64 = 4 << 20;
 /// The usual size of a page file, which holds two copies of its page.
 pub(super) const FILE_BYTES: u64 = 2 << 20;
 const SUFFIX: &str = ".page";

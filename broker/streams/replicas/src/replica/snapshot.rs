@@ -13,7 +13,14 @@
 //! Messages that the receiver already has are left out. It collects the others in a staging store, which survives a
 //! broken transfer. It changes its own store only when the transfer is complete, because until then another leader may
 //! still send it the log instead.
+//!
+//! The receiver never holds much of its state twice. When memory is short, it closes the staging store and continues in
+//! another, and message IDs wait on disk. The install frees the former state before it builds the new one.
 
+mod charge;
+mod ids;
+mod install;
+mod parts;
 mod reader;
 mod record;
 mod references;

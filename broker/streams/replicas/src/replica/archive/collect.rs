@@ -39,10 +39,13 @@ pub(super) struct Settling {
 pub fn settled_version(replica: &Replica) -> u64 {
     match replica.storage.archive {
         Some(_) => replica.archiving.settled_version.load(Ordering::Acquire),
-        None => replica.read(|machine| match machine.store().archived() {
-            (_, 0) => machine.archive().version(),
-            _ => 0,
-        }),
+        None => {
+            let state = replica.owner.read();
+            match state.machine.store().archived() {
+                (_, 0) if !state.is_merging => state.machine.archive().version(),
+                _ => 0,
+            }
+        }
     }
 }
 

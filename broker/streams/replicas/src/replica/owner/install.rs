@@ -11,6 +11,18 @@ impl Owner {
         std::mem::replace(&mut **self.write(), State::new(machine)).machine
     }
 
+    /// Takes out what a snapshot is about to replace, so that it is freed without the lock. The replica serves nothing
+    /// and writes no checkpoint until it has the new state.
+    pub(in crate::replica) fn release(&self, keeps_messages: bool) -> impl Sized + use<> {
+        let mut state = self.write();
+        state.is_merging = true;
+        let mut store: Box<dyn MessageStore> = Box::new(MemoryStore::new());
+        if !keeps_messages {
+            state.machine.swap_store(&mut store);
+        }
+        (store, state.machine.take_tracking())
+    }
+
     /// Runs one step of a merge. From the first step until [`Owner::finish_merge`], the replica serves nothing. The
     /// caller must write the store's backlog.
     pub(in crate::replica) fn merge<T>(&self, step: impl FnOnce(&mut dyn MessageStore) -> T) -> T {

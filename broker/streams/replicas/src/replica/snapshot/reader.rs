@@ -1,15 +1,19 @@
 //! The sending side of a snapshot.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use budget::Holding;
 use bytes::{Bytes, BytesMut};
 use consensus::{MachineError, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader};
+use jetstream::StreamMachine;
 use jetstream::codec::{Reader as Fields, Writer as FieldWriter};
 use messages::{Filters, MessageStore, ReadLimits};
 
+use super::charge;
 use super::record::{
-    RESUMED, Size, put_damaged, put_deleted, put_message, put_record, put_reference, put_size,
-    put_state, put_summary, read_seq,
+    self, End, RESUMED, Size, put_damaged, put_deleted, put_message, put_record, put_reference,
+    put_size, put_summary, read_seq,
 };
 use super::references::newest_objects;
 use crate::level::Feature;
@@ -27,6 +31,10 @@ pub struct Reader {
     replica: Arc<Replica>,
     next_seq: u64,
     out: BytesMut,
+    /// The last records, which follow `out`. They share the message IDs with the replica.
+    tail: VecDeque<Bytes>,
+    /// Charges the encoded state.
+    memory: Holding,
     has_begun: bool,
     complete: bool,
     is_resumed: bool,
@@ -40,6 +48,8 @@ pub struct Reader {
 impl Reader {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         Reader {
+            tail: VecDeque::new(),
+            memory: charge::transient(&replica),
             replica,
             next_seq: 0,
             out: BytesMut::new(),
@@ -87,10 +97,25 @@ impl Reader {
                     .deleted()
                     .for_each(|range| put_deleted(&mut self.out, &range)),
             }
-            put_state(&mut self.out, &state);
-            self.complete = true;
+            self.capture_state(&state.machine);
         }
         Ok(())
+    }
+
+    fn capture_state(&mut self, machine: &StreamMachine) {
+        let (encoded, pages) = match self.replica.env.level.has(Feature::SnapshotIdPages) {
+            true => machine.encode_state_and_id_pages(),
+            false => (machine.encode_state(), Vec::new()),
+        };
+        self.memory.set(encoded.len() as u64);
+        let held = machine.store().state();
+        self.tail.extend(pages.into_iter().flat_map(record::ids));
+        self.tail.extend(record::end(End {
+            first_seq: held.first_seq,
+            last_seq: held.last_seq,
+            machine: encoded,
+        }));
+        self.complete = true;
     }
 
     /// Sends the point back, with the sequence and time of the last message that is left out.
@@ -176,10 +201,22 @@ impl SnapshotReader for Reader {
         while self.out.len() < BATCH.bytes_max / 2 && !self.complete {
             self.read_more()?;
         }
+        while let room @ 1.. = SNAPSHOT_CHUNK_MAX_BYTES.saturating_sub(self.out.len())
+            && let Some(piece) = self.tail.front_mut()
+        {
+            self.out
+                .extend_from_slice(&piece.split_to(room.min(piece.len())));
+            self.tail.pop_front_if(|piece| piece.is_empty());
+        }
         if self.out.is_empty() {
+            self.memory.set(0);
             return Ok(None);
         }
-        let length = self.out.len().min(SNAPSHOT_CHUNK_MAX_BYTES);
-        Ok(Some(self.out.split_to(length).freeze()))
+        // A transfer that waits for its turn keeps no buffer.
+        let chunk = match self.out.len() > SNAPSHOT_CHUNK_MAX_BYTES {
+            true => self.out.split_to(SNAPSHOT_CHUNK_MAX_BYTES),
+            false => std::mem::take(&mut self.out),
+        };
+        Ok(Some(chunk.freeze()))
     }
 }

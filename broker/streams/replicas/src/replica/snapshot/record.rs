@@ -9,6 +9,7 @@ use messages::{DamagedMessage, StoredMessage};
 use storage::format::Format;
 
 use crate::replica::owner::State;
+use crate::replica::pages::PAGE_BYTES_MAX;
 
 pub(super) const FORMAT: Format = Format::new("stream snapshot", 1);
 pub(super) const VERSION: u8 = 0;
@@ -25,6 +26,8 @@ pub(super) const SUMMARY: u8 = 6;
 pub(super) const REFERENCE: u8 = 7;
 /// A [`Size`], before the first message. Only with [`crate::level::Feature::SnapshotSizes`].
 pub(super) const SIZE: u8 = 8;
+/// A page of the message IDs that the following state leaves out. Only with [`crate::level::Feature::SnapshotIdPages`].
+pub(super) const IDS: u8 = 9;
 
 /// Several objects are probed, so that one lost object does not make a shared archive look like a separate one.
 pub(super) const PROBED_OBJECTS_MAX: usize = 2;
@@ -67,7 +70,28 @@ pub(super) struct Summary {
     pub messages: Option<u64>,
     /// No command after this index has erased a message.
     pub erased_until: u64,
-    pub gaps: Vec<RangeInclusive<u64>>,
+    /// The gaps of a summary stay encoded, because there may be one for each message.
+    encoded_gaps: Bytes,
+    /// The gaps of `DELETED` records.
+    pub deleted: Vec<RangeInclusive<u64>>,
+}
+
+impl Summary {
+    /// The sequences that the sender does not have, ascending.
+    pub(super) fn gaps(&self, first_seq: u64) -> impl Iterator<Item = RangeInclusive<u64>> + use<> {
+        let mut fields = Fields::new(self.encoded_gaps.clone());
+        let mut end = 0_u64;
+        let encoded = std::iter::from_fn(move || {
+            let start = end.saturating_add(fields.u64("gap").ok()?);
+            end = start.saturating_add(fields.u64("gap").ok()?);
+            Some(start..=end)
+        });
+        let before = 0..=first_seq.saturating_sub(1);
+        [before]
+            .into_iter()
+            .chain(self.deleted.clone())
+            .chain(encoded)
+    }
 }
 
 pub(super) fn put_summary(out: &mut BytesMut, state: &State) {
@@ -85,16 +109,16 @@ pub(super) fn put_summary(out: &mut BytesMut, state: &State) {
 pub(super) fn read_summary(fields: &mut Fields) -> Result<Summary, Damaged> {
     let messages = Some(fields.u64("message count")?);
     let erased_until = fields.u64("last erasure")?;
-    let (mut gaps, mut end) = (Vec::new(), 0u64);
-    while fields.remaining() > 0 {
-        let start = end.saturating_add(fields.u64("gap")?);
-        end = start.saturating_add(fields.u64("gap")?);
-        gaps.push(start..=end);
+    let mut check = fields.clone();
+    while check.remaining() > 0 {
+        check.u64("gap")?;
+        check.u64("gap")?;
     }
     Ok(Summary {
         messages,
         erased_until,
-        gaps,
+        encoded_gaps: Bytes::copy_from_slice(&fields.take_rest()),
+        deleted: Vec::new(),
     })
 }
 
@@ -182,14 +206,30 @@ pub(super) fn read_deleted(fields: &mut Fields) -> Result<RangeInclusive<u64>, D
     Ok(fields.u64("first deleted")?..=fields.u64("last deleted")?)
 }
 
-pub(super) fn put_state(out: &mut BytesMut, state: &State) {
-    let held = state.machine.store().state();
-    let machine = state.machine.encode_state();
-    let mut body = FieldWriter::with_capacity(machine.len() + 48);
-    body.u64(held.first_seq);
-    body.u64(held.last_seq);
-    body.bytes(&machine);
-    put_record(out, STATE, &body.finish());
+/// A record whose last field is `content`, in two pieces. It does not copy the content.
+fn in_pieces(tag: u8, mut fields: FieldWriter, content: Bytes) -> [Bytes; 2] {
+    fields.u64(content.len() as u64);
+    let fields = fields.finish();
+    let mut head = BytesMut::new();
+    head.put_u32_le((1 + fields.len() + content.len()) as u32);
+    head.put_u8(tag);
+    head.put_slice(&fields);
+    [head.freeze(), content]
+}
+
+pub(super) fn ids(page: Bytes) -> [Bytes; 2] {
+    in_pieces(IDS, FieldWriter::default(), page)
+}
+
+pub(super) fn read_ids(fields: &mut Fields) -> Result<Bytes, Damaged> {
+    fields.bytes(PAGE_BYTES_MAX as usize, "message IDs")
+}
+
+pub(super) fn end(end: End) -> [Bytes; 2] {
+    let mut fields = FieldWriter::default();
+    fields.u64(end.first_seq);
+    fields.u64(end.last_seq);
+    in_pieces(STATE, fields, end.machine)
 }
 
 pub(super) fn read_end(fields: &mut Fields) -> Result<End, Damaged> {

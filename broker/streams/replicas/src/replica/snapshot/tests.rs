@@ -14,6 +14,8 @@ use crate::level::Level;
 use crate::replica::Replica;
 use crate::testing;
 
+mod memory;
+
 const PRECIOUS: &[u8] = b"precious";
 
 /// A replica with one precious message, in a segment that is finished.

@@ -4,35 +4,29 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::{Holding, Purpose};
+use budget::Holding;
 use bytes::{Buf, Bytes, BytesMut};
-use consensus::{Machine, MachineError, SnapshotWriter};
+use consensus::{MachineError, SnapshotWriter};
 use jetstream::StreamMachine;
 use jetstream::codec::{Reader as Fields, Writer as FieldWriter};
-use messages::{
-    DamagedMessage, Erase, Filters, MemoryStore, MessageStore, ReadLimits, StoredMessage,
-};
+use messages::{DamagedMessage, Erase, Filters, MessageStore, StoredMessage};
 use storage::fs::Space;
 use tokio::time::Instant;
 
+use super::charge::{self, Charge};
+use super::ids::IdPages;
+use super::install::{Complete, INDEX_BYTES_MAX, Progress, bound_indexes};
+use super::parts::{Parts, append, present};
 use super::record::{self, End, RECORD_BYTES_MAX, Size, Summary};
 use super::references;
 use crate::activity::Duty;
 use crate::disk::{Reservation, Shortfall, usable_bytes};
 use crate::replica::Replica;
 use crate::replica::archive::{note_failed_snapshot, note_refused_snapshot};
-use crate::replica::directory::Sealed;
 use crate::replica::error::{check_writable, store_error};
 
-/// Messages merged or removed under one lock.
-const BATCH: ReadLimits = ReadLimits {
-    messages_max: 4096,
-    bytes_max: 1 << 20,
-};
-/// During a merge, the staged copies are deleted each time this many bytes have been merged.
-const MERGED_BYTES_MAX: u64 = 16 << 20;
-/// The staged store writes a checkpoint when its subject indexes would take this much memory.
-const STAGED_INDEX_BYTES_MAX: u64 = 4 << 20;
+/// A merge may index what is free divided by this.
+const FREE_PER_MERGE: u64 = 3;
 /// An incremental transfer that has outgrown the replica restarts as a full one, once its indexes reach this size.
 const RESTART_INDEX_BYTES_MIN: u64 = 16 << 20;
 /// If more messages than this may have to be erased, the whole store is replaced instead of merged.
@@ -53,11 +47,12 @@ pub(in crate::replica) struct Staging {
 
 /// The sender's messages after `after_seq` that have been received so far.
 struct Staged {
-    generation: u64,
-    store: Box<dyn MessageStore>,
+    parts: Parts,
+    /// The message IDs of the latest transfer.
+    ids: Option<IdPages>,
     after_seq: u64,
     used: Instant,
-    memory: Holding,
+    memory: Charge,
     /// The size of the subject indexes that its checkpoints have written.
     indexed_bytes: u64,
     /// The size of the messages that have been written to it.
@@ -83,27 +78,36 @@ impl Staged {
     }
 
     fn append(&mut self, message: &StoredMessage) -> Result<(), MachineError> {
-        let before = self.store.bytes();
-        append(&mut *self.store, message)?;
-        self.received_bytes += self.store.bytes().saturating_sub(before);
+        let before = self.parts.bytes();
+        append(&mut *self.parts.last, message)?;
+        self.received_bytes += self.parts.bytes().saturating_sub(before);
         Ok(())
     }
 
-    fn bound_and_charge_memory(&mut self) {
-        let index_bytes = self.store.pending_indexes().finished_bytes;
-        // This checkpoint only frees memory, so its error is ignored. The same error would fail the final checkpoint.
-        if index_bytes >= STAGED_INDEX_BYTES_MAX && self.store.checkpoint(b"").is_ok() {
-            self.indexed_bytes += index_bytes;
+    fn bound_and_charge_memory(&mut self, replica: &Replica) -> Result<(), MachineError> {
+        self.indexed_bytes += bound_indexes(replica, &mut *self.parts.last);
+        let own_bytes = replica.read(StreamMachine::memory_bytes);
+        self.memory.set(self.parts.last.memory_bytes(), own_bytes);
+        if self.memory.is_excessive() {
+            let indexes = self.parts.last.pending_indexes();
+            self.parts.roll(replica)?;
+            self.indexed_bytes += indexes.finished_bytes + indexes.growing_bytes;
+            self.memory.clear();
         }
-        self.memory.set(self.store.memory_bytes());
+        Ok(())
     }
 
     /// Whether a merge would need too much memory. It ends with one checkpoint that indexes all merged messages, and
-    /// until then their entries take twice the size of those indexes. A full transfer instead needs memory for a second
-    /// copy of the replica's store.
-    fn is_too_large_to_merge(&self, own: &dyn MessageStore) -> bool {
-        let free_bytes = self.memory.share().pool().free();
-        self.indexed_bytes > own.memory_bytes().max(free_bytes / 3)
+    /// until then their entries take twice the size of those indexes. A full transfer writes checkpoints as it goes.
+    fn is_too_large_to_merge(&self, replica: &Replica) -> bool {
+        let free_bytes = replica.env.memory.pool.free();
+        self.indexed_bytes > (free_bytes / FREE_PER_MERGE).max(2 * INDEX_BYTES_MAX)
+    }
+
+    fn discard_ids(&mut self, replica: &Replica) {
+        if let Some(ids) = self.ids.take() {
+            replica.delete_generation(ids.generation);
+        }
     }
 
     /// Whether to restart as a full transfer. A restart now costs less than twice the data received so far. A merge
@@ -111,11 +115,11 @@ impl Staged {
     fn has_outgrown(&self, own: &dyn MessageStore) -> bool {
         self.after_seq > 0
             && self.indexed_bytes >= RESTART_INDEX_BYTES_MIN
-            && self.store.bytes() > own.bytes()
+            && self.parts.bytes() > own.bytes()
     }
 
     fn last_seq(&self) -> u64 {
-        self.after_seq.max(self.store.last_seq())
+        self.after_seq.max(self.parts.last.last_seq())
     }
 }
 
@@ -135,14 +139,20 @@ impl Staging {
     }
 
     fn discard(&mut self, replica: &Replica) {
-        if let Some(Staged { generation, .. }) = self.staged.take() {
-            replica.delete_generation(generation);
+        if let Some(mut staged) = self.staged.take() {
+            staged.discard_ids(replica);
+            for part in staged.parts.into_queue() {
+                replica.delete_generation(part.generation);
+            }
         }
     }
 
     /// Prepares for the messages after `after_seq`.
     fn begin(&mut self, replica: &Replica, after_seq: u64) -> Result<(), MachineError> {
         if (1..=self.staged_seq()).contains(&after_seq) {
+            self.staged
+                .iter_mut()
+                .for_each(|it| it.discard_ids(replica));
             return Ok(());
         }
         self.discard(replica);
@@ -151,18 +161,12 @@ impl Staging {
                 "incremental snapshot omits messages that this replica does not have",
             ));
         }
-        let assignment = replica.assignment.read().clone();
-        let (generation, store) = replica
-            .files
-            .directory
-            .next_store(&replica.storage, &assignment)
-            .map_err(MachineError::new)?;
         self.staged = Some(Staged {
-            generation,
-            store,
+            parts: Parts::create(replica)?,
+            ids: None,
             after_seq,
             used: Instant::now(),
-            memory: replica.memory_share().holding(Purpose::State),
+            memory: Charge::new(replica),
             indexed_bytes: 0,
             received_bytes: 0,
             space: replica.storage.disk.reservations.open(),
@@ -179,25 +183,8 @@ pub(in crate::replica) fn resume_point(replica: &Replica) -> Bytes {
 }
 
 impl Replica {
-    fn delete_generation(&self, generation: u64) {
+    pub(super) fn delete_generation(&self, generation: u64) {
         self.files.directory.give_up(&*self.storage.fs, generation);
-    }
-
-    /// An install that waits for space blocks the checkpoints that delete archived segments. So with an archive, the
-    /// replica is reopened from its last checkpoint instead, as after a crash.
-    fn abandon_install_if_full(&self, generation: u64, error: MachineError) -> MachineError {
-        // A switch that failed only in its last sync has made the generation current, and must be completed.
-        let current = self.files.directory.read_current(&*self.storage.fs);
-        let is_unused = current.is_ok_and(|it| it != generation);
-        let needs_archiving = self.storage.archive.is_some() && self.storage.disk.is_full();
-        if !error.may_pass() || !is_unused || !needs_archiving {
-            return error;
-        }
-        self.take_out_of_service(format!("cannot install a snapshot: {error}"));
-        self.delete_generation(generation);
-        self.files.directory.pages.delete_unused(&*self.storage.fs);
-        note_failed_snapshot(self);
-        MachineError::new(error)
     }
 
     /// Whether a transfer is running or has left files.
@@ -224,19 +211,23 @@ pub struct Writer {
     replica: Arc<Replica>,
     number: u64,
     has_begun: bool,
+    /// The beginning of a record.
     input: BytesMut,
+    /// Charges that, and the encoded state once it has arrived.
+    buffers: Holding,
     summary: Summary,
     complete: Option<Complete>,
 }
 
-/// A transfer that has been received completely.
-struct Complete {
-    end: End,
-    staged: Staged,
-    /// The received machine state, with an empty store, until it is installed.
-    machine: Option<StreamMachine>,
-    /// How a merge removes the local messages that the sender lacks. `None` if the whole store is replaced instead.
-    merge: Option<Erase>,
+/// The number of staged messages, and of those after the replica's own.
+#[derive(Default)]
+struct Counts {
+    all: u64,
+    new: u64,
+}
+
+fn has_ended() -> MachineError {
+    MachineError::new("snapshot transfer has already ended")
 }
 
 impl Writer {
@@ -247,6 +238,7 @@ impl Writer {
             staging.writer
         };
         Writer {
+            buffers: charge::transient(&replica),
             replica,
             number,
             has_begun: false,
@@ -278,10 +270,7 @@ impl Writer {
             }
             staging.begin(&self.replica, 0)?;
         }
-        let staged = staging
-            .staged
-            .as_mut()
-            .ok_or_else(|| MachineError::new("snapshot transfer has already ended"))?;
+        let staged = staging.staged.as_mut().ok_or_else(has_ended)?;
         match tag {
             record::SIZE => {
                 let size = record::read_size(fields).map_err(MachineError::new)?;
@@ -298,52 +287,80 @@ impl Writer {
                 let message = record::read_damaged(fields).map_err(MachineError::new)?;
                 match self.own_copy(&message)? {
                     Some(own) => staged.append(&own)?,
-                    None if message.seq <= staged.store.last_seq() => {}
-                    None => staged.store.append_damaged(&message).map_err(store_error)?,
+                    None if message.seq <= staged.parts.last.last_seq() => {}
+                    None => staged
+                        .parts
+                        .last
+                        .append_damaged(&message)
+                        .map_err(store_error)?,
                 }
             }
             record::REFERENCE => {
-                let appended = references::append(&self.replica, &mut *staged.store, fields);
+                let appended = references::append(&self.replica, &mut *staged.parts.last, fields);
                 appended.inspect_err(|_| staging.discard(&self.replica))?;
             }
             record::DELETED => self
                 .summary
-                .gaps
+                .deleted
                 .push(record::read_deleted(fields).map_err(MachineError::new)?),
+            record::IDS => {
+                let page = record::read_ids(fields).map_err(MachineError::new)?;
+                let ids = match &mut staged.ids {
+                    Some(ids) => ids,
+                    none => none.insert(IdPages::create(&self.replica)?),
+                };
+                if let Err(error) = ids.push(&self.replica, &page) {
+                    staging.discard(&self.replica);
+                    note_failed_snapshot(&self.replica);
+                    return Err(error);
+                }
+            }
             record::SUMMARY => {
                 self.summary = record::read_summary(fields).map_err(MachineError::new)?
             }
             record::STATE => {
                 let end = record::read_end(fields).map_err(MachineError::new)?;
-                let machine =
-                    StreamMachine::decode_state(end.machine.clone(), Box::new(MemoryStore::new()))
-                        .map_err(MachineError::new)?;
-                self.summary
-                    .gaps
-                    .insert(0, 0..=end.first_seq.saturating_sub(1));
-                for gap in &self.summary.gaps {
-                    while remove_some(&mut *staged.store, gap, Erase::No)? {}
-                }
-                if let Err(error) =
-                    references::check(&self.replica, &*staged.store, machine.archive())
-                {
-                    if !error.may_pass() {
-                        staging.discard(&self.replica);
-                    }
-                    return Err(error);
-                }
-                let merge = self.plan(staged, &end, &machine);
-                staging.needs_everything = merge.is_err();
-                let merge = merge.inspect_err(|_| staging.discard(&self.replica))?;
-                self.complete = staging.staged.take().map(|staged| Complete {
-                    end,
-                    staged,
-                    machine: Some(machine),
-                    merge,
-                });
+                self.end(staging, end)?;
             }
             _ => return Err(MachineError::new("snapshot has an unknown record type")),
         }
+        Ok(())
+    }
+
+    /// Checks the whole transfer, and decides how to install it.
+    fn end(&mut self, staging: &mut Staging, end: End) -> Result<(), MachineError> {
+        let replica = &*self.replica;
+        let staged = staging.staged.as_mut().ok_or_else(has_ended)?;
+        let received = StreamMachine::decode_outline(end.machine.clone());
+        let received = received.map_err(MachineError::new)?;
+        let own_seq = replica.read(|machine| machine.store().last_seq());
+        let mut counts = Counts::default();
+        let gaps = self.summary.gaps(end.first_seq);
+        let checked = staged.parts.trim(replica, gaps, |store| {
+            counts.all += store.state().messages;
+            counts.new += store.count_matching(&Filters::everything(), own_seq + 1);
+            references::check(replica, store, received.archive())
+        });
+        if let Err(error) = checked {
+            if !error.may_pass() {
+                staging.discard(replica);
+            }
+            return Err(error);
+        }
+        let merge = self.plan(staged, &counts, &end, &received);
+        staging.needs_everything = merge.is_err();
+        let merge = merge.inspect_err(|_| staging.discard(replica))?;
+        self.complete = staging.staged.take().map(|staged| Complete {
+            end,
+            summary: std::mem::take(&mut self.summary),
+            merge,
+            parts: staged.parts.into_queue(),
+            ids: staged.ids,
+            indexed_bytes: staged.indexed_bytes,
+            memory: staged.memory,
+            space: staged.space,
+            progress: Progress::default(),
+        });
         Ok(())
     }
 
@@ -362,6 +379,7 @@ impl Writer {
     fn plan(
         &self,
         staged: &Staged,
+        counts: &Counts,
         end: &End,
         received: &StreamMachine,
     ) -> Result<Option<Erase>, MachineError> {
@@ -371,18 +389,17 @@ impl Writer {
             None if staged.after_seq == 0 => return Ok(None),
             None => return mismatch(),
         };
-        if staged.store.last_seq() > end.last_seq {
+        if staged.parts.last.last_seq() > end.last_seq {
             return mismatch();
         }
-        if staged.store.state().messages == messages {
+        if counts.all == messages {
             return Ok(None);
         }
         let state = self.replica.owner.read();
         let (own, everything) = (state.machine.store(), Filters::everything());
-        let count = |gap| present(own, gap, &everything).count() as u64;
-        let doomed: u64 = self.summary.gaps.iter().map(count).sum();
-        let total =
-            own.state().messages + staged.store.count_matching(&everything, own.last_seq() + 1);
+        let count = |gap: RangeInclusive<u64>| present(own, &gap, &everything).count() as u64;
+        let doomed: u64 = self.summary.gaps(end.first_seq).map(count).sum();
+        let total = own.state().messages + counts.new;
         let applied = state.machine.applied_index();
         let must_erase = self.summary.erased_until > applied && !state.machine.config().deny_delete;
         if state.failure().is_some()
@@ -390,7 +407,7 @@ impl Writer {
             || own.last_seq() > end.last_seq
             || total.checked_sub(doomed) != Some(messages)
             || must_erase && doomed > ERASURES_MAX
-            || staged.is_too_large_to_merge(own)
+            || staged.is_too_large_to_merge(&self.replica)
         {
             return mismatch();
         }
@@ -421,148 +438,12 @@ impl Writer {
     }
 }
 
-impl Complete {
-    /// Replaces the replica's store with the staged one.
-    fn replace(&mut self, replica: &Replica, seal: Bytes) -> Result<(), MachineError> {
-        let (store, generation) = (&mut self.staged.store, self.staged.generation);
-        store.skip_to(self.end.last_seq + 1);
-        let sealed = Sealed {
-            consensus: seal,
-            machine: self.end.machine.clone(),
-        };
-        store.checkpoint(&sealed.encode()).map_err(store_error)?;
-        let adopt = || {
-            if let Some(mut machine) = self.machine.take() {
-                machine.swap_store(store);
-                // Wait for running writes, because the former store's directory is deleted next.
-                let _no_write = replica.files.writing.lock();
-                replica.owner.replace(machine);
-            }
-        };
-        let (directory, fs) = (&replica.files.directory, &*replica.storage.fs);
-        let switched = directory.switch_to(fs, generation, adopt);
-        switched.map_err(store_error)
-    }
-
-    /// Moves the staged messages into the replica's store. After a crash during the merge, the store returns to its
-    /// previous checkpoint.
-    fn merge(
-        &mut self,
-        replica: &Replica,
-        gaps: &[RangeInclusive<u64>],
-        erase: Erase,
-        seal: Bytes,
-    ) -> Result<(), MachineError> {
-        if self.machine.is_some() {
-            if let Some(reason) = replica.failure() {
-                return Err(MachineError::new(reason));
-            }
-            // The staged subjects move to the replica's store, whose checkpoint charges them.
-            self.staged.memory.set(0);
-            for gap in gaps {
-                while replica.owner.merge(|own| remove_some(own, gap, erase))? {}
-            }
-            while self.merge_batch(replica)? {}
-        }
-        if let Some(machine) = self.machine.take() {
-            replica.owner.finish_merge(machine, self.end.last_seq + 1);
-        }
-        replica.delete_generation(self.staged.generation);
-        Machine::checkpoint(replica, seal)
-    }
-
-    /// Merges one batch of staged messages. Returns false when none is left.
-    fn merge_batch(&mut self, replica: &Replica) -> Result<bool, MachineError> {
-        let staged = &mut self.staged.store;
-        let next_seq = replica.read(|machine| machine.store().last_seq()) + 1;
-        staged.compact(next_seq).map_err(store_error)?;
-        // This only frees space, so a failure does not matter.
-        if staged.reclaimable_bytes() >= MERGED_BYTES_MAX {
-            staged.checkpoint(b"").ok();
-        }
-        if let Some(reference) = staged.reference(next_seq) {
-            let encoded = reference
-                .encode()
-                .and_then(|it| it.ok_or(messages::Error::InvalidReference));
-            let appended =
-                encoded.and_then(|it| replica.owner.merge(|own| own.append_reference(&it)));
-            return appended.map(|()| true).map_err(store_error);
-        }
-        let merged = match staged.read_batch(next_seq, BATCH) {
-            Ok(batch) if batch.is_empty() => return Ok(false),
-            Ok(batch) => {
-                let append_all =
-                    |own: &mut dyn MessageStore| batch.iter().try_for_each(|it| append(own, it));
-                replica.owner.merge(append_all)
-            }
-            Err(error @ messages::Error::Damaged { seq }) => {
-                let message = staged.damaged_message(seq).ok_or(store_error(error))?;
-                let appended = replica.owner.merge(|own| own.append_damaged(&message));
-                appended.map_err(store_error)
-            }
-            Err(error) => Err(store_error(error)),
-        };
-        merged?;
-        replica.write_backlog_of_snapshot();
-        replica.read(|machine| check_writable(machine.store()))?;
-        Ok(true)
-    }
-}
-
-/// Appends a message, unless an earlier transfer has already delivered it.
-fn append(store: &mut dyn MessageStore, message: &StoredMessage) -> Result<(), MachineError> {
-    let StoredMessage {
-        seq,
-        time_ns,
-        subject,
-        headers,
-        payload,
-    } = message;
-    if *seq <= store.last_seq() {
-        return Ok(());
-    }
-    store
-        .append(*seq, *time_ns, subject, headers, payload)
-        .map_err(store_error)
-}
-
-fn present(
-    store: &dyn MessageStore,
-    range: &RangeInclusive<u64>,
-    everything: &Filters,
-) -> impl Iterator<Item = u64> {
-    let next = |seq: u64| {
-        store
-            .next_matching(everything, seq)
-            .filter(|seq| range.contains(seq))
-    };
-    std::iter::successors(next(*range.start()), move |seq| next(seq + 1))
-}
-
-/// Removes a batch of the messages in a range; true if there may be more.
-fn remove_some(
-    store: &mut dyn MessageStore,
-    range: &RangeInclusive<u64>,
-    erase: Erase,
-) -> Result<bool, MachineError> {
-    let seqs: Vec<u64> = present(store, range, &Filters::everything())
-        .take(BATCH.messages_max)
-        .collect();
-    for seq in &seqs {
-        store.remove(*seq, erase).map_err(store_error)?;
-    }
-    Ok(seqs.len() == BATCH.messages_max)
-}
-
 impl Drop for Writer {
     fn drop(&mut self) {
-        // After a failed switch, the `current` file may name this generation. So it is not deleted now, but with a
-        // later change.
-        if let Some(complete) = &self.complete {
-            self.replica
-                .files
-                .directory
-                .release(complete.staged.generation);
+        // After a failed switch, the `current` file may name one of these generations. So they are not deleted now, but
+        // with a later change.
+        for generation in self.complete.iter().flat_map(Complete::generations) {
+            self.replica.files.directory.release(generation);
         }
     }
 }
@@ -583,18 +464,25 @@ impl SnapshotWriter for Writer {
                 return Err(MachineError::new("snapshot has an invalid record length"));
             }
             if self.input.len() < 4 + length {
+                // Growing in steps would copy a large record several times.
+                self.input.reserve(4 + length - self.input.len());
                 break;
             }
             self.input.advance(4);
             let mut record = self.input.split_to(length).freeze();
             self.record(&mut staging, record.get_u8(), &mut Fields::new(record))?;
         }
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+        }
+        let state_bytes = self.complete.as_ref().map_or(0, |it| it.end.machine.len());
+        self.buffers.set((self.input.len() + state_bytes) as u64);
         if let Some(staged) = &mut staging.staged {
             staged.used = Instant::now();
             staged.space.set_received(staged.received_bytes);
-            staged.bound_and_charge_memory();
+            let bounded = staged.bound_and_charge_memory(&replica);
             // Messages that cannot be written would pile up in memory.
-            if let Err(error) = check_writable(&*staged.store) {
+            if let Err(error) = bounded.and_then(|()| check_writable(&*staged.parts.last)) {
                 staging.discard(&replica);
                 note_failed_snapshot(&replica);
                 return Err(error);
@@ -615,20 +503,13 @@ impl SnapshotWriter for Writer {
             .ok_or_else(|| MachineError::new("snapshot is truncated: stream state is missing"))?;
 
         let applied = self.replica.read(StreamMachine::applied_index);
-        let installed = match complete.merge {
-            Some(erase) => complete.merge(&self.replica, &self.summary.gaps, erase, seal),
-            None => complete.replace(&self.replica, seal),
-        };
-        let (replica, generation) = (&self.replica, complete.staged.generation);
-        installed.map_err(|it| replica.abandon_install_if_full(generation, it))?;
-        complete.staged.space.release();
+        complete.install(&self.replica, seal)?;
         // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
         // this one deletes its own.
-        if self.summary.erased_until > applied {
+        if complete.summary.erased_until > applied {
             crate::replica::archive::note_unknown_erasures(&self.replica);
         }
-        complete.staged.memory.set(0);
-        self.replica.update_memory();
+        self.buffers.set(0);
         self.replica.read(|it| self.replica.load_live_bytes(it));
         references::note_installed(&self.replica);
         Ok(())

@@ -1,0 +1,157 @@
+//! Catching up on a server whose memory has no room for a second copy of the state.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use budget::{Pool, Purpose};
+
+use super::*;
+use crate::env::StorageEnv;
+use crate::memory::{Memory, ReadCache};
+
+const KEYS: u32 = 4000;
+const POOL_BYTES: u64 = 64 << 20;
+/// What a full server has left.
+const FREE_BYTES: u64 = 2 << 20;
+
+fn env(disk: &SimFs) -> Arc<StorageEnv> {
+    let mut env = testing::custom_env(Arc::new(testing::Unconnected), disk.clone(), None);
+    let common = Arc::get_mut(&mut env.common).expect("it is new");
+    common.memory = Memory::new(Pool::new(POOL_BYTES), "", ReadCache::default());
+    common.level.set(Level::NEWEST);
+    Arc::new(env)
+}
+
+fn bucket(env: &Arc<StorageEnv>) -> Arc<Replica> {
+    let assignment = testing::assignment(StreamConfig {
+        max_msgs_per_subject: 1,
+        duplicate_window_ns: 3_600_000_000_000,
+        ..StreamConfig::default()
+    });
+    Replica::open(env.clone(), assignment).expect("it opens")
+}
+
+/// Writes keys of 500 bytes, each with a message ID of this size.
+fn put(replicas: &[&Arc<Replica>], keys: Range<u32>, step: usize, id_bytes: usize) {
+    let round = replicas[0].read(|it| it.applied_index());
+    let message = |key| Publish {
+        subject: format!("{key:0500}").into(),
+        headers: format!("NATS/1.0\r\nNats-Msg-Id: {round}.{key:0id_bytes$}\r\n\r\n").into(),
+        payload: Bytes::new(),
+    };
+    for batch in Vec::from_iter(keys.step_by(step).map(message)).chunks(200) {
+        apply(replicas, Action::PublishBatch(batch.to_vec()));
+    }
+}
+
+/// A leader, and a follower that has missed an update of every `step`th key.
+struct Lagging {
+    leader: Arc<Replica>,
+    follower: Arc<Replica>,
+    disk: SimFs,
+    env: Arc<StorageEnv>,
+    _neighbour: budget::Holding,
+}
+
+fn lagging(step: usize, id_bytes: usize) -> Lagging {
+    let disk = SimFs::new(1);
+    let leader = bucket(&env(&SimFs::new(2)));
+    let env = env(&disk);
+    let follower = bucket(&env);
+    put(&[&leader, &follower], 0..KEYS, 1, id_bytes);
+    Machine::checkpoint(&*follower, Bytes::new()).expect("durable");
+    put(&[&leader], 0..KEYS, step, id_bytes);
+    let pool = &env.memory.pool;
+    let neighbour = (pool.share("B")).hold(Purpose::State, pool.free() - FREE_BYTES);
+    Lagging {
+        leader,
+        follower,
+        disk,
+        env,
+        _neighbour: neighbour,
+    }
+}
+
+impl Lagging {
+    /// Sends everything, and checks the follower's memory after each chunk. Returns the writer before its install.
+    fn receive(&self) -> Box<dyn SnapshotWriter> {
+        let (pool, share) = (&self.env.memory.pool, self.follower.memory_share());
+        let state_bytes = share.used(Purpose::State);
+        let used_bytes = pool.used();
+        let mut reader = self.leader.snapshot().unwrap();
+        let mut writer = self.follower.receive().unwrap();
+        reader.resume(self.follower.resume_point());
+        while let Some(chunk) = reader.next_chunk().unwrap() {
+            writer.chunk(chunk).unwrap();
+            assert_eq!(share.used(Purpose::State), state_bytes);
+            assert!(pool.used() < used_bytes + FREE_BYTES * 3 / 4);
+            let sender = self.leader.env.memory.pool.share("(snapshots)");
+            assert!(sender.used(Purpose::Queues) < 1 << 20);
+        }
+        writer
+    }
+
+    fn generations(&self) -> usize {
+        let entries = self.env.fs.read_dir(self.follower.files.directory.path());
+        entries.unwrap().iter().filter(|it| it.is_dir).count()
+    }
+}
+
+#[tokio::test]
+async fn a_full_server_catches_up_without_a_second_index_or_duplicate_window() {
+    // With every key updated, the store is replaced. Otherwise the transfer is merged into it.
+    for (step, id_bytes) in [(1, 8), (2, 8), (1, 500), (2, 500)] {
+        let lagging = lagging(step, id_bytes);
+        let before = content(&lagging.follower);
+        // Neither an interrupted transfer nor a complete one that is not installed changes the replica.
+        resume(&lagging.leader, &lagging.follower, 2).unwrap();
+        drop(lagging.receive());
+        let mut writer = lagging.receive();
+        assert!(content(&lagging.follower) == before);
+        assert!(lagging.generations() > 3, "the messages wait in parts");
+        // The former IDs are gone when the files of the new state are written.
+        let (weak, least) = (
+            Arc::downgrade(&lagging.follower),
+            Arc::new(AtomicU64::new(u64::MAX)),
+        );
+        let seen = least.clone();
+        lagging.disk.during_sync(move |_| {
+            let bytes = weak
+                .upgrade()
+                .and_then(|it| it.try_read(|it| it.memory_bytes()));
+            seen.fetch_min(bytes.unwrap_or(u64::MAX), Relaxed);
+        });
+        writer.finish(Bytes::new()).unwrap();
+        assert!(step > 1 || least.load(Relaxed) < 64 << 10);
+        assert!(content(&lagging.follower) == content(&lagging.leader));
+        assert_eq!(lagging.generations(), 1);
+        let transient = lagging.env.memory.pool.share("(snapshots)");
+        assert_eq!(transient.used(Purpose::Queues), 0);
+        drop((writer, lagging.follower));
+        lagging.disk.crash();
+        assert!(content(&bucket(&lagging.env)) == content(&lagging.leader));
+    }
+}
+
+#[tokio::test]
+async fn an_install_without_space_is_repeated_or_leaves_the_former_state() {
+    for (step, is_repeated) in [(1, true), (2, true), (1, false), (2, false)] {
+        let lagging = lagging(step, 500);
+        let before = content(&lagging.follower);
+        let mut writer = lagging.receive();
+        lagging.disk.set_capacity_bytes(Some(0));
+        assert!(writer.finish(Bytes::new()).unwrap_err().may_pass());
+        assert!(Machine::checkpoint(&*lagging.follower, Bytes::new()).is_err());
+        lagging.disk.set_capacity_bytes(None);
+        if is_repeated {
+            writer.finish(Bytes::new()).unwrap();
+        }
+        drop((writer, lagging.follower));
+        lagging.disk.crash();
+        let reopened = content(&bucket(&lagging.env));
+        match is_repeated {
+            true => assert!(reopened == content(&lagging.leader), "{step}"),
+            false => assert!(reopened == before, "{step}"),
+        }
+    }
+}
