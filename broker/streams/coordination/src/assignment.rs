@@ -93,15 +93,16 @@ pub fn lacks_servers(error: &ApiError) -> bool {
 }
 
 /// A new stream on the servers that suit it; a proposal for [`replicas::meta::MetaCommand::AddStream`].
-/// `expected_bytes` is a guess at the memory of the state that it is about to get.
+/// For a restore, `restored_bytes` is a guess at the memory of its state.
 pub fn assign(
     servers: &Servers,
     plan: &Plan<'_>,
     account: &str,
     config: StreamConfig,
-    expected_bytes: u64,
+    restored_bytes: Option<u64>,
 ) -> Result<Assignment, ApiError> {
-    let demand = Demand::of_new(plan, account, &config).expecting(expected_bytes);
+    let demand = Demand::of_new(plan, account, &config);
+    let demand = restored_bytes.map_or(demand, |bytes| demand.of_restore(bytes));
     let place = |it: &mut Candidates| {
         let chosen = it.place_requested(&config, Some(demand), &[])?;
         let copies = it.pools.check_copies(&demand);

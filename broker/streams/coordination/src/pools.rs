@@ -40,7 +40,7 @@ pub(crate) enum Occasion {
     Devices,
     /// Nothing forces the move, so it also avoids a server that is nearly full.
     Move,
-    /// The replica replaces one that is lost or evacuated. Its state was admitted once, so only the pool limits it.
+    /// The replica replaces one that is lost or evacuated, or is restored. Its state was admitted once, so only the pool limits it.
     Repair,
 }
 
@@ -103,8 +103,10 @@ impl<'a> Demand<'a> {
         }
     }
 
-    pub(crate) fn expecting(self, expected_bytes: u64) -> Self {
+    /// The same stream, if it is restored from a backup.
+    pub fn of_restore(self, expected_bytes: u64) -> Self {
         Demand {
+            occasion: Occasion::Repair,
             expected_bytes,
             ..self
         }

@@ -199,7 +199,7 @@ pub(super) async fn prepare(
     };
     let mut plan = federation.meta.plan();
     if plan.stream(&account, &name).is_none() {
-        let stream = match assignment::assign(&federation.servers, &plan, &account, config, 0) {
+        let stream = match assignment::assign(&federation.servers, &plan, &account, config, None) {
             Ok(stream) => Box::new(Assignment {
                 created_ns,
                 is_restored: true,

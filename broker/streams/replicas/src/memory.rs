@@ -186,6 +186,20 @@ impl Memory {
         pressures.max().unwrap_or_default()
     }
 
+    /// Checks the memory for a restored or moved stream, or for its next part. Its state was admitted before, but in
+    /// another order and with what was in flight at the threshold. So it is refused only where existing state stops too.
+    pub fn check_restore(
+        &self,
+        share: &Share,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> Result<(), Reason> {
+        match self.pressure(share, counts) {
+            (pressure, limit) if pressure > Pressure::Exhausted => Err(limit),
+            _ if share.has_overrun_pool() => Err(Reason::Memory),
+            _ => Ok(()),
+        }
+    }
+
     /// Waits until a checkpoint that needs this much memory may be written or read. A small one never waits. The wait
     /// counts as the account's backpressure.
     pub async fn admit_checkpoint(

@@ -87,3 +87,37 @@ async fn a_restore_waits_for_the_log_of_a_small_broker() {
     let info = site.call("STREAM.INFO.S", Value::Null).await;
     assert_eq!(info["state"]["messages"], MESSAGES + 1);
 }
+
+#[tokio::test]
+async fn a_broker_that_is_full_is_restored_into_one_of_its_size() {
+    let mut site = Site::start().await;
+    site.broker.setup.memory_bytes = Some(48 << 20);
+    let site = site.restarted("").await;
+    // The second stream is restored when the first has filled the broker again.
+    for name in ["A", "B"] {
+        let config = json!({"name": name, "storage": "memory"});
+        site.call(&format!("STREAM.CREATE.{name}"), config).await;
+    }
+    site.client.request("B", Bytes::new()).await.unwrap();
+    let mut stored = 0;
+    let refusal = loop {
+        let ack = site.client.request("A", vec![0; 500_000].into()).await;
+        let ack: Value = serde_json::from_slice(&ack.unwrap().payload).unwrap();
+        match ack.get("error") {
+            Some(error) => break error.clone(),
+            None => stored += 1,
+        }
+    };
+    assert_eq!(refusal["err_code"], 10028);
+    site.back_up("").await;
+    for name in ["A", "B"] {
+        site.call(&format!("STREAM.DELETE.{name}"), Value::Null)
+            .await;
+    }
+    let site = site.restarted("").await;
+    site.restore("").await.unwrap();
+    for (name, messages) in [("A", stored), ("B", 1)] {
+        let info = site.call(&format!("STREAM.INFO.{name}"), Value::Null).await;
+        assert_eq!(info["state"]["messages"], messages);
+    }
+}

@@ -14,8 +14,7 @@ pub fn measure(env: &Env, registry: &Registry, load: Load) -> MemoryReport {
     let mut report = of_replicas(env.memory.server_share(), registry, load);
     report.headroom_bytes = env.memory.server_share().headroom();
     for share in env.memory.pool.shares() {
-        let state_bytes = share.used(Purpose::State);
-        report.used_bytes += state_bytes + share.used(Purpose::Sessions);
+        report.used_bytes += share.state_bytes() + share.used(Purpose::Sessions);
         let assumed = share.state_quota().unwrap_or(u64::MAX);
         let assumed = assumed.min(report.headroom_bytes);
         let own = headroom(&share);

@@ -47,7 +47,7 @@ fn servers_are_equal_up_to_half_of_their_capacity() {
         [0, 63, 65, 127].map(|mib| crowding(mib, empty)),
         [0, 0, 1, 4]
     );
-    let restore = empty.expecting(60 * MIB);
+    let restore = empty.of_restore(60 * MIB);
     assert_eq!([0, 40].map(|mib| crowding(mib, restore)), [0, 3]);
 }
 

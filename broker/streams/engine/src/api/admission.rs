@@ -55,6 +55,18 @@ impl changes::StreamChanges {
         config: &StreamConfig,
         old: Option<&StreamConfig>,
     ) -> Result<(), ApiError> {
+        self.admit_with(plan, account, config, old, None)
+    }
+
+    /// [`admit`](Self::admit) for a stream that may be restored from a backup of `restored_bytes`.
+    pub(crate) fn admit_with(
+        &self,
+        plan: &Plan<'_>,
+        account: &str,
+        config: &StreamConfig,
+        old: Option<&StreamConfig>,
+        restored_bytes: Option<i64>,
+    ) -> Result<(), ApiError> {
         let (env, accounts) = (&*self.env, &*self.accounts);
         let mut others = plan.promises(account);
         if let Some(old) = old
@@ -70,13 +82,25 @@ impl changes::StreamChanges {
             }
         });
         let allowance = allowance_of(accounts, account);
-        let admitted = decide(&allowance, &others, server, config, old)?;
+        // The account's quota must have space for the whole backup.
+        let filled = restored_bytes.map(|bytes| StreamConfig {
+            max_bytes: config.max_bytes.max(bytes),
+            ..config.clone()
+        });
+        let admitted = decide(
+            &allowance,
+            &others,
+            server,
+            filled.as_ref().unwrap_or(config),
+            old,
+        )?;
         if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
             return Err(insufficient(Storage::Memory));
         }
-        let demand = match old {
-            None => Demand::of_new(plan, account, config),
-            Some(_) => Demand::of_growth(account, config, old),
+        let demand = match (old, restored_bytes) {
+            (None, None) => Demand::of_new(plan, account, config),
+            (None, Some(_)) => Demand::of_new(plan, account, config).of_restore(0),
+            (Some(_), _) => Demand::of_growth(account, config, old),
         };
         self.check_memory(plan, account, demand)?;
         if let Admitted::Overcommits(reason) = admitted {

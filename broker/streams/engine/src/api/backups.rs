@@ -113,12 +113,9 @@ impl StreamChanges {
         if !is_stamped {
             level::forget_base_level(&mut config.metadata);
         }
-        // The account's quota must have space for the whole backup.
         let bytes = i64::try_from(body.state.bytes);
         let bytes = bytes.map_err(|_| assignment::insufficient(config.storage))?;
-        let mut filled = config.clone();
-        filled.max_bytes = filled.max_bytes.max(bytes);
-        self.admit(plan, &job.account, &filled, live.as_ref())?;
+        self.admit_with(plan, &job.account, &config, live.as_ref(), Some(bytes))?;
         if live.is_some() {
             // The replacement's configuration takes memory beside the live one's.
             self.check_memory(
@@ -138,7 +135,7 @@ impl StreamChanges {
         };
         let stream = match inherited.weir_replicas {
             Some(replicas) => assignment::assign_to(&self.servers, &job.account, config, replicas),
-            None => assignment::assign(&self.servers, plan, &job.account, config, expected)?,
+            None => assignment::assign(&self.servers, plan, &job.account, config, Some(expected))?,
         };
         Ok(Assignment {
             is_restored: true,

@@ -160,7 +160,7 @@ impl StreamChanges {
         }
         check_after(&config, None)?;
         self.admit(&plan, &job.account, &config, None)?;
-        let stream = assignment::assign(&self.servers, &plan, &job.account, config, 0)?;
+        let stream = assignment::assign(&self.servers, &plan, &job.account, config, None)?;
         let command = MetaCommand::AddStream {
             stream: Box::new(stream),
             reply: Some(job.reply_to()),

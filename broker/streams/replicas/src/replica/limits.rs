@@ -297,10 +297,9 @@ impl Replica {
 
     /// [`Replica::check_growth`] for a restore or a move, whose messages are not inspected one by one.
     pub fn check_copying(&self) -> Result<(), Reason> {
-        match self.admission.is_in_memory {
-            true => self.check_growth(1, Growth::State, false),
-            false => self.check_growth(1, Growth::Entry, false),
-        }
+        let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
+        (self.env.memory).check_restore(self.memory_share(), hosts_replica)?;
+        self.check_growth(1, Growth::None, false)
     }
 
     /// Records that a limit has refused `count` messages, and returns the error for their publishers.

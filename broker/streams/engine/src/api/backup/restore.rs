@@ -347,7 +347,8 @@ impl<'a> Session<'a> {
     }
 
     /// Reads the next item. A few compressed bytes can expand to a large entry, so an entry is refused at its header
-    /// unless there is memory for it. A file needs as much again to be decoded.
+    /// unless there is memory for it. Decoding a file may take the rest of the free memory, because the client sends
+    /// nothing meanwhile.
     fn next_item(&mut self) -> Result<Option<Item>, Failure> {
         // At the ceiling, the account is congested and its client paused. So leave room for the next chunk.
         let allowed = self.memory.ceiling().saturating_sub(ENTRY_BYTES_MIN);
@@ -358,13 +359,17 @@ impl<'a> Session<'a> {
             item => item.map_err(RestoreError::from)?,
         };
         let decoded = item.as_ref().map_or(0, Restoring::decoded_bytes);
-        if decoded > allowed {
-            return Err(self.refuse(decoded, allowed));
+        let file_bytes = match &item {
+            Some(Item::Entry(entry)) => entry.payload.len() as u64,
+            _ => 0,
+        };
+        if file_bytes + decoded > 2 * allowed {
+            return Err(self.refuse(file_bytes + decoded, 2 * allowed));
         }
         let reserved = self.reader.reserved_bytes() + decoded;
         let has_grown = reserved > self.memory.amount().max(ENTRY_BYTES_MIN);
         self.memory.set(reserved);
-        match has_grown && self.memory.share().is_flooded() {
+        match has_grown && decoded == 0 && self.memory.share().is_flooded() {
             true => Err(self.local.replica.refusal(Reason::Memory, 1).into()),
             false => Ok(item),
         }
