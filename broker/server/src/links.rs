@@ -437,6 +437,7 @@ impl PeerServices {
     /// Serves peer RPCs, announces this server, and watches routes connect and disconnect.
     pub fn start(links: Links, peers: Peers, engine: Engine) -> PeerServices {
         let (hub, max_rtt) = (links.hub.clone(), links.max_rtt);
+        let waiting_bytes_max = peers.waiting_bytes_max();
         *links.lineage.write() = engine.lineage().borrow().clone();
         links.store.send_replace(engine.store_state());
         let service = Arc::new(RpcService(engine.clone(), links.clone()));
@@ -449,7 +450,7 @@ impl PeerServices {
                     let stream: Box<dyn PeerStream> = Box::new(stream);
                     task_cpu::spawn_chained(
                         "peer",
-                        peers::serve(from, stream, service.clone(), max_rtt),
+                        peers::serve(from, stream, service.clone(), max_rtt, waiting_bytes_max),
                     );
                 }
             }));

@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The size of a piece, unless it is a single entry. The allocator reuses buffers of this size, whereas larger ones leave
 /// it holding megabytes.
-const PIECE_BYTES_MAX: u64 = 256 << 10;
+const PIECE_BYTES_MAX: u64 = 64 << 10;
 /// Pieces are counted in whole units. A smaller one never waits, and is part of what an idle group may hold.
 const UNIT_BYTES: usize = 16 << 10;
 

@@ -100,7 +100,14 @@ async fn forward(
 
 async fn serve_disk(stream: DuplexStream, disk: Duration) {
     let service = Arc::new(Disk(disk));
-    serve(hello(Level::NEWEST), Box::new(stream), service, RTT).await;
+    serve(
+        hello(Level::NEWEST),
+        Box::new(stream),
+        service,
+        RTT,
+        crate::WAITING_BYTES_MAX,
+    )
+    .await;
 }
 
 fn connect(setup: Setup) -> (Peers, Arc<Network>) {

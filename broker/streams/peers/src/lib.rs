@@ -34,6 +34,10 @@ const WORKERS_PER_ENTRY_LINK: usize = 4;
 const ENTRY_LINKS_MAX: usize = 8;
 /// There are no more of them than can each queue this much.
 const ENTRY_QUEUE_BYTES_MIN: usize = 32 * 1024 * 1024;
+/// The entries or snapshot chunks of one accepted connection that may wait for the disk: a part of the limit on what is
+/// queued for a peer, up to a size that keeps a fast disk busy.
+const QUEUE_PER_WAITING: usize = 4;
+const WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 type Response = BoxFuture<'static, Result<Bytes, TransportError>>;
 
@@ -114,6 +118,11 @@ impl Peers {
             links: RwLock::default(),
             next_id: AtomicU64::new(keepalive::FRAME_ID + 1),
         }))
+    }
+
+    /// This server's limit for [`serve`].
+    pub fn waiting_bytes_max(&self) -> usize {
+        (self.0.queue_bytes_max / QUEUE_PER_WAITING).min(WAITING_BYTES_MAX)
     }
 
     /// Sends a JetStream peer RPC.
@@ -222,6 +231,7 @@ pub async fn serve(
     stream: Box<dyn PeerStream>,
     service: Arc<dyn Service>,
     max_rtt: Duration,
+    waiting_bytes_max: usize,
 ) {
     let handle = |request| {
         let response = service
@@ -238,7 +248,9 @@ pub async fn serve(
         RESPONSE_QUEUE_BYTES_MAX,
         keepalive::timeout(max_rtt),
     ));
-    if let reason @ CloseReason::IdleTimeout(_) = link.accept(stream, handle).await {
+    if let reason @ CloseReason::IdleTimeout(_) =
+        link.accept(stream, waiting_bytes_max, handle).await
+    {
         tracing::warn!(peer = %from.node, "inbound peer connection closed: {reason}");
     }
 }
@@ -307,7 +319,13 @@ mod tests {
                     return Err(io::ErrorKind::ConnectionRefused.into());
                 }
                 let (near, far) = tokio::io::duplex(1000);
-                tokio::spawn(serve(caller, Box::new(far), Arc::new(Echo), RTT));
+                tokio::spawn(serve(
+                    caller,
+                    Box::new(far),
+                    Arc::new(Echo),
+                    RTT,
+                    WAITING_BYTES_MAX,
+                ));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
@@ -362,7 +380,13 @@ mod tests {
             let recorder = self.0.clone();
             Box::pin(async move {
                 let (near, far) = tokio::io::duplex(100_000);
-                tokio::spawn(serve(hello(Level::NEWEST), Box::new(far), recorder, RTT));
+                tokio::spawn(serve(
+                    hello(Level::NEWEST),
+                    Box::new(far),
+                    recorder,
+                    RTT,
+                    WAITING_BYTES_MAX,
+                ));
                 Ok(Box::new(near) as Box<dyn PeerStream>)
             })
         }
@@ -404,7 +428,13 @@ mod tests {
         fn dial(&self, _: NodeId) -> BoxFuture<'static, io::Result<Box<dyn PeerStream>>> {
             let (near, far) = tokio::io::duplex(100_000);
             let service = Arc::new(self.clone());
-            tokio::spawn(serve(hello(Level::NEWEST), Box::new(far), service, RTT));
+            tokio::spawn(serve(
+                hello(Level::NEWEST),
+                Box::new(far),
+                service,
+                RTT,
+                WAITING_BYTES_MAX,
+            ));
             Box::pin(std::future::ready(
                 Ok(Box::new(near) as Box<dyn PeerStream>),
             ))

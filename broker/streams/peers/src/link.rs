@@ -33,9 +33,6 @@ const SMALL_BYTES_MAX: usize = 32 * 1024;
 const KEPT_BYTES_MAX: usize = 4 * SMALL_BYTES_MAX;
 /// Maximum number of requests handled concurrently per connection.
 const CONCURRENT_REQUESTS_MAX: usize = 4096;
-/// A Raft request counts as one more for each this many bytes. So a connection is not read while 8 MiB of entries or
-/// snapshot chunks wait for the disk, however many groups it serves.
-const BYTES_PER_REQUEST: usize = 2048;
 /// Keepalives have their own flow, so that no backlog delays them.
 const KEEPALIVE_FLOW: u64 = u64::MAX;
 /// A dial, with its handshakes, may take this many keepalive timeouts.
@@ -261,10 +258,12 @@ impl Link {
     }
 
     /// Drives the accepting side until the connection ends. `handle` is called in request order,
-    /// and closes the connection by returning `None`.
+    /// and closes the connection by returning `None`. The connection is not read while Raft requests of
+    /// `waiting_bytes_max` are unanswered, however many groups it serves.
     pub(super) async fn accept<A: Future<Output = (Kind, Bytes)> + Send + 'static>(
         self: Arc<Self>,
         stream: impl AsyncRead + AsyncWrite + Send + 'static,
+        waiting_bytes_max: usize,
         handle: impl FnMut(Bytes) -> Option<A>,
     ) -> CloseReason {
         let (reader, writer) = tokio::io::split(stream);
@@ -274,7 +273,7 @@ impl Link {
         writing.spawn(chain::chained(write));
         let frames = async {
             tokio::select! {
-                result = self.read_requests(reader, handle) => result,
+                result = self.read_requests(reader, waiting_bytes_max, handle) => result,
                 Some(result) = when_woken(writing.join_next()) => result?,
             }
         };
@@ -407,16 +406,18 @@ impl Link {
     async fn read_requests<A: Future<Output = (Kind, Bytes)> + Send + 'static>(
         self: &Arc<Self>,
         mut reader: impl AsyncRead + Unpin,
+        waiting_bytes_max: usize,
         mut handle: impl FnMut(Bytes) -> Option<A>,
     ) -> io::Result<()> {
         let slots = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
+        let bytes_per_slot = (waiting_bytes_max / CONCURRENT_REQUESTS_MAX).max(1);
         let mut input = BytesMut::new();
         while let Some((Kind::Request, id, body)) = self.read_frame(&mut reader, &mut input).await?
         {
             let is_raft = body.first() == Some(&(Channel::Consensus as u8));
             let bytes = body.len();
             let weight = match is_raft {
-                true => (1 + bytes / BYTES_PER_REQUEST).min(CONCURRENT_REQUESTS_MAX),
+                true => (1 + bytes / bytes_per_slot).min(CONCURRENT_REQUESTS_MAX),
                 false => 1,
             };
             self.is_throttled.store(true, Ordering::Relaxed);

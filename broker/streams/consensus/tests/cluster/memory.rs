@@ -110,7 +110,7 @@ async fn backlogs_and_replays_of_all_groups_share_one_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_piece_beyond_the_limit_is_applied_alone() {
+async fn a_command_beyond_the_limit_is_applied_alone() {
     let [_, replay] = peaks(true, 100 << 10, 32 << 10).await;
-    assert_eq!(replay, 200 << 10, "one piece");
+    assert_eq!(replay, 100 << 10);
 }
