@@ -48,6 +48,8 @@ const ENTRY_BYTES_MIN: u64 = 1024 * 1024 + 64 * 1024;
 const IN_FLIGHT_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Pause before a part is proposed again to a busy log. A small broker's log admits less than [`IN_FLIGHT_BYTES_MAX`].
 const BUSY_WAIT: Duration = Duration::from_millis(5);
+/// How long a part waits for memory that the earlier ones and their checkpoints take for a moment. Clients wait 5 s.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Time between two reports to the meta leader that a restore was abandoned.
 const ABANDON_RETRY: Duration = Duration::from_secs(1);
 /// How long a complete staged stream waits for its client to put it in the live stream's place.
@@ -471,8 +473,16 @@ async fn propose(
     replica: &Replica,
     part: Restore,
 ) -> Result<BoxFuture<'static, Result<(), Failure>>, Failure> {
+    let deadline = tokio::time::Instant::now() + MEMORY_WAIT_MAX;
+    let mut admitted = replica.check_copying();
+    while matches!(admitted, Err(Reason::Memory | Reason::ReplicaMemory))
+        && tokio::time::Instant::now() < deadline
+    {
+        tokio::time::sleep(BUSY_WAIT).await;
+        admitted = replica.check_copying();
+    }
     // An import keeps what nats-server has stored, even above the account's quota.
-    if let Err(reason) = replica.check_copying()
+    if let Err(reason) = admitted
         && !(reason == Reason::AccountStorage && import::is_running(env))
     {
         let error = replica.refusal(reason, 1);
