@@ -118,13 +118,7 @@ impl Peer {
             seal: Some(seal.encode()),
             ..next
         };
-        match turn.finish_with(self.send_last_part(last)).await? {
-            SnapshotProgress::Done(vote) => Ok(SnapshotResponse { vote }),
-            SnapshotProgress::Next => Err(NetworkError::from_string(
-                "peer requested data past the end of the snapshot",
-            )
-            .into()),
-        }
+        install_response(turn.finish_with(self.send_last_part(last)).await?)
     }
 
     /// Sends the last part, which gets its response only once the snapshot is installed. It is resent if the install is
@@ -174,6 +168,18 @@ impl Peer {
                 }
                 chunk => return Ok((reader, chunk?)),
             }
+        }
+    }
+}
+
+fn install_response(
+    progress: SnapshotProgress,
+) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+    match progress {
+        SnapshotProgress::Done(vote) => Ok(SnapshotResponse { vote }),
+        SnapshotProgress::Next => {
+            let reason = "peer requested data past the end of the snapshot";
+            Err(NetworkError::from_string(reason).into())
         }
     }
 }
