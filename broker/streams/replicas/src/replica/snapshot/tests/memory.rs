@@ -98,9 +98,28 @@ impl Lagging {
 }
 
 #[tokio::test]
-async fn a_full_server_catches_up_without_a_second_index_or_duplicate_window() {
-    // With every key updated, the store is replaced. Otherwise the transfer is merged into it.
-    for (step, id_bytes) in [(1, 8), (2, 8), (1, 500), (2, 500)] {
+async fn a_full_server_replaces_its_store_without_a_second_copy() {
+    catch_up(1);
+}
+
+#[tokio::test]
+async fn a_full_server_merges_into_its_store_without_a_second_copy() {
+    catch_up(2);
+}
+
+#[tokio::test]
+async fn a_replacement_without_space_is_repeated_or_leaves_the_former_state() {
+    install_without_space(1);
+}
+
+#[tokio::test]
+async fn a_merge_without_space_is_repeated_or_leaves_the_former_state() {
+    install_without_space(2);
+}
+
+fn catch_up(step: usize) {
+    // Short message IDs are part of the state, and long ones come in pages.
+    for id_bytes in [8, 500] {
         let lagging = lagging(step, id_bytes);
         let before = content(&lagging.follower);
         // Neither an interrupted transfer nor a complete one that is not installed changes the replica.
@@ -133,9 +152,8 @@ async fn a_full_server_catches_up_without_a_second_index_or_duplicate_window() {
     }
 }
 
-#[tokio::test]
-async fn an_install_without_space_is_repeated_or_leaves_the_former_state() {
-    for (step, is_repeated) in [(1, true), (2, true), (1, false), (2, false)] {
+fn install_without_space(step: usize) {
+    for is_repeated in [true, false] {
         let lagging = lagging(step, 500);
         let before = content(&lagging.follower);
         let mut writer = lagging.receive();
