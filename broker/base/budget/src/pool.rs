@@ -52,6 +52,8 @@ pub enum Purpose {
     Deliveries,
     /// The part of the queues that mirrors and sources have proposed. The pool does not count it again.
     Copies,
+    /// The part of the queues that has arrived of messages whose rest waits for memory. The pool does not count it again.
+    StarvedInput,
     /// A payload that several backlogs share. The pool counts it once, as a backlog.
     SharedPayload,
     /// An account's reference to one. It counts in that account's backlogs, so that none pays for another's delay.
@@ -299,7 +301,7 @@ impl Share {
                 retained.state.fetch_add(change, Relaxed);
                 self.pool.explain(change as i64);
             }
-            Deliveries | Copies | PayloadReference => {}
+            Deliveries | Copies | StarvedInput | PayloadReference => {}
         }
     }
 }

@@ -22,8 +22,7 @@ const STALL_RECHECK: Duration = Duration::from_millis(500);
 /// arrived.
 const FIRST_STEP_BYTES: usize = 64 * 1024;
 const GROWTH_FACTOR: usize = 4;
-/// A connection that holds part of an operation is closed when it has waited this long for the memory for the rest. Such
-/// connections could otherwise wait for each other.
+/// A connection that holds part of an operation is closed when it has waited this long for the memory for the rest.
 const STARVATION_MAX: Duration = Duration::from_secs(60);
 
 /// Who is charged for a connection's buffers.
@@ -83,7 +82,8 @@ pub(super) enum Grant {
 pub(super) struct Charges {
     /// For unprocessed input, if that is or will be large.
     input: Holding,
-    starved_since: Option<Instant>,
+    /// Since when it has waited for more, and what it holds meanwhile.
+    starved: Option<Box<(Instant, Holding)>>,
     stall_check: Option<Pin<Box<Sleep>>>,
     /// For the session state of TLS.
     transport: Holding,
@@ -95,7 +95,7 @@ impl Charges {
     pub fn new(anonymous: &Arc<Share>) -> Charges {
         Charges {
             input: anonymous.holding(Purpose::Queues),
-            starved_since: None,
+            starved: None,
             stall_check: None,
             transport: anonymous.holding(Purpose::Sessions),
             buffered: 0,
@@ -139,19 +139,26 @@ impl Charges {
         let is_ordinary = needed <= FIRST_STEP_BYTES
             && !matches!(budget, InboundBudget::Anonymous)
             && !share.is_congested();
+        // Connections that wait in the middle of a message free nothing, so none of them may wait for the others.
+        let own_starved = self.starved.as_ref().map_or(0, |it| it.1.amount());
+        let starved = share
+            .used(Purpose::StarvedInput)
+            .saturating_sub(own_starved);
+        let draining = others.saturating_sub(if held > 0 { starved } else { 0 });
         let granted = if is_ordinary || others + step as u64 <= gradual {
             step
-        } else if others + needed as u64 <= whole || others <= gradual / 8 {
+        } else if others + needed as u64 <= whole || draining <= gradual / 8 {
             // An account that holds next to nothing else can receive a message of any size.
             needed
         } else {
-            let since = *self.starved_since.get_or_insert_with(Instant::now);
+            let begin = || Box::new((Instant::now(), share.hold(Purpose::StarvedInput, held)));
+            let since = self.starved.get_or_insert_with(begin).0;
             return match held > 0 && since.elapsed() >= STARVATION_MAX {
                 true => Grant::Never,
                 false => Grant::Later,
             };
         };
-        self.starved_since = None;
+        self.starved = None;
         self.input.set(granted as u64);
         Grant::Bytes(granted)
     }
@@ -185,5 +192,36 @@ impl Charges {
             timer.as_mut().reset(Instant::now() + STALL_RECHECK);
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use budget::Pool;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn partial_messages_finish_in_turn_when_the_free_memory_has_shrunk() {
+        const MESSAGE_BYTES: usize = 1_000_000;
+        let pool = Pool::new(176 << 20);
+        let share = pool.share("A");
+        let budget = InboundBudget::Account(&share);
+        let mut waiting = Vec::from_iter((0..10).map(|_| Charges::new(&share)));
+        for charges in &mut waiting {
+            charges.grant_input(budget, 60_000, MESSAGE_BYTES);
+        }
+        let _state = share.hold(Purpose::State, pool.limit());
+        while !waiting.is_empty() {
+            let mut granted = Vec::new();
+            // In the first round, each finds out that it has to wait.
+            for _ in 0..2 {
+                granted.extend(waiting.extract_if(.., |charges| {
+                    let grant = charges.grant_input(budget, 240_000, MESSAGE_BYTES);
+                    matches!(grant, Grant::Bytes(_))
+                }));
+            }
+            assert_eq!(granted.len(), 1);
+        }
     }
 }
