@@ -72,6 +72,13 @@ impl Offer {
             Storage::Memory => self.max_memory_bytes,
         }
     }
+
+    /// How far a restore may exceed [`Self::max_bytes`]. The publishes that were in flight at that limit have too.
+    pub fn restorable_excess(&self, storage: Storage) -> u64 {
+        const SIZE_PER_EXCESS: u64 = 16;
+        const EXCESS_BYTES_MAX: u64 = 64 << 20;
+        (self.max_bytes(storage) / SIZE_PER_EXCESS).min(EXCESS_BYTES_MAX)
+    }
 }
 
 /// The configured maximums for this server's streams and consumers, regardless of their accounts' limits. Zero means no

@@ -121,3 +121,26 @@ async fn a_broker_that_is_full_is_restored_into_one_of_its_size() {
         assert_eq!(info["state"]["messages"], messages);
     }
 }
+
+#[tokio::test]
+async fn a_store_that_was_filled_to_its_limit_is_restored() {
+    const STORED: u64 = 21;
+    let site = Site::start()
+        .await
+        .restarted("max_memory_store: 2050000")
+        .await;
+    let config = json!({"name": "S", "storage": "memory"});
+    site.call("STREAM.CREATE.S", config).await;
+    // The last message that is admitted takes the store beyond its limit.
+    for seq in 1..=STORED + 1 {
+        let ack = site.client.request("S", vec![0; 100_000].into()).await;
+        let ack: Value = serde_json::from_slice(&ack.unwrap().payload).unwrap();
+        assert_eq!(ack["error"].is_object(), seq > STORED, "{ack}");
+    }
+    site.back_up("").await;
+    site.call("STREAM.DELETE.S", Value::Null).await;
+    let site = site.restarted("max_memory_store: 2050000").await;
+    site.restore("").await.unwrap();
+    let info = site.call("STREAM.INFO.S", Value::Null).await;
+    assert_eq!(info["state"]["messages"], STORED);
+}

@@ -76,8 +76,13 @@ impl changes::StreamChanges {
         }
         let server = (!env.is_clustered()).then(|| {
             let reserved = plan.load(env.node()).replicas.bytes(config.storage);
+            let offer = env.offer();
+            let excess = match restored_bytes.is_some_and(|bytes| bytes > config.max_bytes) {
+                true => offer.restorable_excess(config.storage),
+                false => 0,
+            };
             Capacity {
-                limit: env.offer().max_bytes(config.storage),
+                limit: offer.max_bytes(config.storage).saturating_add(excess),
                 reserved: reserved.saturating_sub(old.map_or(0, max_bytes).into()),
             }
         });

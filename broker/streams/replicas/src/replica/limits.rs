@@ -299,7 +299,19 @@ impl Replica {
     pub fn check_copying(&self) -> Result<(), Reason> {
         let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
         (self.env.memory).check_restore(self.memory_share(), hosts_replica)?;
-        self.check_growth(1, Growth::None, false)
+        let storage = self.quotas();
+        let excess = self.env.offer().restorable_excess(self.config().storage);
+        if storage
+            .server
+            .left()
+            .is_some_and(|left| left < -(excess as i64))
+        {
+            Err(Reason::ServerStorage)
+        } else if !storage.is_allowed(1) {
+            Err(Reason::AccountStorage)
+        } else {
+            self.check_growth(0, Growth::None, false)
+        }
     }
 
     /// Records that a limit has refused `count` messages, and returns the error for their publishers.
