@@ -49,7 +49,7 @@ use crate::{
     shared::Shared,
     stream::{AsyncStream, Tcp},
     transport::Transport,
-    unsent::UnsentLimit,
+    unsent::{SendRate, UnsentLimit},
 };
 
 /// The read size before a login, under a rate limit, and while memory is short. The rest of a longer operation is read
@@ -173,6 +173,7 @@ pub(crate) struct Driver<P> {
     charges: Charges,
     claim_changes: Arc<AtomicU64>,
     unsent_limit: Arc<UnsentLimit>,
+    send_rate: SendRate,
     panics: Arc<PanicCounter>,
     open: OpenConnection,
 }
@@ -195,6 +196,7 @@ impl<P: Protocol> Driver<P> {
             charges: Charges::new(&shared.anonymous_share),
             claim_changes: shared.claim_changes.clone(),
             unsent_limit: shared.unsent_limit.clone(),
+            send_rate: SendRate::default(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
         }
@@ -406,7 +408,7 @@ impl<P: Protocol> Driver<P> {
 
     /// Routes and gateways are few, and keep the system's setting.
     fn limit_unsent(&mut self) {
-        let bytes = self.unsent_limit.bytes();
+        let bytes = self.unsent_limit.bytes().map(|it| self.send_rate.limit(it));
         let bytes = bytes.filter(|_| !self.connection.is_shared());
         if let Some(tcp) = &self.socket {
             tcp.limit_unsent(bytes);
@@ -428,6 +430,14 @@ impl<P: Protocol> Driver<P> {
     }
 
     fn write(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.unsent_limit.bytes().is_some() && self.connection.is_blocked() {
+            let out = self.connection.out.lock();
+            let sent_bytes = out.offset() - out.pending() as u64;
+            drop(out);
+            if self.send_rate.update(self.connection.age_ms(), sent_bytes) {
+                self.limit_unsent();
+            }
+        }
         if let Some(transport) = &mut self.transport {
             return write_through(&self.connection, transport, cx);
         }

@@ -15,6 +15,42 @@ const BYTES_MAX: u64 = 4 << 20;
 /// The limit rises only if it can rise this much, because every change wakes all connections.
 const RAISE_FACTOR: u64 = 4;
 
+/// A connection that takes this much has at least [`FAST_BYTES`], because small writes would cost it throughput. Few can be
+/// that fast at once.
+const FAST_BYTES_PER_MS: u64 = 32 << 10;
+const FAST_BYTES: u32 = 1 << 20;
+/// The shortest time over which that rate is measured.
+const RATE_INTERVAL_MS: u64 = 100;
+
+/// How fast one connection takes its output.
+#[derive(Default)]
+pub(crate) struct SendRate {
+    since_ms: u64,
+    sent_bytes: u64,
+    is_fast: bool,
+}
+
+impl SendRate {
+    /// Call it when the socket is full. Returns whether the socket's limit has changed.
+    pub fn update(&mut self, age_ms: u64, sent_bytes: u64) -> bool {
+        let elapsed_ms = age_ms.saturating_sub(self.since_ms);
+        if elapsed_ms < RATE_INTERVAL_MS {
+            return false;
+        }
+        let is_fast = sent_bytes.saturating_sub(self.sent_bytes) / elapsed_ms >= FAST_BYTES_PER_MS;
+        (self.since_ms, self.sent_bytes) = (age_ms, sent_bytes);
+        std::mem::replace(&mut self.is_fast, is_fast) != is_fast
+    }
+
+    /// This connection's limit, given that of all.
+    pub fn limit(&self, common_bytes: u32) -> u32 {
+        match self.is_fast {
+            true => common_bytes.max(FAST_BYTES),
+            false => common_bytes,
+        }
+    }
+}
+
 pub(crate) struct UnsentLimit {
     total_bytes: u64,
     bytes: AtomicU64,
@@ -52,6 +88,14 @@ impl UnsentLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_has_a_higher_limit_only_while_it_is_fast() {
+        let mut rate = SendRate::default();
+        assert!(!rate.update(1000, 1 << 20) && !rate.update(1010, 50 << 20));
+        assert!(rate.update(1100, 50 << 20) && rate.limit(1000) == FAST_BYTES);
+        assert!(rate.update(1600, 51 << 20) && rate.limit(1000) == 1000);
+    }
 
     #[test]
     fn the_limit_follows_the_connections_in_few_steps() {
