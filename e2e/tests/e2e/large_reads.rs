@@ -91,7 +91,9 @@ async fn a_fleet_gets_a_large_value_through_a_route() {
     }
     let cluster = Cluster::start_with(setups).await;
     store_values(cluster.broker(0)).await;
-    let leader = cluster.settled(&cluster.jetstream().await, "S").await;
+    let client = Client::connect(cluster.broker(0).setup.client_port, "").await;
+    let info = client.api("STREAM.INFO.S", json!(null)).await;
+    let leader = cluster.number(info["cluster"]["leader"].as_str().unwrap());
     serve_a_fleet(cluster.broker((leader + 1) % 3)).await;
 }
 
