@@ -228,6 +228,7 @@ async fn sources_are_admitted_by_their_memory_even_if_created_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
 async fn pages_of_large_configurations_are_shorter_and_list_everything() {
     const COUNT: usize = 40;
     let files = TempDir::new().unwrap();

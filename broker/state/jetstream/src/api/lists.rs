@@ -1,13 +1,14 @@
 //! The limits on the lists of a request. They are checked when a client's request is read, before any other work.
 //!
 //! They are no part of validation, so a stored configuration or a backup may exceed them. So may a request for an existing
-//! stream or consumer, as long as the list does not grow.
+//! stream or consumer, as long as the list does not grow. The metadata that the server adds does not count.
 
 use super::stream::MsgGetRequest;
 use crate::config::StreamConfig;
 use crate::consumer::ConsumerConfig;
 use crate::error::ApiError;
 use crate::json::TOO_LARGE;
+use crate::level;
 
 pub const SUBJECTS_MAX: usize = 25_000;
 pub const SOURCES_MAX: usize = 10_000;
@@ -35,7 +36,11 @@ pub fn check_stream(
     config: &StreamConfig,
     stored: impl FnOnce() -> Option<StreamConfig>,
 ) -> Result<(), ApiError> {
-    check(of_stream(config), || stored().as_ref().map(of_stream))
+    check(of_stream(config), || {
+        let mut stored = stored()?;
+        level::forget_all(&mut stored.metadata);
+        Some(of_stream(&stored))
+    })
 }
 
 /// Checks a consumer's configuration. `stored` returns that of the existing consumer.
@@ -43,7 +48,11 @@ pub fn check_consumer(
     config: &ConsumerConfig,
     stored: impl FnOnce() -> Option<ConsumerConfig>,
 ) -> Result<(), ApiError> {
-    check(of_consumer(config), || stored().as_ref().map(of_consumer))
+    check(of_consumer(config), || {
+        let mut stored = stored()?;
+        level::forget_all(&mut stored.metadata);
+        Some(of_consumer(&stored))
+    })
 }
 
 pub fn check_get(request: &MsgGetRequest) -> Result<(), ApiError> {
