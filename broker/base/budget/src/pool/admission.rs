@@ -14,7 +14,7 @@ use crate::refusal::Reason;
 
 /// The reserve of a pool or a quota is its size divided by this.
 const SIZE_PER_RESERVE: u64 = 6;
-/// An account's consumers may take the reserve divided by this, however much state it has.
+/// An account may add consumers up to the reserve divided by this, however much state it has.
 const RESERVE_PER_CONSUMERS: u64 = 3;
 /// The floor is the size of the pool divided by this.
 const POOL_PER_FLOOR: u64 = 64;
@@ -54,8 +54,8 @@ pub enum Priority {
 #[derive(Clone, Copy)]
 enum Margin {
     Consumer = 12,
-    PendingMessage = 9,
     /// Also a subscription.
+    PendingMessage = 9,
     State = 8,
     Connection = 6,
     /// A message on a subject that its stream has.
@@ -84,13 +84,21 @@ impl Supply {
             .max(self.floor.saturating_sub(held))
     }
 
-    /// How much consumers may add. Beyond a part of the reserve, they also leave what their account's state needs to grow.
+    /// How much consumers or subscriptions may add to `held`. Beyond `part`, they also leave what the state of their
+    /// account needs to grow. `total` includes that state.
+    fn headroom_beside_state(&self, held: u64, total: u64, part: u64, margin: Margin) -> u64 {
+        let within_part = part.max(self.floor).saturating_sub(held);
+        let beside_state = self.headroom(total, margin).max(within_part);
+        self.headroom(held, margin).min(beside_state)
+    }
+
     fn consumer_headroom(&self, share: &Share, margin: Margin) -> u64 {
+        let part = match margin {
+            Margin::Consumer => self.reserve / RESERVE_PER_CONSUMERS,
+            _ => self.reserve,
+        };
         let held = share.used(Purpose::Consumers);
-        let part = (self.reserve / RESERVE_PER_CONSUMERS).max(self.floor);
-        let beside_state = self.headroom(share.state_bytes(), margin);
-        let limit = beside_state.max(part.saturating_sub(held));
-        self.headroom(held, margin).min(limit)
+        self.headroom_beside_state(held, share.state_bytes(), part, margin)
     }
 }
 
@@ -103,10 +111,15 @@ impl Pool {
     /// The memory that each account may hold for each purpose, regardless of the other accounts.
     pub fn floor(&self) -> u64 {
         let floor = self.limit() / POOL_PER_FLOOR;
-        match self.retained() < self.limit() + self.limit() / POOL_PER_EXCESS {
+        match self.has_whole_floors() {
             true => floor,
             false => 2 * floor / self.shares.lock().len().max(ACCOUNTS_MIN) as u64,
         }
+    }
+
+    /// False once the floors have taken the pool too far beyond its size.
+    pub fn has_whole_floors(&self) -> bool {
+        self.retained() < self.limit() + self.limit() / POOL_PER_EXCESS
     }
 
     /// The state that one account can always reach on an empty broker. It is a little below the threshold.
@@ -254,12 +267,16 @@ impl Share {
 
     /// Whether the account may add a session.
     pub fn admits_session(&self, priority: Priority) -> bool {
-        let margin = match priority {
-            Priority::Connection => Margin::Connection,
-            Priority::Ordinary => Margin::State,
-        };
         let supply = self.pool.session_supply();
-        supply.headroom(self.used(Purpose::Sessions), margin) > 0
+        let held = self.used(Purpose::Sessions);
+        let total = held + self.state_bytes();
+        let headroom = match priority {
+            Priority::Connection => supply.headroom(held, Margin::Connection),
+            Priority::Ordinary => {
+                supply.headroom_beside_state(held, total, supply.reserve, Margin::PendingMessage)
+            }
+        };
+        headroom > 0
     }
 }
 

@@ -19,7 +19,7 @@ fn a_sole_account_can_use_most_of_the_pool_for_any_purpose() {
     for (purpose, mib) in [
         (Purpose::State, 160),
         (Purpose::Consumers, 144),
-        (Purpose::Sessions, 160),
+        (Purpose::Sessions, 156),
         (Purpose::Queues, 168),
     ] {
         let pool = pool();
