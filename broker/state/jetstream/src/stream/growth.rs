@@ -22,7 +22,7 @@ pub enum Growth {
     None,
     /// It marks a deletion, or displaces an older message. That may take a little.
     Turnover,
-    /// It adds an index entry, replaces a somewhat smaller message, or replaces one and adds its id.
+    /// It adds an index entry, or replaces a somewhat smaller message.
     Entry,
     /// It adds a subject, a message id or a payload in memory.
     State,
@@ -41,10 +41,9 @@ struct Replacement {
 impl StreamMachine {
     /// `is_in_memory` says whether the store keeps payloads in memory.
     pub fn growth(&self, message: &Publish, is_in_memory: bool) -> Growth {
-        match self.stored_growth(message, is_in_memory) {
-            growth if !self.has_new_id(&message.headers) => growth,
-            Growth::None | Growth::Turnover => Growth::Entry,
-            Growth::Entry | Growth::State => Growth::State,
+        match self.has_new_id(&message.headers) {
+            true => Growth::State,
+            false => self.stored_growth(message, is_in_memory),
         }
     }
 
@@ -56,12 +55,29 @@ impl StreamMachine {
         (state.num_subjects + self.dedupe.len() as u64) * ITEM_BYTES + payload_bytes
     }
 
-    /// Whether the stream's messages are being consumed, have all been removed, or expire by this stream time, as its ids may.
+    /// Whether the stream removes about as much as it stores: it is drained, is at its limit, or has messages or ids that
+    /// expire by this stream time.
     pub fn is_removing_by(&self, time_ns: i64) -> bool {
         let state = self.store.state();
-        let is_drained = self.config.retention != Retention::Limits || state.messages == 0;
-        (is_drained && state.messages < state.last_seq)
+        let is_queue = self.config.retention != Retention::Limits;
+        let is_drained = match state.messages {
+            0 => is_queue || self.config.max_age_ns > 0 || state.last_seq > 0,
+            messages => is_queue && messages < state.last_seq,
+        };
+        let mean_size = state.bytes / state.messages.max(1);
+        is_drained
+            || self.rotates(mean_size)
             || self.next_removal_ns().is_some_and(|due| due <= time_ns)
+    }
+
+    /// Whether a message of this size displaces older ones. Sizes vary, so a stream that is close to `max_bytes` discards
+    /// as much as it stores.
+    fn rotates(&self, size: u64) -> bool {
+        let state = self.store.state();
+        self.config.discard == Discard::Old
+            && (limit(self.config.max_msgs).is_some_and(|max| state.messages >= max)
+                || limit(self.config.max_bytes)
+                    .is_some_and(|max| state.bytes + size > max - max / 64))
     }
 
     /// The growth apart from the message's id.
@@ -78,18 +94,12 @@ impl StreamMachine {
                 _ => {}
             }
         }
-        // Sizes vary, so a stream that is this close to `max_bytes` discards as much as it stores.
-        let state = self.store.state();
-        let rotates = self.config.discard == Discard::Old
-            && (limit(self.config.max_msgs).is_some_and(|max| state.messages >= max)
-                || limit(self.config.max_bytes)
-                    .is_some_and(|max| state.bytes + size > max - max / 64));
-        if rotates && replacement.is_some() && covers(state.first_seq, size) {
-            Growth::Turnover
-        } else if rotates || replacement.is_some() && !is_in_memory {
-            Growth::Entry
-        } else {
-            Growth::State
+        match replacement {
+            Some(_) if self.rotates(size) && covers(self.store.state().first_seq, size) => {
+                Growth::Turnover
+            }
+            Some(_) if !is_in_memory => Growth::Entry,
+            _ => Growth::State,
         }
     }
 

@@ -102,6 +102,11 @@ impl changes::StreamChanges {
         if config.storage == Storage::Memory && !is_reachable(env, plan, config, old) {
             return Err(insufficient(Storage::Memory));
         }
+        if restored_bytes.is_some() {
+            let share = env.memory.pool.share(account);
+            let checked = env.memory.check_restore(&share, |_| true);
+            checked.map_err(|limit| memory::refuse(&share, limit, 1))?;
+        }
         let demand = match (old, restored_bytes) {
             (None, None) => Demand::of_new(plan, account, config),
             (None, Some(_)) => Demand::of_new(plan, account, config).of_restore(0),

@@ -280,7 +280,7 @@ fn prepare(
             }
             // Validation builds an index of the filters, so their memory is checked first.
             if !config_fits(replica.memory_share(), &config, None) {
-                return Err(replica.refusal(replica.memory_share().state_limit(), 1));
+                return Err(replica.refusal(replica.memory_share().consumer_limit(), 1));
             }
             let resumes_watcher =
                 config.mem_storage && config.flow_control && config.opt_start_seq > 0;
@@ -301,7 +301,7 @@ fn prepare(
         let (share, old) = (replica.memory_share(), &existing.config);
         let grows = || config_memory::of_consumer(&config) > config_memory::of_consumer(old);
         if !config_fits(share, &config, Some(old)) || (share.has_overrun_pool() && grows()) {
-            return Err(replica.refusal(share.state_limit(), 1));
+            return Err(replica.refusal(share.consumer_limit(), 1));
         }
         // Only a pause request changes a pause.
         config.pause_until = existing.config.pause_until;
@@ -345,7 +345,7 @@ fn prepare(
 /// Whether the account has the memory for a configuration, new or in place of `old`.
 fn config_fits(share: &budget::Share, new: &ConsumerConfig, old: Option<&ConsumerConfig>) -> bool {
     let before = old.map_or(0, config_memory::of_large_consumer);
-    config_memory::of_large_consumer(new).saturating_sub(before) <= share.headroom()
+    config_memory::of_large_consumer(new).saturating_sub(before) <= share.consumer_headroom()
 }
 
 /// The durable names in the subject and in the body must match.

@@ -77,7 +77,7 @@ impl Rounds {
         loop {
             let round = self.finish();
             let stats = self.store.stats();
-            self.replica.session_store_memory().set(stats.state_bytes);
+            self.replica.charge_session_store(stats.state_bytes);
             let (sent, congested) = oneshot::channel();
             rounds.send(Computed { round, stats, sent }).await.ok()?;
             // Wait for work before waiting for the commit, so that the commit does not wake an idle store.
@@ -132,7 +132,7 @@ impl Rounds {
             self.next_tick = Instant::now() + TICK;
             self.store.tick();
         }
-        let share = self.replica.session_store_memory().share();
+        let share = self.replica.memory_share();
         let account_bytes = share
             .state_quota()
             .unwrap_or(u64::MAX)
@@ -159,10 +159,7 @@ impl Rounds {
             }),
         };
         Resources {
-            memory_bytes: match pressure {
-                Pressure::None => self.replica.session_store_memory().ceiling() as usize,
-                _ => 0,
-            },
+            memory_bytes: self.replica.session_store_limit() as usize,
             storage_bytes,
             journal_bytes,
             is_overdrawn: pressure == Pressure::Critical,

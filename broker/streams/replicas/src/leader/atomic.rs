@@ -16,8 +16,8 @@ use crate::replica::advisory::batch_abandoned;
 use crate::replica::batch::PublishBatch;
 use crate::replica::traces::Traces;
 
-/// The size of a stream's open batches while its account may add no state.
-const STAGED_BYTES_WHEN_EXHAUSTED: usize = 1 << 20;
+/// The size of a stream's open batches that is allowed whatever the pressure on its account.
+const STAGED_BYTES_MIN: u64 = 1 << 20;
 
 pub(crate) struct AtomicBatches {
     staging: Staging,
@@ -91,13 +91,17 @@ impl AtomicBatches {
     }
 
     fn stage(&mut self, replica: &Replica, message: Publish) -> Outcome {
-        // An open batch is state. A small one may replace messages, so it is checked when it is complete.
-        let is_too_large = self.staging.bytes() > STAGED_BYTES_WHEN_EXHAUSTED
-            || replica.memory_share().has_overrun_pool();
-        let checked = match replica.memory_pressure() {
-            (Pressure::Exhausted | Pressure::Critical, limit) if is_too_large => {
-                Err(replica.refusal(limit, 1))
-            }
+        // An open batch is state. It may replace messages, so it is checked when it is complete.
+        let share = replica.memory_share();
+        let (pressure, limit) = replica.memory_pressure();
+        let bytes_max = match pressure {
+            Pressure::None => u64::MAX,
+            _ if share.has_overrun_pool() => 0,
+            Pressure::Exhausted => (share.pool().free() / 2).max(STAGED_BYTES_MIN),
+            Pressure::Critical => STAGED_BYTES_MIN,
+        };
+        let checked = match self.staging.bytes() as u64 {
+            bytes if bytes >= bytes_max => Err(replica.refusal(limit, 1)),
             _ => replica.read(|machine| machine.check_stream(&message)),
         };
         if let Err(error) = checked {

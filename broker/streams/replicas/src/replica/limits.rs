@@ -43,9 +43,10 @@ pub struct Admission {
     consumer_memory: Holding,
     /// The MQTT session store that a leader builds from the stream, if that is a journal.
     session_store: Holding,
-    /// The recent sizes of the stream's contents and of its consumers.
+    /// The recent sizes of the stream's contents, of its consumers and of its session store.
     content_turnover: Tracker,
     consumer_turnover: Tracker,
+    session_turnover: Tracker,
     /// Whether the store keeps payloads in memory.
     is_in_memory: bool,
     /// Charges a token index before it is built, so that searches of several streams cannot take the same memory.
@@ -71,6 +72,7 @@ impl Admission {
             session_store: share.holding(Purpose::State),
             content_turnover: Tracker::new(),
             consumer_turnover: Tracker::new(),
+            session_turnover: Tracker::new(),
             is_in_memory: is_volatile(env, assignment),
             take_spare: Arc::new(move |bytes| {
                 let fits = bytes < memory.share().spare();
@@ -125,12 +127,15 @@ impl Replica {
     }
 
     /// Takes the sizes of an MQTT journal's state from the headers of its last record.
-    pub(super) fn set_live_bytes(&self, machine: &StreamMachine, headers: &[u8]) {
-        if is_journal(machine) {
+    pub(super) fn set_live_bytes(&self, machine: &StreamMachine, subject: &[u8], headers: &[u8]) {
+        // A client can rename a stream of its own messages into a journal.
+        if is_journal(machine) && subject == STATE.as_bytes() {
             *self.admission.live_bytes.lock() = wire::headers::get_number(headers, LIVE_BYTES);
             if !self.is_leader() {
-                let bytes = wire::headers::get_number(headers, MEMORY_BYTES);
-                self.admission.session_store.set(bytes.unwrap_or(0));
+                let claimed = wire::headers::get_number(headers, MEMORY_BYTES).unwrap_or(0);
+                // A restored journal can claim anything, so a claim ends at the account's threshold.
+                let memory = &self.admission.session_store;
+                memory.set(claimed.min(memory.amount() + memory.share().headroom()));
             }
         }
     }
@@ -139,8 +144,10 @@ impl Replica {
     pub(super) fn load_live_bytes(&self, machine: &StreamMachine) {
         let store = machine.store();
         let last = is_journal(machine).then(|| store.get(store.last_seq()).ok()?);
-        let headers = last.flatten().map(|it| it.headers);
-        self.set_live_bytes(machine, &headers.unwrap_or_default());
+        *self.admission.live_bytes.lock() = None;
+        if let Some(last) = last.flatten() {
+            self.set_live_bytes(machine, &last.subject, &last.headers);
+        }
     }
 
     /// The storage quotas that the stream counts towards.
@@ -157,10 +164,24 @@ impl Replica {
         self.admission.memory.share()
     }
 
-    /// The charge for the MQTT session store of a journal. Its leader keeps it up to date, and the other replicas follow
-    /// the journal.
-    pub fn session_store_memory(&self) -> &Holding {
-        &self.admission.session_store
+    /// Charges the MQTT session store of a journal on its leader. The other replicas follow the journal.
+    pub fn charge_session_store(&self, bytes: u64) {
+        self.admission.session_store.set(bytes);
+    }
+
+    /// The size that the session store may grow to: half of what its account could take, or what it replaces.
+    pub fn session_store_limit(&self) -> u64 {
+        let memory = &self.admission.session_store;
+        let turnover = &self.admission.session_turnover;
+        turnover.record(memory.amount(), true);
+        match self.memory_pressure().0 {
+            Pressure::None if memory.amount() < memory.ceiling() => {
+                turnover.thaw();
+                memory.ceiling()
+            }
+            Pressure::Critical => 0,
+            _ => turnover.limit(true),
+        }
     }
 
     /// Reports its memory to the server's pool.
@@ -223,7 +244,8 @@ impl Replica {
             turnover.thaw();
             return Ok(());
         }
-        let is_exempt = turnover.has_room(false) || count < READERS_MIN;
+        let is_exempt =
+            turnover.has_room(false) || (count < READERS_MIN && pressure < Pressure::Critical);
         match is_exempt && !self.memory_share().has_overrun_pool() {
             true => Ok(()),
             false => Err(limit),
@@ -235,7 +257,12 @@ impl Replica {
     fn check_growth(&self, bytes: u64, growth: Growth, is_replacing: bool) -> Result<(), Reason> {
         let (storage, (pressure, memory_limit)) = (self.quotas(), self.memory_pressure());
         let share = self.memory_share();
-        let is_small = || self.admission.memory.amount() < share.pool().floor();
+        let is_small = || {
+            let pool = share.pool();
+            !self.admission.is_in_memory
+                && pool.has_whole_floors()
+                && self.admission.memory.amount() < pool.floor()
+        };
         let lacks_memory = match (growth, pressure) {
             (Growth::None, _) | (_, Pressure::None) => false,
             (Growth::Turnover, _) => self.admission.is_in_memory && share.has_overrun_pool(),

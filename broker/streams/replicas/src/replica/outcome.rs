@@ -89,7 +89,8 @@ impl Observer for Outcome<'_> {
         if let Action::PublishBatch(batch) = &command.action
             && let Some(last) = batch.last()
         {
-            self.replica.set_live_bytes(machine, &last.headers);
+            self.replica
+                .set_live_bytes(machine, &last.subject, &last.headers);
         }
         let log = &self.replica.log;
         if let Some(id) = command.proposal

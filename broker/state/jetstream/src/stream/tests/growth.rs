@@ -47,7 +47,7 @@ fn growth_is_never_underestimated_and_deletions_are_always_cheap() {
 }
 
 #[test]
-fn a_stream_at_its_limit_rotates_without_adding_state() {
+fn a_stream_at_its_limit_rotates_and_says_so() {
     for (max_msgs, max_bytes) in [(10, -1), (-1, 200)] {
         let mut fixture = Fixture::new(StreamConfig {
             storage: Storage::Memory,
@@ -59,14 +59,16 @@ fn a_stream_at_its_limit_rotates_without_adding_state() {
         let growth = |fixture: &Fixture| next.each_ref().map(|it| fixture.machine.growth(it, true));
         fixture.put("a");
         assert_eq!(growth(&fixture), [Growth::State; 2]);
+        assert!(!fixture.machine.is_removing_by(i64::MIN));
         (0..20).for_each(|_| _ = fixture.put("a"));
-        assert_eq!(growth(&fixture), [Growth::Turnover, Growth::Entry]);
+        assert_eq!(growth(&fixture), [Growth::Turnover, Growth::State]);
+        assert!(fixture.machine.is_removing_by(i64::MIN));
     }
 }
 
 #[test]
-fn an_id_does_not_turn_an_overwrite_into_new_state() {
-    for (max_msgs_per_subject, expected) in [(1, Growth::Entry), (-1, Growth::State)] {
+fn a_new_id_is_new_state_even_in_an_overwrite() {
+    for max_msgs_per_subject in [1, -1] {
         let mut fixture = Fixture::new(StreamConfig {
             max_msgs_per_subject,
             storage: Storage::File,
@@ -74,6 +76,6 @@ fn an_id_does_not_turn_an_overwrite_into_new_state() {
         });
         fixture.put("key");
         let next = message("key", &[("Nats-Msg-Id", "new")], "");
-        assert_eq!(fixture.machine.growth(&next, false), expected);
+        assert_eq!(fixture.machine.growth(&next, false), Growth::State);
     }
 }

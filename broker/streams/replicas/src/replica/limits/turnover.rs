@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// A stream's peak counts for one to two of these periods.
@@ -42,14 +42,23 @@ impl Tracker {
         self.is_frozen.store(false, Relaxed);
     }
 
+    /// The size up to which it is admitted beyond the threshold.
+    pub(super) fn limit(&self, is_removing: bool) -> u64 {
+        self.freeze(is_removing).limit()
+    }
+
     /// Decides an admission beyond the threshold.
     pub(super) fn has_room(&self, is_removing: bool) -> bool {
+        self.freeze(is_removing).has_room()
+    }
+
+    fn freeze(&self, is_removing: bool) -> MutexGuard<'_, Turnover> {
         self.is_frozen.store(true, Relaxed);
         let mut turnover = self.turnover.lock();
         if is_removing {
             turnover.expect_removals();
         }
-        turnover.has_room()
+        turnover
     }
 }
 
@@ -100,8 +109,12 @@ impl Turnover {
     }
 
     fn has_room(&self) -> bool {
+        self.size < self.limit()
+    }
+
+    fn limit(&self) -> u64 {
         let fluctuation = (self.peak / PEAK_PER_FLUCTUATION).max(FLUCTUATION_MIN);
-        self.size < self.peak + self.removed.min(fluctuation)
+        self.peak + self.removed.min(fluctuation)
     }
 }
 
