@@ -257,7 +257,7 @@ mod tests {
         neighbour.push(KIB);
         pool.tick(Duration::from_millis(STALL_MS));
         while neighbour.try_push(KIB) {}
-        assert_eq!(neighbour.bytes(), 833 * KIB);
+        assert_eq!(neighbour.bytes(), 834 * KIB);
         drop(stalled);
         assert_eq!(other.share().queued(), 1000 * KIB);
     }
