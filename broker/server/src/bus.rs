@@ -114,6 +114,14 @@ impl Bus for HubBus {
         self.account(account).has_leafnode_interest(subject)
     }
 
+    fn reply_backlog(&self, account: &str, subject: &str) -> Backlog {
+        let backlog = self.account(account).reply_backlog(subject.as_bytes());
+        Backlog {
+            is_congested: backlog.is_congested,
+            is_remote: backlog.is_remote,
+        }
+    }
+
     fn backlog(&self, account: &str, subject: &str) -> Backlog {
         let sockets::Backlog {
             is_congested,

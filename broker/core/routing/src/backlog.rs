@@ -76,21 +76,51 @@ impl Account {
         })
         .unwrap_or_default()
     }
+
+    /// Like [`Account::backlog`], for a reply that a client waits for. That waits only for memory or for a link, and not
+    /// for the client's other messages. Any subscriber may be the requester, so one that is slow does not stop it.
+    pub fn reply_backlog(&self, subject: &[u8]) -> Backlog {
+        self.at_recipient(subject, |account, subject| {
+            let matches = account.matches(subject);
+            let mut backlog = Backlog::default();
+            let mut are_all_full = None;
+            let mut visit = |sub: &Sub| {
+                let is_remote = sub.remote().is_some();
+                let is_full = !is_remote && exceeds(sub, |max_pending| max_pending / 2);
+                backlog.is_remote |= is_remote;
+                backlog.is_congested |= is_remote && is_congested(sub);
+                are_all_full = Some(is_full && are_all_full.unwrap_or(true));
+            };
+            matches.plain().for_each(&mut visit);
+            for queue in matches.queues() {
+                queue.remote().for_each(&mut visit);
+                queue.members(Location::Local).for_each(&mut visit);
+            }
+            backlog.is_congested |= are_all_full == Some(true);
+            backlog
+        })
+        .unwrap_or_default()
+    }
 }
 
 fn is_congested(sub: &Sub) -> bool {
+    exceeds(sub, |max_pending| CONGESTED_BYTES.min(max_pending / 4))
+}
+
+/// Whether a subscriber's backlog lacks memory, or exceeds the limit that follows from its `max_pending`.
+fn exceeds(sub: &Sub, limit: fn(usize) -> usize) -> bool {
     let target = match &sub.target {
         Target::Client(target) => target,
         Target::Encoded(encoded) => &encoded.connection,
         Target::Link(_) if sub.is_paused.load(Ordering::Relaxed) => return true,
         Target::Link(remote) => &remote.link.connection,
-        Target::Shadow(shadow) => return is_congested(&shadow.of),
+        Target::Shadow(shadow) => return exceeds(&shadow.of, limit),
         Target::Handler(handler) => return handler.backpressure().is_some(),
         Target::Service(_) => return false,
     };
     let mut out = target.out.lock();
     out.note_paced();
-    out.pending() > CONGESTED_BYTES.min(target.max_pending / 4)
+    out.pending() > limit(target.max_pending)
         || holds_scarce_memory(&out)
         || out.share().must_defer_deliveries()
 }

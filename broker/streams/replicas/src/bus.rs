@@ -202,6 +202,11 @@ pub trait Bus: Send + Sync {
         Backlog::default()
     }
 
+    /// Like [`Bus::backlog`], for a reply that a client waits for. It is congested later.
+    fn reply_backlog(&self, account: &str, subject: &str) -> Backlog {
+        self.backlog(account, subject)
+    }
+
     /// Whether any client subscribes to exactly `subject`, not to a wildcard. A bus that cannot distinguish the two
     /// counts wildcards too.
     fn has_literal_interest(&self, account: &str, subject: &str) -> bool {

@@ -621,3 +621,26 @@ async fn a_few_tools_connect_after_applications_have_taken_all_memory() {
         subscribe(connect(tool).await).await;
     }
 }
+
+#[tokio::test]
+async fn a_reply_waits_neither_for_a_busy_connection_nor_for_a_slow_observer() {
+    let server = with_memory(1024 * MIB, Users::default()).await;
+    let account = server.hub.router.account("$G");
+    let mut slow = server.modern().await;
+    slow.send("SUB > 1\r\n").await;
+    slow.flush().await;
+    let mut publisher = server.modern().await;
+    let message = format!("PUB feed 100000\r\n{}\r\n", "x".repeat(100_000));
+    while !account.backlog(b"reply").is_congested {
+        publisher.send(&message).await;
+        publisher.flush().await;
+    }
+    assert!(!account.reply_backlog(b"reply").is_congested);
+    while !account.reply_backlog(b"reply").is_congested {
+        publisher.send(&message).await;
+        publisher.flush().await;
+    }
+    publisher.send("SUB reply 1\r\n").await;
+    publisher.flush().await;
+    assert!(!account.reply_backlog(b"reply").is_congested);
+}

@@ -232,8 +232,13 @@ rpcs! {
         reply: String,
         request: RequestKey,
     } -> Value;
-    /// Whether the callee's subscribers of a subject have too much unread data.
-    "congested": IsCongested { account: String, subject: String } -> bool;
+    /// Whether the callee's subscribers of a subject have too much unread data for a delivery, or for a reply.
+    "congested": IsCongested {
+        account: String,
+        subject: String,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_reply: bool,
+    } -> bool;
     /// Whether the account's leafnode remote with `jetstream_cluster_migrate` is down on the callee.
     "uplink_down": IsUplinkDown { account: String } -> bool;
 

@@ -147,7 +147,11 @@ impl Engine {
                 rpc.reply(api::audit::client_here(env, &api.router, rpc))
             }
             Request::IsCongested(rpc) => {
-                rpc.reply(env.bus.backlog(&rpc.account, &rpc.subject).is_congested)
+                let backlog = match rpc.is_reply {
+                    true => env.bus.reply_backlog(&rpc.account, &rpc.subject),
+                    false => env.bus.backlog(&rpc.account, &rpc.subject),
+                };
+                rpc.reply(backlog.is_congested)
             }
             Request::IsUplinkDown(rpc) => rpc.reply(self.uplinks.is_down(&rpc.account)),
             Request::StoreCaptured(rpc) => {

@@ -51,7 +51,7 @@ impl Pacer {
     }
 
     fn probe(&self, env: &Env, account: &str, subject: String) {
-        let answer = probe(env, account, &subject);
+        let answer = probe(env, account, &subject, false);
         let window = self.0.clone();
         tokio::spawn(async move {
             let is_congested = answer.await;
@@ -71,8 +71,10 @@ pub(super) fn probe(
     env: &Env,
     account: &str,
     subject: &str,
+    is_reply: bool,
 ) -> impl Future<Output = bool> + Send + use<> {
     let request = rpc::IsCongested {
+        is_reply,
         account: account.to_owned(),
         subject: subject.to_owned(),
     };

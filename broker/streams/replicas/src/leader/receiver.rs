@@ -168,14 +168,14 @@ impl Receiver {
 
     fn backlog(&self) -> crate::bus::Backlog {
         let account = self.replica.memory_share().account();
-        self.replica.env.bus.backlog(account, &self.subject)
+        self.replica.env.bus.reply_backlog(account, &self.subject)
     }
 
     /// Asks the other servers whether the receiver is congested, and records the answer.
     fn probe(&mut self) -> impl Future<Output = bool> + Send + use<> {
         self.probed_bytes = Some(self.sent_bytes);
         let account = self.replica.memory_share().account();
-        let answer = pacing::probe(&self.replica.env, account, &self.subject);
+        let answer = pacing::probe(&self.replica.env, account, &self.subject, true);
         let line = self.line.clone();
         let own = self.is_congested.clone();
         async move {
