@@ -136,6 +136,7 @@ impl Reader {
     fn announce_size(&mut self) {
         let size = self.replica.read(|machine| Size {
             stream_bytes: machine.store().bytes(),
+            memory_bytes: machine.memory_bytes(),
             sent_bytes: match self.sends_references {
                 true => disk_bytes(machine.store()),
                 false => machine.store().bytes(),

@@ -47,12 +47,15 @@ pub(super) struct Size {
     pub stream_bytes: u64,
     /// The part of them that is not sent as references.
     pub sent_bytes: u64,
+    /// The memory of the whole state.
+    pub memory_bytes: u64,
 }
 
 pub(super) fn put_size(out: &mut BytesMut, size: &Size) {
     let mut body = FieldWriter::default();
     body.u64(size.stream_bytes);
     body.u64(size.sent_bytes);
+    body.u64(size.memory_bytes);
     put_record(out, SIZE, &body.finish());
 }
 
@@ -60,6 +63,7 @@ pub(super) fn read_size(fields: &mut Fields) -> Result<Size, Damaged> {
     Ok(Size {
         stream_bytes: fields.u64("stream size")?,
         sent_bytes: fields.u64("transfer size")?,
+        memory_bytes: fields.u64("state size")?,
     })
 }
 
