@@ -1,6 +1,6 @@
 //! Charges the memory of a snapshot that is being received, without counting an account's state twice.
 
-use budget::{Holding, Purpose};
+use budget::{Holding, Purpose, Reason};
 
 use crate::replica::Replica;
 
@@ -10,6 +10,10 @@ const SNAPSHOTS_ACCOUNT: &str = "(snapshots)";
 const FREE_PER_DUPLICATES: u64 = 8;
 /// Less than this is not worth another store.
 const DUPLICATE_BYTES_MIN: u64 = 64 << 10;
+
+/// A snapshot may take the pool beyond its size by that size divided by this. Its sender counts indexes that the
+/// receiver will not have, and queues drain.
+const POOL_PER_EXCESS: u64 = 16;
 
 /// An empty holding for what a transfer needs only while it runs.
 pub(super) fn transient(replica: &Replica) -> Holding {
@@ -22,6 +26,8 @@ pub(super) struct Charge {
     growth: Holding,
     /// The rest, for which the install frees as much.
     duplicate: Holding,
+    /// By how much the sender's state exceeds the replica's.
+    announced_bytes: u64,
 }
 
 impl Charge {
@@ -29,15 +35,32 @@ impl Charge {
         Charge {
             growth: replica.memory_share().holding(Purpose::State),
             duplicate: transient(replica),
+            announced_bytes: 0,
         }
     }
 
+    /// Reserves what the sender's state takes beyond the replica's. It was admitted without this server if that was away,
+    /// so it may not fit. The replica then stays behind, rather than end the server and its other streams.
+    pub(super) fn reserve(&mut self, sender_bytes: u64, own_bytes: u64) -> Result<(), Reason> {
+        let pool = self.growth.share().pool();
+        let available = pool.limit() + pool.limit() / POOL_PER_EXCESS + self.growth.amount();
+        let growth = sender_bytes.saturating_sub(own_bytes);
+        if growth > pool.floor().max(available.saturating_sub(pool.used())) {
+            return Err(Reason::Memory);
+        }
+        self.announced_bytes = growth;
+        self.growth.set(growth.max(self.growth.amount()));
+        Ok(())
+    }
+
     pub(super) fn set(&self, staged_bytes: u64, own_bytes: u64) {
-        self.growth.set(staged_bytes.saturating_sub(own_bytes));
+        let growth = staged_bytes.saturating_sub(own_bytes);
+        self.growth.set(growth.max(self.announced_bytes));
         self.duplicate.set(staged_bytes.min(own_bytes));
     }
 
-    pub(super) fn clear(&self) {
+    pub(super) fn clear(&mut self) {
+        self.announced_bytes = 0;
         self.set(0, 0);
     }
 

@@ -71,6 +71,14 @@ impl Complete {
             false => 0,
         };
         let is_large = copied_bytes + self.end.machine.len() as u64 > CONCURRENT_BYTES_MAX;
+        if let Some(reason) = replica.failure()
+            && self.merge.is_some()
+            && !self.progress.is_adopted
+        {
+            return Err(MachineError::new(reason));
+        }
+        // Checkpoints skip a replica from here on, so they do not wait while it waits for other installs.
+        self.release(replica);
         let _alone = is_large.then(|| replica.env.memory.large_installs.lock());
         let installed = match self.merge {
             Some(erase) => self.merge(replica, erase, seal),
@@ -125,7 +133,6 @@ impl Complete {
 
     /// Replaces the replica's store with the first part, after adding the others to it.
     fn replace(&mut self, replica: &Replica, seal: Bytes) -> Result<(), MachineError> {
-        self.release(replica);
         while let [first, next, ..] = self.parts.make_contiguous() {
             let mut target = Target::New(&mut **first.open(replica)?);
             while target.take_batch(replica, &mut **next.open(replica)?)? {}
@@ -169,10 +176,6 @@ impl Complete {
     /// previous checkpoint.
     fn merge(&mut self, replica: &Replica, erase: Erase, seal: Bytes) -> Result<(), MachineError> {
         if !self.progress.is_adopted {
-            if let Some(reason) = replica.failure() {
-                return Err(MachineError::new(reason));
-            }
-            self.release(replica);
             for gap in self.summary.gaps(self.end.first_seq) {
                 while replica.owner.merge(|own| remove_some(own, &gap, erase))? {}
             }

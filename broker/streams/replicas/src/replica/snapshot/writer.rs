@@ -92,7 +92,7 @@ impl Staged {
             let indexes = self.parts.last.pending_indexes();
             self.parts.roll(replica)?;
             self.indexed_bytes += indexes.finished_bytes + indexes.growing_bytes;
-            self.memory.clear();
+            self.memory.set(0, own_bytes);
         }
         Ok(())
     }
@@ -145,6 +145,23 @@ impl Staging {
                 replica.delete_generation(part.generation);
             }
         }
+    }
+
+    /// Reserves the space and the memory that a transfer has announced, or discards it.
+    fn reserve(&mut self, replica: &Replica, size: &Size) -> Result<(), MachineError> {
+        let staged = self.staged.as_mut().ok_or_else(has_ended)?;
+        if let Err(shortfall) = staged.reserve(replica, size) {
+            self.discard(replica);
+            note_refused_snapshot(replica, &shortfall);
+            return Err(MachineError::passing(shortfall));
+        }
+        let own_bytes = replica.read(StreamMachine::memory_bytes);
+        if let Err(reason) = staged.memory.reserve(size.memory_bytes, own_bytes) {
+            self.discard(replica);
+            replica.refusal(reason, 1);
+            return Err(MachineError::passing(reason.cause()));
+        }
+        Ok(())
     }
 
     /// Prepares for the messages after `after_seq`.
@@ -274,11 +291,7 @@ impl Writer {
         match tag {
             record::SIZE => {
                 let size = record::read_size(fields).map_err(MachineError::new)?;
-                if let Err(shortfall) = staged.reserve(&self.replica, &size) {
-                    staging.discard(&self.replica);
-                    note_refused_snapshot(&self.replica, &shortfall);
-                    return Err(MachineError::passing(shortfall));
-                }
+                staging.reserve(&self.replica, &size)?;
             }
             record::MESSAGE => {
                 staged.append(&record::read_message(fields).map_err(MachineError::new)?)?

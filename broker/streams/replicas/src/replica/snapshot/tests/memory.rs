@@ -83,7 +83,11 @@ impl Lagging {
         reader.resume(self.follower.resume_point());
         while let Some(chunk) = reader.next_chunk().unwrap() {
             writer.chunk(chunk).unwrap();
-            assert_eq!(share.used(Purpose::State), state_bytes);
+            let growth = self
+                .leader
+                .read(|it| it.memory_bytes())
+                .saturating_sub(self.follower.read(|it| it.memory_bytes()));
+            assert!(share.used(Purpose::State) <= state_bytes + growth);
             assert!(pool.used() < used_bytes + FREE_BYTES * 3 / 4);
             let sender = self.leader.env.memory.pool.share("(snapshots)");
             assert!(sender.used(Purpose::Queues) < 1 << 20);
@@ -95,6 +99,28 @@ impl Lagging {
         let entries = self.env.fs.read_dir(self.follower.files.directory.path());
         entries.unwrap().iter().filter(|it| it.is_dir).count()
     }
+}
+
+#[tokio::test]
+async fn a_snapshot_whose_state_does_not_fit_is_refused_until_it_does() {
+    let leader = bucket(&env(&SimFs::new(2)));
+    put(&[&leader], 0..KEYS, 1, 2000);
+    let env = env(&SimFs::new(1));
+    let follower = bucket(&env);
+    let pool = &env.memory.pool;
+    let first_chunk = || {
+        let mut reader = leader.snapshot().unwrap();
+        let mut writer = follower.receive().unwrap();
+        reader.resume(follower.resume_point());
+        writer.chunk(reader.next_chunk().unwrap().unwrap())
+    };
+    let neighbour = pool.share("B").hold(Purpose::State, 2 * pool.limit());
+    assert!(first_chunk().unwrap_err().may_pass());
+    let share = follower.memory_share();
+    assert_eq!(share.refusals(), [(budget::Reason::Memory, 1)]);
+    drop(neighbour);
+    first_chunk().unwrap();
+    assert!(share.used(Purpose::State) >= leader.read(|it| it.memory_bytes()));
 }
 
 #[tokio::test]
