@@ -248,8 +248,8 @@ async fn a_listing_is_refused_only_if_it_does_not_fit_into_memory() {
             client.send(&format!("SUB {sid:x>2000} {sid}\r\n")).await;
         }
         client.flush().await;
-        let state_bytes = pool.free().saturating_sub(free_mib << 20);
-        let _state = pool.share("B").hold(budget::Purpose::State, state_bytes);
+        let bytes = pool.free().saturating_sub(free_mib << 20);
+        let _others = pool.share("B").hold(budget::Purpose::Sessions, bytes);
         for path in ["/connz?subs=1", "/connz?subs=detail", "/subsz?subs=1"] {
             let (status, _, body) = server.get(path).await;
             assert_eq!(status, if fits { 200 } else { 500 }, "{path}");
