@@ -1,7 +1,7 @@
 //! The one threshold that limits memory which does not drain.
 //!
 //! An account may grow while it leaves half as much free as it holds, or the pool's reserve. Its state, its consumers and
-//! its sessions are judged apart, so that a leak of one does not stop the others. Every account may also reach a floor.
+//! its sessions are evaluated apart, so that a leak of one does not stop the others. Every account may also reach a floor.
 //!
 //! The threshold depends only on what is held now. So it is the same after a restart, and on every replica.
 

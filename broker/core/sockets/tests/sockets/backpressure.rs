@@ -576,10 +576,10 @@ async fn a_refusal_for_memory_names_memory() {
         .expect("-ERR 'maximum subscriptions exceeded: server memory is nearly full'\r\n")
         .await;
     client.flush().await;
-    // A new client can still subscribe, until connections have used up the emergency memory too.
+    // A new client can still subscribe, until connections have used up their part too.
     let _admitted = subscribe(server.modern().await).await;
     let connections = share(&server, "$G").holding(Purpose::Sessions);
-    connections.add(MIB / 32);
+    connections.add(MIB / 8);
     let mut late = server.connect().await;
     late.send(crate::support::MODERN).await;
     late.expect("-ERR 'server memory is nearly full'\r\n").await;

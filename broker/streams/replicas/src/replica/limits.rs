@@ -220,7 +220,7 @@ impl Replica {
             self.record_sizes(machine);
             machine.is_removing_by(horizon_ns)
         });
-        self.admission.content_turnover.has_room(is_removing)
+        self.admission.content_turnover.may_grow(is_removing)
     }
 
     /// The highest pressure on the account's state on any server with a replica of this stream, and the limit that causes
@@ -245,7 +245,7 @@ impl Replica {
             return Ok(());
         }
         let is_exempt =
-            turnover.has_room(false) || (count < READERS_MIN && pressure < Pressure::Critical);
+            turnover.may_grow(false) || (count < READERS_MIN && pressure < Pressure::Critical);
         match is_exempt && !self.memory_share().has_overrun_pool() {
             true => Ok(()),
             false => Err(limit),

@@ -48,8 +48,8 @@ impl Tracker {
     }
 
     /// Decides an admission beyond the threshold.
-    pub(super) fn has_room(&self, is_removing: bool) -> bool {
-        self.freeze(is_removing).has_room()
+    pub(super) fn may_grow(&self, is_removing: bool) -> bool {
+        self.freeze(is_removing).may_grow()
     }
 
     fn freeze(&self, is_removing: bool) -> MutexGuard<'_, Turnover> {
@@ -108,7 +108,7 @@ impl Turnover {
         self.removed = u64::MAX;
     }
 
-    fn has_room(&self) -> bool {
+    fn may_grow(&self) -> bool {
         self.size < self.limit()
     }
 
@@ -131,19 +131,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_removes_nothing_has_no_room() {
-        assert!(!at_peak(Instant::now()).has_room());
+    async fn a_stream_that_removes_nothing_may_not_grow() {
+        assert!(!at_peak(Instant::now()).may_grow());
     }
 
     #[tokio::test]
-    async fn a_level_size_keeps_its_room_for_days() {
+    async fn a_level_size_may_fluctuate_for_days() {
         let start = Instant::now();
         let mut turnover = at_peak(start);
         turnover.expect_removals();
         for minute in 0..5000 {
             let size = PEAK - PEAK / 50 + minute * 7919 % 100 * (PEAK / 2500);
             turnover.record(start + Duration::from_mins(minute), size, false);
-            assert!(turnover.has_room(), "{minute}");
+            assert!(turnover.may_grow(), "{minute}");
         }
     }
 
@@ -156,7 +156,7 @@ mod tests {
             let now = start + Duration::from_mins(minute);
             size -= 1000;
             turnover.record(now, size, false);
-            size += if turnover.has_room() { 50_000 } else { 0 };
+            size += if turnover.may_grow() { 50_000 } else { 0 };
             turnover.record(now, size, false);
         }
         assert!(size.abs_diff(PEAK + PEAK / 16) <= 50_000, "{size}");
@@ -164,12 +164,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_peak_lapses() {
-        for (periods, has_room) in [(0, true), (1, true), (2, false)] {
+        for (periods, may_grow) in [(0, true), (1, true), (2, false)] {
             let start = Instant::now();
             let mut turnover = at_peak(start);
             turnover.record(start, PEAK / 4, false);
             turnover.record(start + PERIOD * periods, PEAK / 2, false);
-            assert_eq!(turnover.has_room(), has_room, "{periods}");
+            assert_eq!(turnover.may_grow(), may_grow, "{periods}");
         }
     }
 }
