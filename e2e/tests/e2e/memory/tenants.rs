@@ -71,14 +71,15 @@ async fn the_turnover_of_a_large_account_goes_on_beside_a_leak_and_after_restart
         };
         let others = async {
             leak(&growing, round).await;
+            // From its own first refusal on, only turnover is admitted.
+            let more = format!("second.more.{round}");
+            assert!(add_keys_below(&large, &more, 100).await.is_some());
             for key in 0..20 {
                 let filter = json!({"filter": format!("first.{}.{key}.>", round)});
                 large.api("STREAM.PURGE.first", filter).await;
                 leak(&growing, 100 + 20 * round + key).await;
                 assert!(stores(&large, &format!("first.new.{round}.{key}")).await);
             }
-            // The account is at its threshold: only turnover is admitted.
-            assert!(add_keys_below(&large, "second.more", 1).await.is_some());
         };
         tokio::select! {
             () = steady => {}

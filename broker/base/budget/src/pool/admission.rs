@@ -220,6 +220,16 @@ impl Share {
         }
     }
 
+    /// Whether one stream, which holds `held`, may grow although its account is at the threshold. If the neighbours have
+    /// brought it there, a stream counts like an account of its own, down to half of the reserve.
+    pub fn admits_stream_alone(&self, held: u64) -> bool {
+        let supply = self.pool.current_supply();
+        self.state_bytes() < self.pool.state_capacity() - supply.reserve / 2
+            && self.quota_headroom() > 0
+            && supply.free > supply.reserve / 2
+            && supply.headroom(held, Margin::State) > 0
+    }
+
     /// Whether state exceeds the pool, and this account has a large part in that.
     pub fn has_overrun_pool(&self) -> bool {
         self.pool.is_overrun() && self.state_bytes() > self.pool.reserve()

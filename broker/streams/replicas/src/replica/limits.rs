@@ -227,7 +227,14 @@ impl Replica {
     /// it.
     pub fn memory_pressure(&self) -> (Pressure, Reason) {
         let hosts_replica = |node| self.assignment.read().replicas.contains(&node);
-        self.env.memory.pressure(self.memory_share(), hosts_replica)
+        let share = self.memory_share();
+        let held = || self.admission.memory.amount() + self.admission.session_store.amount();
+        match self.env.memory.pressure(share, hosts_replica) {
+            (Pressure::Exhausted, Reason::Memory) if share.admits_stream_alone(held()) => {
+                (Pressure::None, Reason::Memory)
+            }
+            pressure => pressure,
+        }
     }
 
     /// Like [`Replica::memory_pressure`], for the account's consumers.

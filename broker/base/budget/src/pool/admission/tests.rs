@@ -72,6 +72,19 @@ fn no_leak_makes_a_steady_account_of_any_size_critical() {
 }
 
 #[test]
+fn only_a_neighbour_s_leak_lets_the_small_streams_of_an_exhausted_account_grow() {
+    let pool = pool();
+    let large = pool.share("large").hold(Purpose::State, 100 * MIB);
+    let leak = filled(&pool, "leak", Purpose::State);
+    assert_eq!(large.share().pressure(), Pressure::Exhausted);
+    assert!(large.share().admits_stream_alone(20 * MIB));
+    assert!(!leak.share().admits_stream_alone(leak.amount()));
+    drop(leak);
+    while large.try_add(STEP) {}
+    assert!(!large.share().admits_stream_alone(0));
+}
+
+#[test]
 fn the_order_in_which_memory_was_taken_changes_nothing() {
     let holders = [
         ("A", Purpose::State, 90),
