@@ -65,7 +65,7 @@ async fn the_turnover_of_a_large_account_goes_on_beside_a_leak_and_after_restart
         };
         turn(0).await;
         let steady = async {
-            for step in 1.. {
+            for step in 1..=u64::MAX {
                 turn(step).await;
             }
         };
