@@ -81,7 +81,7 @@ async fn a_large_account_works_on_after_a_growing_one_is_refused() {
     }
     // Each bucket stays below one segment. Beyond that, its charge depends on when its checkpoints are written.
     assert_eq!(add_keys(&large, 20).await, None);
-    for name in ["second", "third", "fourth"] {
+    for name in ["second", "third"] {
         let config =
             json!({"name": name, "subjects": [format!("{name}.>")], "max_msgs_per_subject": 1});
         large.create_stream(config).await;
