@@ -338,7 +338,7 @@ def most_unacknowledged() -> None:
         with running("most-unacknowledged-refused", 128) as broker:
             response = restore(broker, stream, *backup)
             assert b"raise the broker's memory limit" in response, response
-        with running("most-unacknowledged-restored", 320) as broker:
+        with running("most-unacknowledged-restored", 384) as broker:
             weir("restore", "repository", broker=broker)
             assert connect(broker).call(f"$JS.API.CONSUMER.INFO.{stream}.{name}")["num_ack_pending"] == pending
 

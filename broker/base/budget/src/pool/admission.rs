@@ -50,16 +50,18 @@ pub enum Priority {
     Ordinary,
 }
 
-/// How much of the threshold a kind of growth must leave free, in eighths. They are refused in this order.
+/// How much of the threshold a kind of growth must leave free, in sixteenths. They are refused in this order.
 #[derive(Clone, Copy)]
 enum Margin {
-    Consumer = 12,
-    /// Also a subscription.
+    Consumer = 24,
+    /// What stops just before state does, such as a subscription.
+    BeforeState = 18,
+    State = 16,
+    Connection = 12,
+    /// It admits the million pending messages that the default limits of one stream allow, in 256 MiB.
     PendingMessage = 9,
-    State = 8,
-    Connection = 6,
     /// A message on a subject that its stream has.
-    IndexEntry = 2,
+    IndexEntry = 4,
 }
 
 /// The memory of a pool or a quota, as the threshold sees it.
@@ -72,13 +74,11 @@ struct Supply {
 impl Supply {
     /// How much may be added to `held`.
     fn headroom(&self, held: u64, margin: Margin) -> u64 {
-        let eighths = margin as u64;
-        let above_reserve = self.free.saturating_sub(self.reserve / 8 * eighths);
-        // Solves `free - added = (held + added) / 2 * eighths / 8`.
-        let surplus = self
-            .free
-            .saturating_sub((held / 16).saturating_mul(eighths));
-        let above_half = surplus / (16 + eighths) * 16;
+        let parts = margin as u64;
+        let above_reserve = self.free.saturating_sub(self.reserve / 16 * parts);
+        // Solves `free - added = (held + added) / 2 * parts / 16`.
+        let surplus = self.free.saturating_sub(held / 32 * parts);
+        let above_half = surplus / (32 + parts) * 32;
         above_reserve
             .max(above_half)
             .max(self.floor.saturating_sub(held))
@@ -92,13 +92,18 @@ impl Supply {
         self.headroom(held, margin).min(beside_state)
     }
 
-    fn consumer_headroom(&self, share: &Share, margin: Margin) -> u64 {
-        let part = match margin {
-            Margin::Consumer => self.reserve / RESERVE_PER_CONSUMERS,
-            _ => self.reserve,
-        };
+    fn consumer_headroom(&self, share: &Share) -> u64 {
         let held = share.used(Purpose::Consumers);
-        self.headroom_beside_state(held, share.state_bytes(), part, margin)
+        let part = self.reserve / RESERVE_PER_CONSUMERS;
+        self.headroom_beside_state(held, share.state_bytes(), part, Margin::Consumer)
+    }
+
+    /// Beyond the size of the reserve, pending messages also leave what the state of their account needs to grow.
+    fn admits_pending(&self, share: &Share) -> bool {
+        let held = share.used(Purpose::Consumers);
+        let spares_state = held < self.reserve.max(self.floor)
+            || self.headroom(share.used(Purpose::State), Margin::BeforeState) > 0;
+        spares_state && self.headroom(held, Margin::PendingMessage) > 0
     }
 }
 
@@ -235,28 +240,25 @@ impl Share {
         self.pool.is_overrun() && self.state_bytes() > self.pool.reserve()
     }
 
-    /// The headroom of consumers in the pool and in the quota, which acts like a smaller pool.
-    fn consumer_headrooms(&self, pool: Supply, margin: Margin) -> [u64; 2] {
-        let quota = Supply {
+    /// To consumers, the quota acts like a smaller pool.
+    fn quota_supply(&self) -> Supply {
+        Supply {
             free: self.quota_headroom(),
             reserve: self.state_quota.load(Relaxed) / SIZE_PER_RESERVE,
             floor: CONSUMER_BYTES_BESIDE_QUOTA,
-        };
-        [pool, quota].map(|supply| supply.consumer_headroom(self, margin))
+        }
     }
 
     /// How much the account may still add in new consumers.
     pub fn consumer_headroom(&self) -> u64 {
-        let [of_pool, of_quota] =
-            self.consumer_headrooms(self.pool.current_supply(), Margin::Consumer);
-        of_pool.min(of_quota)
+        let of_pool = self.pool.current_supply().consumer_headroom(self);
+        of_pool.min(self.quota_supply().consumer_headroom(self))
     }
 
     /// The limit that decides [`Share::consumer_headroom`].
     pub fn consumer_limit(&self) -> Reason {
-        let [of_pool, of_quota] =
-            self.consumer_headrooms(self.pool.current_supply(), Margin::Consumer);
-        match of_quota <= of_pool {
+        let of_pool = self.pool.current_supply().consumer_headroom(self);
+        match self.quota_supply().consumer_headroom(self) <= of_pool {
             true => Reason::StateQuota,
             false => Reason::Memory,
         }
@@ -267,11 +269,10 @@ impl Share {
         if self.consumer_headroom() > 0 {
             return Pressure::None;
         }
-        let for_pending =
-            self.consumer_headrooms(self.pool.lasting_supply(), Margin::PendingMessage);
-        match for_pending.contains(&0) {
-            true => Pressure::Critical,
-            false => Pressure::Exhausted,
+        let supplies = [self.pool.lasting_supply(), self.quota_supply()];
+        match supplies.iter().all(|supply| supply.admits_pending(self)) {
+            true => Pressure::Exhausted,
+            false => Pressure::Critical,
         }
     }
 
@@ -283,7 +284,7 @@ impl Share {
         let headroom = match priority {
             Priority::Connection => supply.headroom(held, Margin::Connection),
             Priority::Ordinary => {
-                supply.headroom_beside_state(held, total, supply.reserve, Margin::PendingMessage)
+                supply.headroom_beside_state(held, total, supply.reserve, Margin::BeforeState)
             }
         };
         headroom > 0

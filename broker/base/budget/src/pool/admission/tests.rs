@@ -159,6 +159,13 @@ fn a_leak_does_not_hold_back_the_deliveries_of_a_large_account() {
 }
 
 #[test]
+fn a_thousand_consumers_may_each_have_a_thousand_pending_messages_in_256_mib() {
+    let pool = Pool::new(176 * MIB);
+    assert!(unacknowledged(&pool, "A").amount() > 1000 * ((6 << 10) + 1000 * 160));
+    assert!(pool.share("B").headroom() > 10 * MIB);
+}
+
+#[test]
 fn full_streams_leave_room_for_the_consumers_and_clients_of_their_account() {
     for limit in LIMITS {
         let pool = Pool::new(limit);
