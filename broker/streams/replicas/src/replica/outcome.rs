@@ -18,7 +18,7 @@ use crate::executions::RequestId;
 
 /// A stream reports its memory use each time it has grown by this much.
 const MEMORY_REPORT_MESSAGES: u64 = 4096;
-const MEMORY_REPORT_BYTES: u64 = 1 << 20;
+const MEMORY_REPORT_BYTES: u64 = 128 << 10;
 
 /// The sizes that decide whether a stream reports its memory and its storage.
 #[derive(Clone, Copy, Default)]
