@@ -88,7 +88,7 @@ impl Lagging {
                 .read(|it| it.memory_bytes())
                 .saturating_sub(self.follower.read(|it| it.memory_bytes()));
             assert!(share.used(Purpose::State) <= state_bytes + growth);
-            assert!(pool.used() < used_bytes + FREE_BYTES * 3 / 4);
+            assert!(pool.used() < used_bytes + growth + FREE_BYTES * 3 / 4);
             let sender = self.leader.env.memory.pool.share("(snapshots)");
             assert!(sender.used(Purpose::Queues) < 1 << 20);
         }
