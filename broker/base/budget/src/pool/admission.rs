@@ -61,7 +61,7 @@ enum Margin {
     /// It admits the million pending messages that the default limits of one stream allow, in 256 MiB.
     PendingMessage = 9,
     /// A message on a subject that its stream has.
-    IndexEntry = 4,
+    IndexEntry = 3,
 }
 
 /// The memory of a pool or a quota, as the threshold sees it.
