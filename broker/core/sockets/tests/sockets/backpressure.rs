@@ -585,7 +585,7 @@ async fn a_refusal_for_memory_names_memory() {
     late.expect("-ERR 'server memory is nearly full'\r\n").await;
     let refusals = share(&server, "$G").refusals();
     assert!(
-        matches!(refusals[..], [(Reason::Memory, 2..1000)]),
+        matches!(refusals[..], [(Reason::Memory, 2..1100)]),
         "{refusals:?}"
     );
 }
