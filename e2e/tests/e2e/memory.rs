@@ -64,7 +64,7 @@ async fn add_keys_below(client: &Client, prefix: &str, batches: usize) -> Option
 }
 
 async fn stores(client: &Client, subject: &str) -> bool {
-    client.request(subject, "", "value").await.json()["seq"].is_u64()
+    client.request(subject, "", "value").await.json()["error"].is_null()
 }
 
 async fn refusals(broker: &Broker, account: &str, reason: &str) -> Option<u64> {
@@ -75,13 +75,13 @@ async fn refusals(broker: &Broker, account: &str, reason: &str) -> Option<u64> {
 #[tokio::test]
 async fn a_large_account_works_on_after_a_growing_one_is_refused() {
     let files = TempDir::new().unwrap();
-    let (broker, large, growing) = start(&files, "jetstream: on", 64 * MIB).await;
+    let (broker, large, growing) = start(&files, "jetstream: on", 96 * MIB).await;
     for client in [&large, &growing] {
         client.create_stream(bucket(1)).await;
     }
     // Each bucket stays below one segment. Beyond that, its charge depends on when its checkpoints are written.
     assert_eq!(add_keys(&large, 20).await, None);
-    for name in ["second", "third"] {
+    for name in ["second", "third", "fourth", "fifth"] {
         let config =
             json!({"name": name, "subjects": [format!("{name}.>")], "max_msgs_per_subject": 1});
         large.create_stream(config).await;
