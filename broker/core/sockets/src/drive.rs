@@ -49,7 +49,7 @@ use crate::{
     shared::Shared,
     stream::{AsyncStream, Tcp},
     transport::Transport,
-    unsent::{SendRate, UnsentLimit},
+    unsent::{SocketLimit, UnsentLimit},
 };
 
 /// The read size before a login, under a rate limit, and while memory is short. The rest of a longer operation is read
@@ -173,7 +173,7 @@ pub(crate) struct Driver<P> {
     charges: Charges,
     claim_changes: Arc<AtomicU64>,
     unsent_limit: Arc<UnsentLimit>,
-    send_rate: SendRate,
+    socket_limit: SocketLimit,
     panics: Arc<PanicCounter>,
     open: OpenConnection,
 }
@@ -196,7 +196,7 @@ impl<P: Protocol> Driver<P> {
             charges: Charges::new(&shared.anonymous_share),
             claim_changes: shared.claim_changes.clone(),
             unsent_limit: shared.unsent_limit.clone(),
-            send_rate: SendRate::default(),
+            socket_limit: SocketLimit::new(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
         }
@@ -234,7 +234,7 @@ impl<P: Protocol> Driver<P> {
     }
 
     async fn turns(&mut self) {
-        self.limit_unsent();
+        self.follow_unsent_limit();
         loop {
             let turn = poll_fn(|cx| self.charged_turn(cx)).await;
             let outcome = match turn {
@@ -334,7 +334,7 @@ impl<P: Protocol> Driver<P> {
         let signals = self.connection.take_signals();
         if signals & signal::REFRESH_LIMITS != 0 {
             self.protocol.refresh_limits();
-            self.limit_unsent();
+            self.follow_unsent_limit();
         }
         if signals & signal::RETRY_WRITE != 0 {
             if let Some(tcp) = &self.socket {
@@ -406,9 +406,21 @@ impl<P: Protocol> Driver<P> {
         Poll::Pending
     }
 
+    fn follow_unsent_limit(&mut self) {
+        let is_full = self.connection.is_blocked();
+        let sent_bytes = self.sent_bytes();
+        (self.socket_limit).follow(&self.unsent_limit, is_full, sent_bytes);
+        self.limit_unsent();
+    }
+
+    fn sent_bytes(&self) -> u64 {
+        let out = self.connection.out.lock();
+        out.offset() - out.pending() as u64
+    }
+
     /// Routes and gateways are few, and keep the system's setting.
     fn limit_unsent(&mut self) {
-        let bytes = self.unsent_limit.bytes().map(|it| self.send_rate.limit(it));
+        let bytes = self.socket_limit.bytes();
         let bytes = bytes.filter(|_| !self.connection.is_shared());
         if let Some(tcp) = &self.socket {
             tcp.limit_unsent(bytes);
@@ -431,10 +443,9 @@ impl<P: Protocol> Driver<P> {
 
     fn write(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.unsent_limit.bytes().is_some() && self.connection.is_blocked() {
-            let out = self.connection.out.lock();
-            let sent_bytes = out.offset() - out.pending() as u64;
-            drop(out);
-            if self.send_rate.update(self.connection.age_ms(), sent_bytes) {
+            let age_ms = self.connection.age_ms();
+            let sent_bytes = self.sent_bytes();
+            if (self.socket_limit).update(&self.unsent_limit, age_ms, sent_bytes) {
                 self.limit_unsent();
             }
         }

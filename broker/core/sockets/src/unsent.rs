@@ -18,32 +18,60 @@ const RAISE_FACTOR: u64 = 4;
 /// A connection that takes this much has at least [`FAST_BYTES`], because small writes would cost it throughput. Few can be
 /// that fast at once.
 const FAST_BYTES_PER_MS: u64 = 32 << 10;
-const FAST_BYTES: u32 = 1 << 20;
+const FAST_BYTES: u64 = 1 << 20;
 /// The shortest time over which that rate is measured.
 const RATE_INTERVAL_MS: u64 = 100;
 
-/// How fast one connection takes its output.
-#[derive(Default)]
-pub(crate) struct SendRate {
+/// The limit of one socket.
+///
+/// A socket takes no write while it holds more than its limit. So the limit of a full one falls only by half of what it
+/// sends, or a slow reader would miss its write deadline.
+pub(crate) struct SocketLimit {
+    bytes: u64,
     since_ms: u64,
     sent_bytes: u64,
     is_fast: bool,
 }
 
-impl SendRate {
-    /// Call it when the socket is full. Returns whether the socket's limit has changed.
-    pub fn update(&mut self, age_ms: u64, sent_bytes: u64) -> bool {
+impl SocketLimit {
+    pub fn new() -> SocketLimit {
+        SocketLimit {
+            bytes: BYTES_MAX,
+            since_ms: 0,
+            sent_bytes: 0,
+            is_fast: false,
+        }
+    }
+
+    /// `None` if the system's settings apply.
+    pub fn bytes(&self) -> Option<u32> {
+        (self.bytes < BYTES_MAX).then_some(self.bytes as u32)
+    }
+
+    /// Follows a change of the common limit. The bytes sent so far may still be in the socket, so they are no progress.
+    pub fn follow(&mut self, common: &UnsentLimit, is_full: bool, sent_bytes: u64) {
+        let lowest = if is_full { self.bytes } else { 0 };
+        self.bytes = self.target(common).max(lowest);
+        self.sent_bytes = sent_bytes;
+    }
+
+    /// Call it when the socket is full. Returns whether the limit has changed.
+    pub fn update(&mut self, common: &UnsentLimit, age_ms: u64, sent_bytes: u64) -> bool {
         let elapsed_ms = age_ms.saturating_sub(self.since_ms);
         if elapsed_ms < RATE_INTERVAL_MS {
             return false;
         }
-        let is_fast = sent_bytes.saturating_sub(self.sent_bytes) / elapsed_ms >= FAST_BYTES_PER_MS;
-        (self.since_ms, self.sent_bytes) = (age_ms, sent_bytes);
-        std::mem::replace(&mut self.is_fast, is_fast) != is_fast
+        let progress_bytes = sent_bytes.saturating_sub(self.sent_bytes);
+        self.is_fast = progress_bytes / elapsed_ms >= FAST_BYTES_PER_MS;
+        self.since_ms = age_ms;
+        self.sent_bytes = sent_bytes;
+        let lowest = self.bytes.saturating_sub(progress_bytes / 2);
+        let bytes = self.target(common).max(lowest);
+        std::mem::replace(&mut self.bytes, bytes) != bytes
     }
 
-    /// This connection's limit, given that of all.
-    pub fn limit(&self, common_bytes: u32) -> u32 {
+    fn target(&self, common: &UnsentLimit) -> u64 {
+        let common_bytes = common.bytes.load(Relaxed);
         match self.is_fast {
             true => common_bytes.max(FAST_BYTES),
             false => common_bytes,
@@ -91,10 +119,33 @@ mod tests {
 
     #[test]
     fn a_connection_has_a_higher_limit_only_while_it_is_fast() {
-        let mut rate = SendRate::default();
-        assert!(!rate.update(1000, 1 << 20) && !rate.update(1010, 50 << 20));
-        assert!(rate.update(1100, 50 << 20) && rate.limit(1000) == FAST_BYTES);
-        assert!(rate.update(1600, 51 << 20) && rate.limit(1000) == 1000);
+        let common = UnsentLimit::new(128 << 10);
+        let mut limit = SocketLimit::new();
+        limit.follow(&common, false, 0);
+        assert!(!limit.update(&common, 1000, 1 << 20) && !limit.update(&common, 1010, 50 << 20));
+        assert!(limit.update(&common, 1100, 50 << 20));
+        assert_eq!(limit.bytes(), Some(1 << 20));
+        assert!(limit.update(&common, 1600, 53 << 20));
+        assert_eq!(limit.bytes(), Some(16 << 10));
+    }
+
+    #[test]
+    fn a_full_socket_takes_writes_while_its_limit_falls() {
+        const READ_BYTES_PER_SECOND: u64 = 100_000;
+        let common = UnsentLimit::new(128 << 10);
+        let mut limit = SocketLimit::new();
+        let mut held_bytes = BYTES_MAX;
+        let mut sent_bytes = BYTES_MAX;
+        limit.follow(&common, true, sent_bytes);
+        for second in 1..200 {
+            held_bytes = held_bytes.saturating_sub(READ_BYTES_PER_SECOND);
+            let written_bytes = limit.bytes.saturating_sub(held_bytes);
+            assert!(written_bytes > 0, "{second}");
+            held_bytes += written_bytes;
+            sent_bytes += written_bytes;
+            limit.update(&common, 1000 * second, sent_bytes);
+        }
+        assert_eq!(limit.bytes(), common.bytes());
     }
 
     #[test]
