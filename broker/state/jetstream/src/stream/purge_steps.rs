@@ -5,6 +5,9 @@ use messages::Filters;
 use super::StreamMachine;
 use crate::command::Purge;
 
+/// Removing a message costs about as much as visiting this many subjects.
+const SUBJECTS_PER_REMOVAL: u64 = 16;
+
 impl StreamMachine {
     /// A purge of the oldest `messages_max` messages that `purge` would remove. `None` if it removes no more than that, or
     /// drops whole segments.
@@ -24,7 +27,7 @@ impl StreamMachine {
         }
         if !filters.is_everything() && !subject::is_literal(&purge.filter) {
             // Each step may have to visit all subjects to find its first message.
-            messages_max = messages_max.max(state.num_subjects);
+            messages_max = messages_max.max(state.num_subjects / SUBJECTS_PER_REMOVAL);
         }
         let is_short = |messages: u64| messages.saturating_sub(purge.keep) <= messages_max;
         if is_short(state.messages) || is_short(self.store.count_matching(&filters, 0)) {
