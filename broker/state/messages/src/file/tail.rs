@@ -39,6 +39,10 @@ impl Tail {
         record::encode_to(message, &mut self.chunk);
         self.records.push(self.chunk.split().freeze());
         self.len_bytes += size_bytes;
+        if size_bytes > CHUNK_SIZE_BYTES_MAX {
+            // The empty rest would keep the record's memory after it is written.
+            self.chunk = BytesMut::new();
+        }
     }
 
     /// Appends zeros as a placeholder for a lost record.
@@ -101,5 +105,26 @@ impl Tail {
             self.chunk = BytesMut::new();
             self.chunk_size_bytes = 0;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_record_is_not_kept_after_it_is_written() {
+        let mut tail = Tail::default();
+        let message = NewMessage {
+            seq: 1,
+            time_ns: 1,
+            subject: b"a",
+            headers: b"",
+            payload: &vec![0; 1_000_000],
+        };
+        tail.push(message, CHUNK_SIZE_BYTES_MAX);
+        let record = tail.record(0);
+        tail.clear(1);
+        assert!(record.is_unique());
     }
 }
