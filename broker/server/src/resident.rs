@@ -54,6 +54,7 @@ pub async fn charge_excess(hub: Arc<Hub>, limit_bytes: u64) {
         // The charges include the kernel's sockets, so the measurement must too.
         let socket_bytes = crate::socket_memory::bytes(&hub);
         let resident_bytes = process_bytes + socket_bytes;
+        allocator::follow_resident(resident_bytes, limit_bytes);
         // The sessions that overflow the pool have to fit into the slack.
         pool.charge_unexplained(|used| excess.update(resident_bytes, used));
         // State can grow quickly into memory that idle backlogs hold.

@@ -5,7 +5,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::c_long;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use mimalloc::MiMalloc;
 use mimalloc::sys::{mi_option_purge_delay, mi_option_set_default};
@@ -18,7 +18,11 @@ const LIMIT_PER_MS_BYTES: u64 = 64 << 20;
 const LIMIT_PER_HUGE_BLOCK: u64 = 64;
 /// Above the default `max_payload`, so that the buffers of ordinary messages are reused.
 const HUGE_BLOCK_BYTES_MIN: usize = 4 << 20;
+/// Memory is short when less than this is left, besides an eighth of the limit. A burst of large messages can take that much
+/// between two measurements.
+const BURST_BYTES: u64 = 80 << 20;
 
+static IS_SHORT: AtomicBool = AtomicBool::new(false);
 static HUGE_BLOCK_BYTES: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 /// [`MiMalloc`], which also returns a huge block to the system as soon as it is freed.
@@ -62,13 +66,36 @@ fn purge_if_huge(freed: Layout) {
 
 /// Shortens the purge delay for a small limit, unless `MIMALLOC_PURGE_DELAY` sets it. Call it before starting threads.
 pub fn fit_to_limit(limit_bytes: u64) {
-    let delay_ms = (limit_bytes / LIMIT_PER_MS_BYTES).min(DEFAULT_DELAY_MS);
-    // SAFETY: the function takes no pointers.
+    set_purge_delay(usual_delay_ms(limit_bytes));
+    HUGE_BLOCK_BYTES.store((limit_bytes / LIMIT_PER_HUGE_BLOCK) as usize, Relaxed);
+}
+
+/// Purges without a delay while memory is short. mimalloc purges late when blocks are freed at an uneven rate, and what it
+/// keeps is then no longer spare.
+pub fn follow_resident(resident_bytes: u64, limit_bytes: u64) {
+    let is_short = resident_bytes + BURST_BYTES + limit_bytes / 8 > limit_bytes;
+    if IS_SHORT.swap(is_short, Relaxed) == is_short {
+        return;
+    }
+    if is_short {
+        // Without a delay, mimalloc would not look at what is scheduled already.
+        mimalloc::collect(true);
+        set_purge_delay(0);
+    } else {
+        set_purge_delay(usual_delay_ms(limit_bytes));
+    }
+}
+
+fn usual_delay_ms(limit_bytes: u64) -> u64 {
+    (limit_bytes / LIMIT_PER_MS_BYTES).min(DEFAULT_DELAY_MS)
+}
+
+fn set_purge_delay(delay_ms: u64) {
+    // SAFETY: the function takes no pointers, and stores the value atomically.
     #[expect(unsafe_code, reason = "the safe wrapper would override the variable")]
     unsafe {
         mi_option_set_default(mi_option_purge_delay, delay_ms as c_long);
     }
-    HUGE_BLOCK_BYTES.store((limit_bytes / LIMIT_PER_HUGE_BLOCK) as usize, Relaxed);
 }
 
 #[cfg(test)]
@@ -79,13 +106,17 @@ mod tests {
     static ALLOCATOR: Allocator = Allocator;
 
     #[test]
-    fn a_small_limit_shortens_the_purge_delay() {
+    fn the_purge_delay_follows_the_limit_and_what_is_left_of_it() {
         assert_eq!(
             mimalloc::option_get(mi_option_purge_delay) as u64,
             DEFAULT_DELAY_MS
         );
         fit_to_limit(256 << 20);
         assert_eq!(mimalloc::option_get(mi_option_purge_delay), 4);
+        for (resident_mib, delay_ms) in [(140, 4), (150, 0), (250, 0), (100, 4)] {
+            follow_resident(resident_mib << 20, 256 << 20);
+            assert_eq!(mimalloc::option_get(mi_option_purge_delay), delay_ms);
+        }
     }
 
     /// With mimalloc's large pages, each thread would keep one of 4 MiB for every size of buffer from 84 to 512 KiB.
