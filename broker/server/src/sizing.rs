@@ -37,7 +37,7 @@ impl Sizing {
             .clamp(2 * options.segment_size_bytes, options.size_limit_bytes);
         options.entry_limit_bytes = COMMAND_BYTES_MAX + 2 * MIB;
         options.cache_limit_bytes = options.cache_limit_bytes.min(self.memory_bytes / 64);
-        options.queue_limit_bytes = options.queue_limit_bytes.min(self.memory_bytes / 16);
+        options.queue_limit_bytes = options.queue_limit_bytes.min(self.memory_bytes / 32);
     }
 
     pub fn consensus(&self) -> Limits {

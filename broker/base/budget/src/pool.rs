@@ -31,6 +31,8 @@ pub use backlogs::{Evictable, Registration};
 pub const QUEUE_FLOOR_BYTES: u64 = 64 << 10;
 /// Sessions of up to the size of all state and consumers, divided by this, are [outside the pool](Pool::overflow).
 const STATE_PER_OVERFLOW: u64 = 4;
+/// Queues leave up to the size of all state and consumers, divided by this, for their [copies](Share::queue_limit).
+const STATE_PER_COPIES: u64 = 8;
 const UNLIMITED: u64 = u64::MAX / 2;
 
 /// What memory is used for.
@@ -242,12 +244,14 @@ impl Share {
         (self.used(Purpose::Queues)).saturating_sub(self.stalled.load(Relaxed))
     }
 
-    /// The memory that is free for those queues, including what they hold already.
+    /// The memory that is free for those queues, including what they hold already. On a full server they leave half of
+    /// it, because a publish is copied for the log and for each follower.
     #[inline]
     pub fn queue_limit(&self) -> u64 {
         let others = self.pool.estimate().saturating_sub(self.queued());
         let free = self.pool.limit().saturating_sub(others);
-        free.max(self.pool.limit() / 128)
+        let copies = (load(&self.pool.retained.0.state) / STATE_PER_COPIES).min(free / 2);
+        (free - copies).max(self.pool.limit() / 128)
     }
 
     /// Whether the account's queues hold half of their limit, so that their senders have to wait.

@@ -32,7 +32,9 @@ const RESPONSE_QUEUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// single one saves system calls.
 const WORKERS_PER_ENTRY_LINK: usize = 4;
 const ENTRY_LINKS_MAX: usize = 8;
-/// There are no more of them than can each queue this much.
+/// Together they queue the limit for a peer divided by this, because a leader fills them for all of its followers at once.
+const QUEUE_PER_ENTRIES: usize = 2;
+/// There is at most one of them for this much of that limit.
 const ENTRY_QUEUE_BYTES_MIN: usize = 32 * 1024 * 1024;
 /// The entries or snapshot chunks of one accepted connection that may wait for the disk: a part of the limit on what is
 /// queued for a peer, up to a size that keeps a fast disk busy.
@@ -105,7 +107,7 @@ enum Traffic {
 
 impl Peers {
     /// Requests fail immediately while more than `queue_bytes_max` bytes are queued on their
-    /// connection. The connections for log entries divide that limit among them.
+    /// connection. The connections for log entries divide half of that limit among them.
     pub fn new(dialer: Arc<dyn Dialer>, queue_bytes_max: usize, max_rtt: Duration) -> Self {
         let workers = tokio::runtime::Handle::current().metrics().num_workers();
         Peers(Arc::new(Shared {
@@ -210,7 +212,7 @@ impl Peers {
             return link;
         }
         let queue_bytes_max = match traffic {
-            Traffic::Entries(_) => self.0.queue_bytes_max / self.0.entry_links,
+            Traffic::Entries(_) => self.0.queue_bytes_max / QUEUE_PER_ENTRIES / self.0.entry_links,
             _ => self.0.queue_bytes_max,
         };
         let link = Arc::new(Link::new(queue_bytes_max, self.0.keepalive_timeout));

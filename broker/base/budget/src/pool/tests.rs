@@ -40,6 +40,17 @@ fn full_queues_of_one_account_leave_room_for_those_of_another() {
 }
 
 #[test]
+fn queues_leave_half_of_what_is_free_beside_much_state() {
+    let pool = pool();
+    let state = pool.share("A").holding(Purpose::State);
+    let limits = [0, 64, 160].map(|mib| {
+        state.set(mib * MIB);
+        pool.share("B").queue_limit() / MIB
+    });
+    assert_eq!(limits, [192, 120, 16]);
+}
+
+#[test]
 fn the_queues_of_a_neighbour_flood_nobody() {
     let pool = pool();
     let waiting = pool.share("A").holding(Purpose::Queues);
