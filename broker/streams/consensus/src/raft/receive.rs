@@ -30,6 +30,8 @@ pub(crate) struct Receiver {
     /// The leader, the transfer and the part that is being stored or comes next.
     expected: watch::Sender<Option<(Vote, u64, u64)>>,
     latest_install: Mutex<Option<Install>>,
+    /// Why the last transfer failed. The sender repeats its attempt several times a second, so a cause is logged once.
+    last_error: Mutex<Option<String>>,
 }
 
 impl Receiver {
@@ -103,7 +105,10 @@ impl Replica {
                     return refuse(Refused::Busy);
                 }
                 Err(error) => {
-                    tracing::warn!(group = %self.group(), %error, "cannot store received snapshot chunk");
+                    let text = error.to_string();
+                    if self.receiver.last_error.lock().replace(text.clone()) != Some(text) {
+                        tracing::warn!(group = %self.group(), %error, "cannot store received snapshot chunk");
+                    }
                     self.receiver.expected.send_replace(None);
                     return refuse(Refused::Failed);
                 }
@@ -181,6 +186,7 @@ impl Replica {
     }
 
     async fn finish(&self, transfer: Transfer, seal: Bytes) -> Bytes {
+        *self.receiver.last_error.lock() = None;
         let Ok(seal) = Seal::decode(seal) else {
             return refuse(Refused::Malformed);
         };
