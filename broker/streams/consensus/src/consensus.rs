@@ -297,6 +297,12 @@ impl Consensus {
             .collect()
     }
 
+    /// Takes the groups in which a follower has [asked for a snapshot](crate::Deferral::NeedsSnapshot). It gets one after
+    /// the leader's next checkpoint.
+    pub fn take_snapshot_requests(&self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.shared.resources.snapshot_requests.lock())
+    }
+
     fn log_reads(&self) -> &LogReads {
         &self.shared.resources.log_reads
     }

@@ -65,8 +65,8 @@ pub use kind::check_seal;
 pub use lease::Lease;
 pub use log_report::{Floor, LogReport, Position, ReplicaReport};
 pub use machine::{
-    Machine, MachineError, PendingApply, Role, SNAPSHOT_CHUNK_MAX_BYTES, SnapshotReader,
-    SnapshotWriter, WriteCheckpoint,
+    Deferral, Machine, MachineError, PendingApply, Reservation, Role, SNAPSHOT_CHUNK_MAX_BYTES,
+    SnapshotReader, SnapshotWriter, WriteCheckpoint,
 };
 pub use node::NodeId;
 pub use options::{Blocking, Limits, Options, Timing};

@@ -16,6 +16,18 @@ pub type PendingApply = BoxFuture<'static, ()>;
 /// Makes a captured checkpoint durable.
 pub type WriteCheckpoint = Box<dyn FnOnce() -> Result<(), MachineError> + Send>;
 
+/// Is kept until the commands that it was made for are applied.
+pub type Reservation = Box<dyn Send + Sync>;
+
+/// Why a follower does not store commands that it has missed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deferral {
+    /// The server has to apply what it has stored first.
+    Busy,
+    /// They may not fit. A snapshot shows in advance whether the leader's state does.
+    NeedsSnapshot,
+}
+
 /// The state that a log of commands builds.
 ///
 /// Unless noted, calls come from the group's task or a proposer, one at a time and in log order (with
@@ -56,6 +68,17 @@ pub trait Machine: Send + Sync + 'static {
     /// space.
     fn takes_space(&self, _command: &Bytes) -> bool {
         true
+    }
+
+    /// Decides whether a follower stores commands that its group has committed without it. They were admitted without
+    /// regard to its memory. `is_first` says that it has been current, opened or replaced by a snapshot since the last
+    /// call. May be called from any task, and must not block.
+    fn admit_missed(
+        &self,
+        _commands: &mut dyn Iterator<Item = &Bytes>,
+        _is_first: bool,
+    ) -> Result<Reservation, Deferral> {
+        Ok(Box::new(()))
     }
 
     /// Whether a follower with a full disk appends every command, because later ones free the space of other groups.

@@ -14,6 +14,7 @@ mod frame;
 mod invariants;
 mod lease_claim;
 mod log_store;
+mod missed;
 mod network;
 mod receive;
 mod record;

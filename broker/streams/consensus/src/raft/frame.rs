@@ -73,6 +73,9 @@ pub(crate) enum Refused {
     Failed,
     #[error("peer has too many pending requests")]
     Busy,
+    /// Sent only from feature level 6.
+    #[error("peer lacks the memory to catch up from the log")]
+    NeedsSnapshot,
 }
 
 /// A follower's answer to an append. The positions that it refers to are those of the request.
@@ -287,6 +290,7 @@ pub(crate) fn refuse(why: Refused) -> Bytes {
         Refused::Restart => 4,
         Refused::Failed => 5,
         Refused::Busy => 6,
+        Refused::NeedsSnapshot => 7,
     };
     Bytes::copy_from_slice(&[status])
 }
@@ -301,6 +305,7 @@ fn take_status(from: &mut Bytes) -> Result<Result<(), Refused>, Malformed> {
         4 => Err(Refused::Restart),
         5 => Err(Refused::Failed),
         6 => Err(Refused::Busy),
+        7 => Err(Refused::NeedsSnapshot),
         _ => return Err(Malformed("status")),
     })
 }
@@ -550,6 +555,7 @@ mod tests {
             Refused::Restart,
             Refused::Failed,
             Refused::Busy,
+            Refused::NeedsSnapshot,
         ] {
             assert_eq!(read_vote_answer(refuse(why)), Ok(Err(why)));
         }

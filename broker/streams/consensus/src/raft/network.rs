@@ -36,7 +36,7 @@ use super::frame::{
 use super::lease_claim::LeaseClaim;
 use super::runtime::watch;
 use super::split_vote::SplitVote;
-use super::state::{SnapshotData, SnapshotOf};
+use super::state::{Applied, SnapshotData, SnapshotOf};
 use super::types::{LogId, Types, Vote};
 
 use crate::reachable::Reachable;
@@ -47,7 +47,7 @@ use crate::{
 
 pub(crate) use reversions::Reversions;
 pub(crate) use turns::Turns;
-pub(crate) use unanswered::Unanswered;
+pub(crate) use unanswered::{SnapshotRequests, Unanswered};
 
 /// Makes clients for the peers of one group.
 #[derive(Clone)]
@@ -69,6 +69,7 @@ pub(crate) struct Network {
     /// See [`crate::Group::announce_commit`].
     pub requested_commit: watch::Sender<u64>,
     pub machine: Weak<dyn Machine>,
+    pub applied: Arc<Applied>,
     /// Numbers the snapshot transfers of this replica.
     pub transfers: Arc<AtomicU64>,
     /// See [`Limits::snapshot_window`].
@@ -82,6 +83,9 @@ pub(crate) struct Peer {
     network: Network,
     to: NodeId,
     lane: Lane,
+    /// What this leader had applied when it began to replicate. openraft announces no commit before one of the new term,
+    /// so a follower that is needed for that could not tell which entries it has [missed](super::missed).
+    inherited_commit: Option<LogId>,
 }
 
 impl Network {
@@ -90,6 +94,7 @@ impl Network {
             network: self.clone(),
             to,
             lane,
+            inherited_commit: None,
         }
     }
 }
@@ -100,7 +105,10 @@ impl RaftNetworkFactory<Types> for Network {
     async fn new_client(&mut self, to: NodeId, _: &()) -> Peer {
         self.unanswered.forget(to);
         self.reversions.forget(to);
-        self.peer(to, Lane::Append(self.group))
+        Peer {
+            inherited_commit: self.applied.position(),
+            ..self.peer(to, Lane::Append(self.group))
+        }
     }
 
     async fn new_heartbeat_client(&mut self, to: NodeId, _: &()) -> Peer {
@@ -135,6 +143,7 @@ impl Peer {
         let action = action(request);
         let bytes = request.encode(self.network.group);
         let answer = self.network.transport.call(to, lane, bytes, timeout);
+        let unanswered = self.network.unanswered.clone();
         Box::pin(async move {
             let answer = answer.await.map_err(|error| match error {
                 TransportError::Timeout { .. } => RPCError::Timeout(Timeout {
@@ -150,6 +159,10 @@ impl Peer {
             })?;
             match read(answer) {
                 Ok(Ok(value)) => Ok(value),
+                Ok(Err(refused @ Refused::NeedsSnapshot)) => {
+                    unanswered.needs_snapshot(to);
+                    Err(RPCError::Unreachable(Unreachable::new(&refused)))
+                }
                 // An immediate retry would fail too, so make openraft back off.
                 Ok(Err(refused @ (Refused::NoGroup | Refused::Stopped | Refused::Busy))) => {
                     Err(RPCError::Unreachable(Unreachable::new(&refused)))
@@ -163,12 +176,13 @@ impl Peer {
     /// Sends an append, as [`Peer::call`] does.
     fn append(
         &self,
-        rpc: AppendEntriesRequest<Types>,
+        mut rpc: AppendEntriesRequest<Types>,
     ) -> impl Future<Output = Result<AppendResponse, RPCError<Types>>> + Send + '_ {
         let (network, (prev, last)) = (&self.network, range(&rpc));
         if let Some(commit) = rpc.leader_commit {
             (network.announced_commit).fetch_max(commit.index, Ordering::SeqCst);
         }
+        rpc.leader_commit = rpc.leader_commit.max(self.inherited_commit);
         let sent = network.reversions.sent(self.to, prev, last);
         let request = match network.lease_claim.is_waived() {
             true => Request::LeaselessAppend(rpc),
@@ -312,13 +326,15 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        self.network.unanswered.sends_snapshot(self.to);
+        let last_index = snapshot.meta.last_log_id.map_or(0, |it| it.index);
+        self.network.unanswered.sends_snapshot(self.to, last_index);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
             result = self.send_snapshot(vote, snapshot) => result,
         }
         .inspect(|_| self.network.unanswered.forget(self.to))
+        .inspect_err(|_| self.network.unanswered.snapshot_failed(self.to))
     }
 
     async fn transfer_leader(

@@ -305,8 +305,13 @@ impl Replica {
             return refuse(Refused::Busy);
         }
         self.heard.notify_one();
-        self.taken
-            .fetch_add(rpc.entries.len() as u64, Ordering::AcqRel);
+        let missed = &self.applied.missed;
+        let admitted = match missed.admit(&rpc, || self.machine()) {
+            Ok(admitted) => admitted,
+            Err(refused) => return refuse(refused),
+        };
+        let count = rpc.entries.len() as u64;
+        self.taken.fetch_add(count, Ordering::AcqRel);
         let outcome = tokio::select! {
             biased;
             outcome = self.raft.append_entries(rpc) => outcome,
@@ -315,6 +320,14 @@ impl Replica {
         };
         match outcome {
             Ok(Ok(_)) => {
+                if let Some(admitted) = admitted {
+                    missed.keep(admitted);
+                    // The entries may be applied already, or never.
+                    let is_stopped = self.stop.is_raised();
+                    missed.release(self.applied.index().max(is_stopped.then_some(u64::MAX)));
+                } else if count > 0 {
+                    missed.end();
+                }
                 if !self.is_led.swap(true, Ordering::Relaxed) {
                     self.set_election_timer(false);
                 }

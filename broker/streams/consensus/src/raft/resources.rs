@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 
 use tokio::sync::Semaphore;
 
-use super::network::Turns;
+use super::network::{SnapshotRequests, Turns};
 use super::replica::Divergences;
 use crate::log_reads::LogReads;
 use crate::reachable::Reachable;
@@ -20,6 +20,7 @@ pub(crate) struct Resources {
     pub(crate) log_reversions: Arc<AtomicU64>,
     pub(crate) divergences: Arc<Divergences>,
     pub(crate) log_reads: LogReads,
+    pub(crate) snapshot_requests: Arc<SnapshotRequests>,
     pub(super) snapshot_window: Arc<Semaphore>,
     pub(super) snapshot_turns: Arc<Turns>,
     pub(super) election_slots: Arc<Semaphore>,
@@ -32,6 +33,7 @@ impl Resources {
             gate,
             log_reversions: Arc::default(),
             divergences: Arc::default(),
+            snapshot_requests: Arc::default(),
             snapshot_window: Arc::new(Semaphore::new(limits.snapshot_window)),
             snapshot_turns: Arc::new(Turns::new(limits.snapshot_transfers)),
             log_reads: LogReads::new(limits.apply_bytes_max),

@@ -17,6 +17,7 @@ use storage::wal::Log;
 use super::continuity::Continuity;
 use super::invariants::{Invariants, Step};
 use super::log_store::decode_at;
+use super::missed::Missed;
 use super::record::Seal;
 use super::types::{Entry, LogId, SnapshotMeta, StoredMembership, Types};
 use crate::blocking;
@@ -36,9 +37,10 @@ const ENTRIES_PER_YIELD: usize = 256;
 const BYTES_PER_YIELD: usize = 4 << 20;
 
 /// A group's applied state, as seen from outside the apply task.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Applied {
     seal: Mutex<Seal>,
+    pub(super) missed: Missed,
     pub(super) checksums: Mutex<Recent>,
     role: Mutex<Option<Role>>,
     /// The latest term and leader of which openraft may not know. Locked while the machine is told its role.
@@ -404,6 +406,7 @@ impl State {
             seal.applied = Some(last);
             seal.checksum = self.checksum;
         }
+        self.applied.missed.release(Some(last.index));
         self.record_checksum();
         while let Some((_, responder)) = self.responders.pop_front_if(|it| it.0 <= last.index) {
             responder.send(());
@@ -422,6 +425,7 @@ impl Drop for State {
             self.stop.fail("Raft log failed");
         }
         self.stop.raise();
+        self.applied.missed.release(Some(u64::MAX));
     }
 }
 
@@ -495,6 +499,8 @@ impl RaftStateMachine<Types> for State {
         self.invariants.check(Step::Checkpointed(snapshot))?;
         tracing::info!(group = %self.group, applied = ?seal.applied, "snapshot installed");
         *self.applied.seal.lock() = seal;
+        self.applied.missed.release(self.applied.index());
+        self.applied.missed.end();
         self.checksum = checksum;
         *self.applied.checksums.lock() = Recent::default();
         self.record_checksum();

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use consensus::{Machine, MachineError, Role, SnapshotReader, SnapshotWriter, WriteCheckpoint};
+use consensus::{
+    Deferral, Machine, MachineError, Reservation, Role, SnapshotReader, SnapshotWriter,
+    WriteCheckpoint,
+};
 use parking_lot::Mutex;
 
 pub type Commands = Vec<(u64, Bytes)>;
@@ -31,6 +34,13 @@ pub struct State {
     pub received: usize,
     /// Snapshots wait for room before they are installed.
     pub is_full: bool,
+    /// The response to missed commands.
+    pub deferral: Option<Deferral>,
+    pub refuses_snapshots: bool,
+    /// Each reservation is a reference to this.
+    pub reservations: Arc<()>,
+    /// How often it has fallen behind.
+    pub catch_ups: usize,
     pub checkpoint_error: bool,
     /// Called while the next checkpoint is written.
     pub during_checkpoint: Option<Box<dyn FnOnce() + Send>>,
@@ -99,6 +109,19 @@ impl Machine for Ledger {
         self.state.lock().refused.push(command);
     }
 
+    fn admit_missed(
+        &self,
+        _: &mut dyn Iterator<Item = &Bytes>,
+        is_first: bool,
+    ) -> Result<Reservation, Deferral> {
+        let mut state = self.state.lock();
+        state.catch_ups += usize::from(is_first);
+        match state.deferral {
+            Some(deferral) => Err(deferral),
+            None => Ok(Box::new(state.reservations.clone())),
+        }
+    }
+
     fn checkpoint(&self, seal: Bytes) -> Result<(), MachineError> {
         let (disk, state) = (self.disk.clone(), self.state.clone());
         Arc::new(Ledger { disk, state }).capture_checkpoint(seal)?()
@@ -136,6 +159,9 @@ impl Machine for Ledger {
     fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
         let (disk, state) = (self.disk.clone(), self.state.clone());
         state.lock().received += 1;
+        if state.lock().refuses_snapshots {
+            return Err(MachineError::passing("no memory for the snapshot"));
+        }
         Ok(Box::new(Writer {
             disk,
             state,

@@ -9,6 +9,7 @@ mod ledger;
 mod local;
 mod members;
 mod memory;
+mod missed;
 mod network;
 mod quiescence;
 mod random;

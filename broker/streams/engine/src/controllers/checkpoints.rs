@@ -47,7 +47,7 @@ const FEW_GROUPS: usize = 16;
 const FREE_MEMORY_PER_INDEX: u64 = 32;
 /// A smaller index is not worth a checkpoint.
 const SMALL_INDEX_BYTES: u64 = 1 << 20;
-/// Time between two retries of the writes that failed on a full volume.
+/// Time between two retries of the writes that failed on a full volume, and between checkpoints that followers ask for.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two trims of the WAL segments that streams have borrowed from.
 const TRIM_INTERVAL: Duration = Duration::from_secs(2);
@@ -117,6 +117,7 @@ impl Checkpointer {
                 let is_full = |replica: &Replica| replica.read(|machine| machine.store().is_full());
                 let full = self.registry.due_while(Duty::RetryFull, is_full);
                 due.extend(full.iter().map(|it| it.replica.assignment().group_id()));
+                due.extend(self.env.consensus.take_snapshot_requests());
             }
             let first_of = |group| wal.log(group).first_index();
             let firsts = BTreeMap::from_iter(due.into_iter().map(|it| (it, first_of(it))));

@@ -302,7 +302,10 @@ impl Replica {
         let slowest = self
             .heard_lately()
             .into_iter()
-            .map(|replica| next.saturating_sub(replica.lag).checked_sub(1))
+            .map(|replica| {
+                let stored = next.saturating_sub(replica.lag).checked_sub(1);
+                stored.max(self.unanswered.replaced_until(replica.node))
+            })
             .min()
             .unwrap_or(Some(index));
         slowest.map(|slowest| slowest.min(index))

@@ -58,13 +58,16 @@ impl Replica {
         let Some(machine) = wal.is_full().then(|| self.machine()).flatten() else {
             return true;
         };
+        // A leader commits nothing before a follower has all earlier entries.
+        let commit_term = rpc.leader_commit.map(|it| it.leader_id.term);
+        let is_new_leader = commit_term < Some(rpc.vote.leader_id.term);
         let mut bytes = 0;
         for entry in &rpc.entries {
             let Some(command) = entry.command() else {
                 continue;
             };
-            let is_needed =
-                || Some(entry.log_id) > rpc.leader_commit && self.depends_on_full_disk();
+            let is_open = is_new_leader || Some(entry.log_id) > rpc.leader_commit;
+            let is_needed = || is_open && self.depends_on_full_disk();
             if entry.log_id.index >= self.log.next_index()
                 && !machine.is_followed_when_full()
                 && machine.takes_space(command)
