@@ -6,6 +6,7 @@ mod counters;
 mod dead_letters;
 mod determinism;
 mod fast;
+mod forecast;
 mod growth;
 mod limits;
 mod objects;
