@@ -1,5 +1,6 @@
 //! The account that grows is the one that is refused, and every refusal is visible. See `docs/reference/limits.md#memory`.
 
+mod outgrown;
 mod tenants;
 
 use e2e::raw::Client;
@@ -65,6 +66,11 @@ async fn add_keys_below(client: &Client, prefix: &str, batches: usize) -> Option
 
 async fn stores(client: &Client, subject: &str) -> bool {
     client.request(subject, "", "value").await.json()["error"].is_null()
+}
+
+async fn state_bytes(broker: &Broker, account: &str) -> u64 {
+    let name = format!("weir_account_memory_bytes{{account=\"{account}\",purpose=\"state\"}}");
+    broker.metric(&name).await.unwrap()
 }
 
 async fn refusals(broker: &Broker, account: &str, reason: &str) -> Option<u64> {

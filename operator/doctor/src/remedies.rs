@@ -52,7 +52,7 @@ fn field(finding: &Finding) -> Option<String> {
             "the Cluster's storage.size, and jetstream.fileStore if it is set"
         }
         "memory_store" => "the Cluster's jetstream.memoryStore",
-        "memory" | "queue_memory" => "the Cluster's resources.limits.memory",
+        "memory" | "queue_memory" | "catch_up_memory" => "the Cluster's resources.limits.memory",
         "replica_memory" => {
             "the Cluster's resources.limits.memory or the Account's limits.maxState"
         }

@@ -39,6 +39,8 @@ reasons! {
         "raise its memory limit (the container's, or GOMEMLIMIT), or delete data";
     ReplicaMemory "replica_memory" "the account is out of memory on another broker that has a replica"
         "raise that broker's memory limit or the account's max_state, or delete data";
+    CatchUpMemory "catch_up_memory" "a stream has outgrown this broker's memory, so its replica stays behind"
+        "raise the broker's memory limit, move the replica, or delete data";
     StateQuota "state_quota" "the account's quota for state is used up"
         "raise its max_state, or delete data";
     WildcardIndex "wildcard_index" "no memory is spare to index a stream for filters with a *, so those lookups are slower"

@@ -66,6 +66,8 @@ pub struct Memory {
     cache_charge: Holding,
     /// Counts the part of each account's state that consumers use for lanes.
     pub(crate) lanes: Arc<Pool>,
+    /// Counts the memory that entries can add which replicas have stored to catch up, but not applied yet.
+    pub(crate) unapplied: Arc<Share>,
     pub(crate) readers: readers::Lines,
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
@@ -93,6 +95,7 @@ impl Memory {
             pool,
             read_cache: Arc::new(read_cache),
             lanes: Pool::unlimited(),
+            unapplied: Pool::unlimited().share(""),
             readers: readers::Lines::default(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),

@@ -7,6 +7,7 @@ pub mod advisory;
 pub mod archive;
 mod assigned;
 pub mod batch;
+mod catch_up;
 mod checkpoint;
 mod clock;
 mod directory;
@@ -85,6 +86,7 @@ pub struct Replica {
     files: Files,
     archiving: archive::Archiving,
     pub(crate) admission: Admission,
+    catch_up: catch_up::CatchUp,
     reopening: Mutex<Reopening>,
     /// Set when this replica stops permanently.
     ended: watch::Sender<bool>,
@@ -121,6 +123,7 @@ impl Replica {
             log: Log::new(env.node().0 ^ env.options.start_id),
             files: Files::new(directory),
             archiving: archive::Archiving::default(),
+            catch_up: catch_up::CatchUp::default(),
             reopening: Mutex::default(),
             ended: watch::Sender::new(false),
             env: env.common.clone(),

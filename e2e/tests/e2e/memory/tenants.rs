@@ -5,11 +5,6 @@ use super::*;
 /// The pool is half of this.
 const LIMIT: u64 = 64 * MIB;
 
-async fn state_bytes(broker: &Broker, account: &str) -> u64 {
-    let name = format!("weir_account_memory_bytes{{account=\"{account}\",purpose=\"state\"}}");
-    broker.metric(&name).await.unwrap()
-}
-
 /// Creates a bucket that stays below one segment, so that its charge does not depend on checkpoints. It takes 6 MB.
 async fn add_bucket(client: &Client, name: &str) {
     let subjects = [format!("{name}.>")];

@@ -26,6 +26,9 @@ const ACCOUNTS_MIN: usize = 16;
 const QUOTA_PER_EXCESS: u64 = 16;
 /// The consumers that an account may have whatever its quota, about a hundred. They are how it empties its streams.
 const CONSUMER_BYTES_BESIDE_QUOTA: u64 = 640 << 10;
+/// A snapshot may take the pool beyond its size by that size divided by this, or a small one by twice as much. Its sender
+/// counts indexes that the receiver will not have, and queues drain.
+const POOL_PER_SNAPSHOT_EXCESS: u64 = 16;
 /// A checkpoint takes up to a segment's size for a moment, which must not stop state in a small pool.
 const CHECKPOINT_BYTES: u64 = 10 << 20;
 
@@ -132,6 +135,14 @@ impl Pool {
         self.limit() / 16 * 13
     }
 
+    /// How much a snapshot may add to a replica. It may hold what this server has admitted, in any order, so the threshold
+    /// does not apply.
+    pub fn snapshot_headroom(&self) -> u64 {
+        let excess = self.limit() / POOL_PER_SNAPSHOT_EXCESS;
+        let left = |excess: u64| (self.limit() + excess).saturating_sub(self.used());
+        left(excess).max(left(2 * excess).min(self.floor()))
+    }
+
     /// The queues that limit growth: those beyond the reserve, which exists for them. Backlogs never do, because they are
     /// evicted.
     fn excess_queues(&self) -> u64 {
@@ -233,6 +244,17 @@ impl Share {
             && self.quota_headroom() > 0
             && supply.free > supply.reserve / 2
             && supply.headroom(held, Margin::State) > 0
+    }
+
+    /// How much a replica that holds `held` may grow by what was admitted without this server. The threshold for new
+    /// state applies to all of the account's state and consumers.
+    pub fn catch_up_headroom(&self, held: u64) -> u64 {
+        let supply = self.pool.lasting_supply();
+        let of_account = supply.headroom(self.state_bytes(), Margin::State);
+        match self.admits_stream_alone(held) {
+            true => of_account.max(supply.floor),
+            false => of_account,
+        }
     }
 
     /// Whether state exceeds the pool, and this account has a large part in that.

@@ -42,13 +42,13 @@ pub struct Admission {
     memory: Arc<Holding>,
     consumer_memory: Holding,
     /// The MQTT session store that a leader builds from the stream, if that is a journal.
-    session_store: Holding,
+    pub(super) session_store: Holding,
     /// The recent sizes of the stream's contents, of its consumers and of its session store.
     content_turnover: Tracker,
     consumer_turnover: Tracker,
     session_turnover: Tracker,
     /// Whether the store keeps payloads in memory.
-    is_in_memory: bool,
+    pub(super) is_in_memory: bool,
     /// Charges a token index before it is built, so that searches of several streams cannot take the same memory.
     take_spare: messages::TakeSpareMemory,
     /// The store's write buffer. The server chooses its size, so the account is not charged.
@@ -90,6 +90,11 @@ impl Admission {
             live_bytes: Mutex::default(),
             batches: env.batches.fast(account),
         }
+    }
+
+    /// All memory that is charged for the replica.
+    pub(super) fn held_bytes(&self) -> u64 {
+        self.memory.amount() + self.consumer_memory.amount() + self.session_store.amount()
     }
 
     /// Streams write in small pieces once all write buffers together take a quarter of what is free.

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{
-    Machine, MachineError, PendingApply, Role, SnapshotReader, SnapshotWriter, WriteCheckpoint,
+    Deferral, Machine, MachineError, PendingApply, Reservation, Role, SnapshotReader,
+    SnapshotWriter, WriteCheckpoint,
 };
 use jetstream::command::Action;
 use jetstream::{ApiError, Command};
@@ -109,6 +110,14 @@ impl Machine for Replica {
 
     fn takes_space(&self, command: &Bytes) -> bool {
         Command::decode(command.clone()).is_ok_and(|it| LogGate::applies_to(&it.action))
+    }
+
+    fn admit_missed(
+        &self,
+        commands: &mut dyn Iterator<Item = &Bytes>,
+        is_first: bool,
+    ) -> Result<Reservation, Deferral> {
+        self.admit_missed_commands(commands, is_first)
     }
 
     fn follower_lag_max(&self, command: &Bytes) -> Duration {

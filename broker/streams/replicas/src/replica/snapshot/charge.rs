@@ -11,10 +11,6 @@ const FREE_PER_DUPLICATES: u64 = 8;
 /// Less than this is not worth another store.
 const DUPLICATE_BYTES_MIN: u64 = 64 << 10;
 
-/// A snapshot may take the pool beyond its size by that size divided by this. Its sender counts indexes that the
-/// receiver will not have, and queues drain.
-const POOL_PER_EXCESS: u64 = 16;
-
 /// An empty holding for what a transfer needs only while it runs.
 pub(super) fn transient(replica: &Replica) -> Holding {
     let share = replica.env.memory.pool.share(SNAPSHOTS_ACCOUNT);
@@ -39,15 +35,9 @@ impl Charge {
         }
     }
 
-    /// Reserves what the sender's state takes beyond the replica's. It was admitted without this server if that was away,
-    /// so it may not fit. The replica then stays behind, rather than end the server and its other streams.
-    pub(super) fn reserve(&mut self, sender_bytes: u64, own_bytes: u64) -> Result<(), Reason> {
-        let pool = self.growth.share().pool();
-        let available = pool.limit() + pool.limit() / POOL_PER_EXCESS + self.growth.amount();
-        let growth = sender_bytes.saturating_sub(own_bytes);
-        if growth > pool.floor().max(available.saturating_sub(pool.used())) {
-            return Err(Reason::Memory);
-        }
+    /// Reserves what the sender's state takes beyond the replica's, if that fits.
+    pub(super) fn reserve(&mut self, replica: &Replica, sender_bytes: u64) -> Result<(), Reason> {
+        let growth = replica.admit_snapshot_memory(sender_bytes, self.growth.amount())?;
         self.announced_bytes = growth;
         self.growth.set(growth.max(self.growth.amount()));
         Ok(())

@@ -136,7 +136,7 @@ impl Reader {
     fn announce_size(&mut self) {
         let size = self.replica.read(|machine| Size {
             stream_bytes: machine.store().bytes(),
-            memory_bytes: machine.memory_bytes(),
+            memory_bytes: self.replica.leader_bytes(machine),
             sent_bytes: match self.sends_references {
                 true => disk_bytes(machine.store()),
                 false => machine.store().bytes(),

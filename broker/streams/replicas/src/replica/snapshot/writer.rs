@@ -155,8 +155,7 @@ impl Staging {
             note_refused_snapshot(replica, &shortfall);
             return Err(MachineError::passing(shortfall));
         }
-        let own_bytes = replica.read(StreamMachine::memory_bytes);
-        if let Err(reason) = staged.memory.reserve(size.memory_bytes, own_bytes) {
+        if let Err(reason) = staged.memory.reserve(replica, size.memory_bytes) {
             self.discard(replica);
             replica.refusal(reason, 1);
             return Err(MachineError::passing(reason.cause()));

@@ -117,7 +117,7 @@ async fn a_snapshot_whose_state_does_not_fit_is_refused_until_it_does() {
     let neighbour = pool.share("B").hold(Purpose::State, 2 * pool.limit());
     assert!(first_chunk().unwrap_err().may_pass());
     let share = follower.memory_share();
-    assert_eq!(share.refusals(), [(budget::Reason::Memory, 1)]);
+    assert_eq!(share.refusals(), [(budget::Reason::CatchUpMemory, 1)]);
     drop(neighbour);
     first_chunk().unwrap();
     assert!(share.used(Purpose::State) >= leader.read(|it| it.memory_bytes()));
