@@ -21,6 +21,9 @@ use crate::meta::Assignment;
 
 /// A stream may have this many consumers although its account's others have used up their memory. Reading it takes one.
 const READERS_MIN: usize = 4;
+/// While a stream's consumers take this many times the memory of their configurations, a new one is admitted like their
+/// pending messages. So it does not matter whether the consumers or their messages come first.
+const PENDING_PER_CONFIG: u64 = 8;
 /// A stream counts as removing its contents if the next of them expires within this time.
 const REMOVAL_HORIZON_NS: i64 = 1_000_000_000;
 /// A stream's write size while memory is short.
@@ -256,8 +259,11 @@ impl Replica {
             turnover.thaw();
             return Ok(());
         }
+        let consumer_bytes = self.admission.consumer_memory.amount();
+        let is_mostly_pending = consumer_bytes > PENDING_PER_CONFIG * turnover.size();
+        let counts_as_pending = count < READERS_MIN || is_mostly_pending;
         let is_exempt =
-            turnover.may_grow(false) || (count < READERS_MIN && pressure < Pressure::Critical);
+            turnover.may_grow(false) || (counts_as_pending && pressure < Pressure::Critical);
         match is_exempt && !self.memory_share().has_overrun_pool() {
             true => Ok(()),
             false => Err(limit),

@@ -37,6 +37,11 @@ impl Tracker {
         (self.turnover.lock()).record(Instant::now(), size, is_admitted);
     }
 
+    /// The size that was recorded last.
+    pub(super) fn size(&self) -> u64 {
+        self.turnover.lock().size
+    }
+
     /// Notes an admission within the threshold.
     pub(super) fn thaw(&self) {
         self.is_frozen.store(false, Relaxed);
