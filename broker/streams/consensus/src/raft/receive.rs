@@ -10,6 +10,7 @@ use openraft::storage::Snapshot;
 use openraft::vote::RaftVote;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::frame::{
     Refused, SnapshotPart, SnapshotProgress, refuse, resume_answer, snapshot_answer,
@@ -22,6 +23,9 @@ use crate::{BoxFuture, SnapshotWriter, blocking};
 
 /// How long a part waits for those before it.
 const REORDER_MAX: Duration = Duration::from_secs(30);
+/// The pause after a failure grows by the first of these each time that its cause is repeated.
+const PAUSE_STEP: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The transfer under way, at most one: a new one takes the place of an old one.
 #[derive(Default)]
@@ -30,11 +34,36 @@ pub(crate) struct Receiver {
     /// The leader, the transfer and the part that is being stored or comes next.
     expected: watch::Sender<Option<(Vote, u64, u64)>>,
     latest_install: Mutex<Option<Install>>,
-    /// Why the last transfer failed. The sender repeats its attempt several times a second, so a cause is logged once.
-    last_error: Mutex<Option<String>>,
+    failure: Mutex<Option<Failure>>,
+}
+
+/// Why the latest transfers have failed. The sender tries several times a second, and reads a chunk each time.
+struct Failure {
+    cause: String,
+    repetitions: u32,
+    at: Instant,
 }
 
 impl Receiver {
+    /// Returns how often this cause has been repeated.
+    fn note_failure(&self, cause: String) -> u32 {
+        let mut failure = self.failure.lock();
+        let same = failure.take().filter(|it| it.cause == cause);
+        let repetitions = same.map_or(0, |it| it.repetitions.saturating_add(1));
+        *failure = Some(Failure {
+            cause,
+            repetitions,
+            at: Instant::now(),
+        });
+        repetitions
+    }
+
+    fn is_paused(&self) -> bool {
+        let pause = |failure: &Failure| (PAUSE_STEP * failure.repetitions).min(PAUSE_MAX);
+        let failure = self.failure.lock();
+        (failure.as_ref()).is_some_and(|it| it.at.elapsed() < pause(it))
+    }
+
     /// Drops the partial transfer, and with it the reference to the machine.
     pub(super) fn forget(&self) {
         self.expected.send_replace(None);
@@ -63,7 +92,7 @@ impl Replica {
         let Some(machine) = self.machine() else {
             return refuse(Refused::Stopped);
         };
-        if self.is_installing() {
+        if self.is_installing() || self.receiver.is_paused() {
             return refuse(Refused::Busy);
         }
         match blocking::run_guarded(self.blocking(), self.stop(), move || {
@@ -105,8 +134,7 @@ impl Replica {
                     return refuse(Refused::Busy);
                 }
                 Err(error) => {
-                    let text = error.to_string();
-                    if self.receiver.last_error.lock().replace(text.clone()) != Some(text) {
+                    if self.receiver.note_failure(error.to_string()) == 0 {
                         tracing::warn!(group = %self.group(), %error, "cannot store received snapshot chunk");
                     }
                     self.receiver.expected.send_replace(None);
@@ -186,7 +214,7 @@ impl Replica {
     }
 
     async fn finish(&self, transfer: Transfer, seal: Bytes) -> Bytes {
-        *self.receiver.last_error.lock() = None;
+        *self.receiver.failure.lock() = None;
         let Ok(seal) = Seal::decode(seal) else {
             return refuse(Refused::Malformed);
         };

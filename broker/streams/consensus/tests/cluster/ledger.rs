@@ -159,9 +159,6 @@ impl Machine for Ledger {
     fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
         let (disk, state) = (self.disk.clone(), self.state.clone());
         state.lock().received += 1;
-        if state.lock().refuses_snapshots {
-            return Err(MachineError::passing("no memory for the snapshot"));
-        }
         Ok(Box::new(Writer {
             disk,
             state,
@@ -192,6 +189,9 @@ struct Writer {
 
 impl SnapshotWriter for Writer {
     fn chunk(&mut self, mut chunk: Bytes) -> Result<(), MachineError> {
+        if self.state.lock().refuses_snapshots {
+            return Err(MachineError::passing("no memory for the snapshot"));
+        }
         let index = chunk.get_u64();
         self.commands.push((index, chunk));
         Ok(())

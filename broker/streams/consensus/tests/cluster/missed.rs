@@ -61,6 +61,14 @@ async fn a_follower_gets_a_snapshot_on_request_and_pins_no_log_while_it_refuses_
         })
         .await;
     }
+    let began = tokio::time::Instant::now();
+    let attempts = ledger.state().received + 8;
+    until("it has refused more", || {
+        ledger.state().received >= attempts
+    })
+    .await;
+    // The clock is simulated. Without the receiver's pauses, an attempt follows within 400 ms.
+    assert!(began.elapsed().as_secs() >= 6);
     assert_eq!(ledger.len(), 10);
 
     ledger.state().refuses_snapshots = false;
