@@ -244,8 +244,8 @@ impl Engine {
         let clocks = clocks::ClockMonitor::new(&self.env, cluster);
         let votes = clocks.compare().await;
         exclusion::check(&cluster.member).await;
-        let reconciler =
-            Reconciler::start(self.env.clone(), api.clone(), quotas(), changed(), changes).await;
+        let start = Reconciler::start(self.env.clone(), api.clone(), quotas(), changed(), changes);
+        let reconciler = self.env.memory.while_loading(start).await;
         usage::settle_offer(&cluster.env, &cluster.registry);
         cluster.member.ready.send_replace(true);
         tasks.spawn(reconciler.run());

@@ -4,6 +4,7 @@ pub(crate) mod readers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use budget::{Holding, Pool, Pressure, Purpose, Reason, Share};
@@ -68,6 +69,7 @@ pub struct Memory {
     pub(crate) lanes: Arc<Pool>,
     /// Counts the memory that entries can add which replicas have stored to catch up, but not applied yet.
     pub(crate) unapplied: Arc<Share>,
+    is_loading: AtomicBool,
     pub(crate) readers: readers::Lines,
     disk_reads: Arc<Semaphore>,
     disk_writes: Arc<Semaphore>,
@@ -96,6 +98,7 @@ impl Memory {
             read_cache: Arc::new(read_cache),
             lanes: Pool::unlimited(),
             unapplied: Pool::unlimited().share(""),
+            is_loading: AtomicBool::new(false),
             readers: readers::Lines::default(),
             disk_reads: Arc::new(Semaphore::new(DISK_READS_MAX)),
             disk_writes: Arc::new(Semaphore::new(DISK_WRITES_MAX)),
@@ -109,6 +112,18 @@ impl Memory {
 
     pub fn server_share(&self) -> &Arc<Share> {
         self.cache_charge.share()
+    }
+
+    /// Runs the start of a server. A replica is charged only once it has loaded, so none may catch up meanwhile.
+    pub async fn while_loading<T>(&self, load: impl Future<Output = T>) -> T {
+        self.is_loading.store(true, Ordering::SeqCst);
+        let loaded = load.await;
+        self.is_loading.store(false, Ordering::SeqCst);
+        loaded
+    }
+
+    pub(crate) fn is_loading(&self) -> bool {
+        self.is_loading.load(Ordering::SeqCst)
     }
 
     /// Charges the read cache, and shrinks it if its memory is needed elsewhere.

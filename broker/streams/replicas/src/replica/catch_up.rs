@@ -15,7 +15,7 @@ use jetstream::{Command, StreamMachine};
 use super::Replica;
 use crate::level::Feature;
 
-/// A level size fluctuates, so a replica may always grow by its size divided by this.
+/// A level size fluctuates, so a replica may grow beyond any threshold by its size divided by this.
 const SIZE_PER_FLUCTUATION: u64 = 16;
 /// On a full server, unapplied entries may be forecast at what a snapshot could add, divided by this. Most of them only
 /// replace state.
@@ -37,14 +37,14 @@ impl Replica {
         commands: &mut dyn Iterator<Item = &Bytes>,
         is_first: bool,
     ) -> Result<Reservation, Deferral> {
-        // A failed replica skips commands, so its memory would not show them before it is reopened.
-        if self.stop_reason().is_some() {
-            return Err(Deferral::Busy);
-        }
         let held = self.admission.held_bytes();
         if is_first {
             self.catch_up.former_bytes.store(held, Relaxed);
             self.catch_up.has_asked_for_snapshot.store(false, Relaxed);
+        }
+        // A failed replica skips commands, so its memory would not show them before it is reopened.
+        if self.env.memory.is_loading() || self.stop_reason().is_some() {
+            return Err(Deferral::Busy);
         }
         let former = self.catch_up.former_bytes.load(Relaxed);
         let share = self.memory_share();
@@ -56,7 +56,7 @@ impl Replica {
 
         // A snapshot without a size would be no safer.
         let has_sizes = self.env.level.has(Feature::SnapshotSizes);
-        let has_grown = held > former + former / SIZE_PER_FLUCTUATION;
+        let has_grown = held > former + self.fluctuation(former);
         let has_outgrown = has_sizes && has_grown && headroom == 0;
         let available = share.pool().snapshot_headroom().max(share.pool().floor());
         if !has_outgrown && total <= headroom.max(available / AVAILABLE_PER_UNAPPLIED) {
@@ -77,6 +77,15 @@ impl Replica {
             );
         }
         Err(Deferral::NeedsSnapshot)
+    }
+
+    /// By how much a replica of this size may grow on a full server. That is granted at each absence, so it ends where
+    /// the pool takes no snapshot at all.
+    fn fluctuation(&self, size_bytes: u64) -> u64 {
+        match self.env.memory.pool.snapshot_headroom() {
+            0 => 0,
+            _ => size_bytes / SIZE_PER_FLUCTUATION,
+        }
     }
 
     /// The memory that the commands can add. The second value is false if the state was locked, and that raised it.
@@ -117,7 +126,7 @@ impl Replica {
         let own_bytes = self.read(|machine| self.leader_bytes(machine));
         let growth = sender_bytes.saturating_sub(own_bytes);
         let headroom = self.env.memory.pool.snapshot_headroom() + reserved_bytes;
-        match growth <= headroom.max(self.admission.held_bytes() / SIZE_PER_FLUCTUATION) {
+        match growth <= headroom.max(self.fluctuation(self.admission.held_bytes())) {
             true => Ok(growth),
             false => Err(Reason::CatchUpMemory),
         }

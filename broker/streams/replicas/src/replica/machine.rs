@@ -155,6 +155,9 @@ impl Machine for Replica {
 
     fn receive(&self) -> Result<Box<dyn SnapshotWriter>, MachineError> {
         let replica = self.this().ok_or_else(closing)?;
+        if self.env.memory.is_loading() {
+            return Err(MachineError::passing("the server is loading its replicas"));
+        }
         archive::admit_snapshot(self)?;
         Ok(Box::new(snapshot::Writer::new(replica)))
     }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use budget::{Pool, Purpose};
+use consensus::Deferral;
 
 use super::*;
 use crate::env::StorageEnv;
@@ -121,6 +122,53 @@ async fn a_snapshot_whose_state_does_not_fit_is_refused_until_it_does() {
     drop(neighbour);
     first_chunk().unwrap();
     assert!(share.used(Purpose::State) >= leader.read(|it| it.memory_bytes()));
+}
+
+fn admit_tick(replica: &Replica, is_first: bool) -> Result<(), Deferral> {
+    let tick = Command {
+        time_ns: 1,
+        proposal: None,
+        action: Action::Tick,
+    };
+    let admitted = replica.admit_missed(&mut [tick.encode()].iter(), is_first);
+    admitted.map(drop)
+}
+
+#[tokio::test]
+async fn nothing_catches_up_before_the_server_has_loaded_its_replicas() {
+    let env = env(&SimFs::new(1));
+    let follower = bucket(&env);
+    let load = async {
+        assert_eq!(admit_tick(&follower, true), Err(Deferral::Busy));
+        assert!(follower.receive().is_err_and(|it| it.may_pass()));
+    };
+    env.memory.while_loading(load).await;
+    assert_eq!(admit_tick(&follower, false), Ok(()));
+    assert!(follower.receive().is_ok());
+}
+
+#[tokio::test]
+async fn small_growth_in_each_absence_ends_beyond_the_pool() {
+    let env = env(&SimFs::new(1));
+    let follower = bucket(&env);
+    put(&[&follower], 0..KEYS, 1, 8);
+    follower.update_memory();
+    let own_bytes = follower.read(|it| follower.leader_bytes(it));
+    let neighbour = env.memory.pool.share("B").holding(Purpose::State);
+    for (used_bytes, is_admitted) in [(POOL_BYTES, true), (POOL_BYTES / 8 * 9, false)] {
+        neighbour.set(0);
+        neighbour.set(used_bytes - env.memory.pool.used());
+        let grown = follower.admit_snapshot_memory(own_bytes + own_bytes / 20, 0);
+        assert_eq!(grown.is_ok(), is_admitted);
+        assert_eq!(follower.admit_snapshot_memory(own_bytes, 0), Ok(0));
+    }
+
+    assert_eq!(admit_tick(&follower, true), Ok(()));
+    put(&[&follower], KEYS..KEYS + KEYS / 50, 1, 8);
+    follower.update_memory();
+    assert_eq!(admit_tick(&follower, false), Err(Deferral::NeedsSnapshot));
+    neighbour.set(POOL_BYTES - own_bytes);
+    assert_eq!(admit_tick(&follower, false), Ok(()));
 }
 
 #[tokio::test]
