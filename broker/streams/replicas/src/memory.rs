@@ -1,6 +1,7 @@
 //! JetStream's use of the server's memory, and what the other servers of the cluster report about theirs.
 
 pub(crate) mod readers;
+pub(crate) mod unsaved;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -69,6 +70,7 @@ pub struct Memory {
     pub(crate) lanes: Arc<Pool>,
     /// Counts the memory that entries can add which replicas have stored to catch up, but not applied yet.
     pub(crate) unapplied: Arc<Share>,
+    pub unsaved: Arc<unsaved::Unsaved>,
     is_loading: AtomicBool,
     pub(crate) readers: readers::Lines,
     disk_reads: Arc<Semaphore>,
@@ -93,6 +95,7 @@ impl Memory {
         Memory {
             uploads: slots(),
             downloads: slots(),
+            unsaved: unsaved::Unsaved::new(&pool.share(cache_account)),
             cache_charge: pool.share(cache_account).holding(Purpose::Caches),
             pool,
             read_cache: Arc::new(read_cache),

@@ -75,7 +75,24 @@ impl Checkpointer {
     }
 
     pub(crate) async fn run(self) {
-        futures::join!(self.bound_log(), self.sweep(), trim(&self.env));
+        futures::join!(
+            self.free_loaded_indexes(),
+            self.bound_log(),
+            self.sweep(),
+            trim(&self.env)
+        );
+    }
+
+    /// After a crash, a store reserves memory for the indexes that its last checkpoint had moved to their files, because
+    /// only the next one records that. Without a log, nothing else would ask for it.
+    async fn free_loaded_indexes(&self) {
+        let mut all = self.registry.all();
+        all.retain(|local| {
+            let indexes = local.replica.read(|it| it.store().pending_indexes());
+            indexes.reserved_bytes > 0 && indexes.finished_bytes > SMALL_INDEX_BYTES
+        });
+        let groups = all.iter().map(|it| it.replica.assignment().group_id());
+        self.checkpoint_all(groups.collect()).await;
     }
 
     /// Shortens the replay at the next start, longest logs first. The WAL has everything, so none of this is required.
@@ -107,6 +124,7 @@ impl Checkpointer {
             let mut due = wal.groups_to_checkpoint();
             due.extend(self.groups_with_large_index());
             let is_pressed = !due.is_empty();
+            due.extend(self.groups_with_freed_memory());
             if !self.env.is_clustered() && Instant::now() >= next_tick {
                 next_tick = Instant::now() + TICK;
                 due.extend(self.due_when_standalone(&mut quiet));
@@ -161,6 +179,22 @@ impl Checkpointer {
             })
         });
         groups
+    }
+
+    /// The groups that a restart would load with the most memory beyond their present size.
+    fn groups_with_freed_memory(&self) -> Vec<GroupId> {
+        let Some(mut due_bytes) = self.env.memory.unsaved.due_bytes() else {
+            return Vec::new();
+        };
+        let mut all = self.registry.all();
+        all.sort_by_cached_key(|local| std::cmp::Reverse(local.replica.unsaved_bytes()));
+        let largest = all.iter().take_while(|local| {
+            let bytes = local.replica.unsaved_bytes();
+            let is_due = due_bytes > 0 && bytes > 0;
+            due_bytes = due_bytes.saturating_sub(bytes);
+            is_due
+        });
+        Vec::from_iter(largest.map(|it| it.replica.assignment().group_id()))
     }
 
     fn due_when_standalone(&self, quiet: &mut Quiet) -> Vec<GroupId> {

@@ -93,6 +93,7 @@ impl Replica {
         let mut pages = self.files.directory.pages.open(&*self.storage.fs);
         let mut loan_bytes = None;
         let (checkpoint, memory_bytes) = self.owner.begin_checkpoint(|machine| {
+            self.admission.peak.captured(machine.memory_bytes());
             let encoded = machine.encode_paged_state(&mut pages);
             let segment_list_bytes = machine.store().pending_indexes().segment_list_bytes;
             self.files
@@ -141,6 +142,7 @@ impl Replica {
         }
         ended.map_err(store_error)?;
         self.update_memory();
+        self.admission.peak.saved();
         directory.pages.checkpointed(fs, captured.pages);
         Ok(())
     }

@@ -17,6 +17,7 @@ use super::quota::Share;
 use crate::batches::OpenBatches;
 use crate::env::Env;
 use crate::memory;
+use crate::memory::unsaved::Peak;
 use crate::meta::Assignment;
 
 /// A stream may have this many consumers although its account's others have used up their memory. Reading it takes one.
@@ -46,6 +47,8 @@ pub struct Admission {
     consumer_memory: Holding,
     /// The MQTT session store that a leader builds from the stream, if that is a journal.
     pub(super) session_store: Holding,
+    /// What a restart would take beyond that.
+    pub(super) peak: Peak,
     /// The recent sizes of the stream's contents, of its consumers and of its session store.
     content_turnover: Tracker,
     consumer_turnover: Tracker,
@@ -73,6 +76,7 @@ impl Admission {
             memory: memory.clone(),
             consumer_memory: share.holding(Purpose::Consumers),
             session_store: share.holding(Purpose::State),
+            peak: Peak::new(&env.memory.unsaved),
             content_turnover: Tracker::new(),
             consumer_turnover: Tracker::new(),
             session_turnover: Tracker::new(),
@@ -192,6 +196,11 @@ impl Replica {
         }
     }
 
+    /// The memory that it has freed since its last checkpoint.
+    pub fn unsaved_bytes(&self) -> u64 {
+        self.admission.peak.freed_bytes()
+    }
+
     /// Reports its memory to the server's pool.
     pub fn update_memory(&self) {
         self.read(|machine| self.charge_memory(machine));
@@ -200,7 +209,12 @@ impl Replica {
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
         let admission = &self.admission;
         let consumer_bytes = machine.consumers().memory_bytes();
-        let bytes = memory::idle_stream_bytes(self.env.is_clustered()) + machine.memory_bytes();
+        let state_bytes = machine.memory_bytes();
+        let bytes = memory::idle_stream_bytes(self.env.is_clustered()) + state_bytes;
+        // A store in memory starts empty.
+        if !admission.is_in_memory {
+            admission.peak.record(state_bytes);
+        }
         admission.memory.set(bytes - consumer_bytes);
         admission.consumer_memory.set(consumer_bytes);
         admission.charge_buffer(machine);

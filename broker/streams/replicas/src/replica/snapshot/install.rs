@@ -102,6 +102,7 @@ impl Complete {
         }
         let before_bytes = replica.read(StreamMachine::memory_bytes);
         drop(replica.owner.release(self.merge.is_some()));
+        replica.admission.peak.forget();
         replica.update_memory();
         let freed_bytes = before_bytes.saturating_sub(replica.read(StreamMachine::memory_bytes));
         self.progress.released = Some(replica.memory_share().hold(Purpose::State, freed_bytes));
