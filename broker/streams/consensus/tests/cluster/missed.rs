@@ -96,3 +96,18 @@ async fn a_new_leader_that_needs_the_follower_does_not_bypass_its_machine() {
     cluster.agree().await;
     assert_eq!(cluster.server(behind).ledger().state().installed, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_only_successor_lacks_entries_leads_again() {
+    let (mut cluster, leader, behind) = with_missed_entries(Deferral::Busy).await;
+    let other = (1..=3).find(|id| ![leader, behind].contains(id));
+    cluster.crash(other.expect("a follower")).await;
+    let group = cluster.server(leader).group().clone();
+    let term = group.term();
+    group.transfer_leader(Some(node(behind))).await.unwrap_err();
+    until("it has campaigned", || group.term() > term).await;
+    cluster.server(behind).ledger().state().deferral = None;
+    assert_eq!(cluster.leader().await, leader);
+    cluster.commit(leader, 1).await;
+    cluster.agree().await;
+}

@@ -1,8 +1,8 @@
 //! Leadership transfers.
 //!
 //! A leader that has begun a transfer has given up its lease and takes no commands, and it cannot take that back. So
-//! if the target does not campaign, the leader hands over to another voter. A target that is lost during its campaign
-//! is replaced like a lost leader ([`Replica::take_over_from`]).
+//! if the target does not campaign, the leader hands over to another voter, and in the end campaigns itself. A
+//! target that is lost during its campaign is replaced like a lost leader ([`Replica::take_over_from`]).
 
 use super::change::closed;
 use super::*;
@@ -83,25 +83,40 @@ impl Replica {
     /// Hands over to another voter each time the target is lost or does not campaign in time, until `term` has ended.
     async fn fall_back(self: Arc<Self>, term: u64, mut target: NodeId) {
         let mut failed = Vec::new();
-        let mut metrics = self.raft.server_metrics();
         for _ in 0..FALLBACKS_MAX {
-            let has_ended = metrics
-                .wait_until(|it| it.state != ServerState::Leader || it.vote.leader_id.term != term);
             tokio::select! {
                 biased;
-                () = self.stop.stopped() => return,
-                _ = has_ended => return,
+                () = self.leadership_ended(term) => return,
                 () = self.reachable.lost(target) => {}
                 () = tokio::time::sleep(self.options.timing.transfer_timeout()) => {}
             }
             failed.push(target);
             let Some(next) = self.fallback_target(&failed) else {
-                return;
+                break;
             };
             tracing::warn!(group = %self.group, %target, %next, "the next leader did not take over; handing over again");
             target = next;
             // An error means that the group stops, which is noticed elsewhere.
             self.raft.trigger().transfer_leader(target).await.ok();
+        }
+        let timing = &self.options.timing;
+        let ended = timeout(timing.election_max(), self.leadership_ended(term));
+        // If the others lack entries, none of them can win, and a leader has no election timeout.
+        if ended.await.is_err() && self.is_eligible() {
+            self.note_campaign("no other replica took over");
+            let request = TransferLeaderRequest::new(self.vote(), self.options.node, None);
+            self.raft.handle_transfer_leader(request).await.ok();
+        }
+    }
+
+    async fn leadership_ended(&self, term: u64) {
+        let mut metrics = self.raft.server_metrics();
+        let has_ended = metrics
+            .wait_until(|it| it.state != ServerState::Leader || it.vote.leader_id.term != term);
+        tokio::select! {
+            biased;
+            () = self.stop.stopped() => {}
+            _ = has_ended => {}
         }
     }
 
