@@ -52,8 +52,14 @@ impl Edges {
         }
     }
 
+    /// The size of a shard depends on its random hashes. Peers are told this figure, so for a single shard it is an
+    /// estimate, which a simulation can repeat.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.slots * size_of::<Edge>() + self.shards.capacity() * size_of::<Shard>()
+        let slots = match self.shards.len() {
+            1 => self.len * 3 / 2,
+            _ => self.slots,
+        };
+        slots * size_of::<Edge>() + self.shards.capacity() * size_of::<Shard>()
     }
 
     #[inline]

@@ -141,7 +141,10 @@ impl TokenIndex {
             .iter()
             .filter_map(OnceLock::get)
             .map(|lists| {
-                lists.heads.allocation_size() + lists.links.capacity() * size_of::<Link>()
+                // The table's own size depends on its random hashes, which a simulation could not repeat.
+                let buckets = (lists.heads.len() * 8 / 7 + 1).next_power_of_two();
+                buckets * (size_of::<(u32, Head)>() + 1)
+                    + lists.links.capacity() * size_of::<Link>()
             });
         bytes.sum::<usize>() as u64
     }

@@ -8,6 +8,9 @@ use hashbrown::HashTable;
 /// A single table is divided at this many entries.
 const UNSHARDED_MAX: usize = 14_000;
 const SHARDS: u32 = 32;
+/// hashbrown has a control byte for each bucket, and repeats one group of them.
+const BUCKET_BYTES: usize = size_of::<Slot>() + 1;
+const CONTROL_BYTES: usize = 16;
 
 /// Where an id is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub(super) struct Slots {
     len: usize,
     /// The sum of the tables' allocations.
     bytes: usize,
+    /// The most entries since a single table last shrank.
+    peak: usize,
 }
 
 /// Repeats a 32-bit hash in both halves, because the table uses the low bits for buckets and the high bits for tags.
@@ -39,8 +44,14 @@ fn shard_of(hash: u32) -> usize {
 }
 
 impl Slots {
+    /// When a table doubles depends on its random hashes. Peers are told this figure, so for a single table it is an upper
+    /// bound, which a simulation can repeat.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes
+        match self.tables.len() {
+            // A table doubles at the earliest when 7/16 of its buckets are in use.
+            1 => (1 << (self.peak.max(2) * 32 / 7).ilog2()) * BUCKET_BYTES + CONTROL_BYTES,
+            _ => self.bytes,
+        }
     }
 
     fn position(&self, hash: u32) -> usize {
@@ -64,19 +75,23 @@ impl Slots {
         self.change(slot.hash, |table| {
             table.insert_unique(widen(slot.hash), slot, |it| widen(it.hash));
         });
+        self.peak = self.peak.max(self.len);
     }
 
     pub(super) fn remove(&mut self, slot: Slot) {
+        let is_sharded = self.tables.len() > 1;
         self.change(slot.hash, |table| {
             if let Ok(found) = table.find_entry(widen(slot.hash), |other| *other == slot) {
                 found.remove();
             }
-            if table.len() < table.capacity() / 8 {
+            if is_sharded && table.len() < table.capacity() / 8 {
                 table.shrink_to(2 * table.len(), |it| widen(it.hash));
             }
         });
         if self.len == 0 {
             *self = Slots::default();
+        } else if !is_sharded && self.len < self.peak / 8 {
+            self.rebuild(1);
         }
     }
 
@@ -111,6 +126,26 @@ mod tests {
             page: 0,
             offset: number,
         }
+    }
+
+    #[test]
+    fn a_single_table_is_charged_the_same_bound_whatever_its_hashes() {
+        let charges = [0, 1 << 20].map(|first| {
+            let mut slots = Slots::default();
+            let mut oldest = first;
+            let steps = (first..first + 20_000).map(|number| {
+                slots.insert(slot(number));
+                let window = [3, 100, 1700, 20][(number - first) as usize / 5000];
+                while number - oldest >= window {
+                    slots.remove(slot(oldest));
+                    oldest += 1;
+                }
+                assert!(slots.bytes <= slots.memory_bytes(), "{number}");
+                slots.memory_bytes()
+            });
+            Vec::from_iter(steps)
+        });
+        assert!(charges[0] == charges[1]);
     }
 
     #[test]
