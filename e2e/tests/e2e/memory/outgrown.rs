@@ -1,4 +1,4 @@
-//! A stream grows while a broker is away, which may have less memory than the others.
+//! A stream grows while a broker with less memory is away.
 
 use e2e::until;
 
@@ -115,36 +115,4 @@ async fn a_replica_catches_up_although_its_log_has_a_peak_that_does_not_fit() {
     let small = cluster.broker(SMALL);
     assert_eq!(refusals(small, "A", "catch_up_memory").await, None);
     assert!(small.log().contains("asking for a snapshot"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: .ci/full test-slow"]
-async fn a_crash_after_a_snapshot_does_not_raise_the_charge() {
-    let files = TempDir::new().unwrap();
-    let (mut cluster, growing, _) = start_cluster(&files).await;
-    growing.create_stream(bucket(3)).await;
-    assert!(stores(&growing, "key.first").await);
-    is_caught_up(&growing).await;
-    cluster.stop(2).await;
-    // They fill one segment, and most of another.
-    assert_eq!(add_keys(&growing, 50).await, None);
-    for number in 0..2 {
-        // A broker that stops drops its log.
-        cluster.stop(number).await;
-        cluster.restart(number).await;
-    }
-    cluster.restart(2).await;
-    cluster.broker(2).logs("snapshot installed").await;
-    is_caught_up(&Client::connect(cluster.broker(0).setup.client_port, "a").await).await;
-    let before = state_bytes(cluster.broker(2), "A").await;
-    cluster.kill(2).await;
-    cluster.restart(2).await;
-    is_caught_up(&Client::connect(cluster.broker(0).setup.client_port, "a").await).await;
-    until("the charge is what it was", async || {
-        let bytes = state_bytes(cluster.broker(2), "A").await;
-        (bytes.abs_diff(before) < MIB)
-            .then_some(())
-            .ok_or((bytes, before))
-    })
-    .await;
 }

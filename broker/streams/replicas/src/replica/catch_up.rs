@@ -27,7 +27,7 @@ const FORECAST_BYTES_MAX: u64 = 1 << 40;
 pub(super) struct CatchUp {
     /// The replica's memory when it fell behind.
     former_bytes: AtomicU64,
-    has_asked_for_snapshot: AtomicBool,
+    has_requested_snapshot: AtomicBool,
 }
 
 impl Replica {
@@ -40,7 +40,7 @@ impl Replica {
         let held = self.admission.held_bytes();
         if is_first {
             self.catch_up.former_bytes.store(held, Relaxed);
-            self.catch_up.has_asked_for_snapshot.store(false, Relaxed);
+            self.catch_up.has_requested_snapshot.store(false, Relaxed);
         }
         // A failed replica skips commands, so its memory would not show them before it is reopened.
         if self.env.memory.is_loading() || self.stop_reason().is_some() {
@@ -68,7 +68,7 @@ impl Replica {
         if !has_outgrown && (growth <= available || !has_sizes) {
             return Ok(reservation);
         }
-        if !self.catch_up.has_asked_for_snapshot.swap(true, Relaxed) {
+        if !self.catch_up.has_requested_snapshot.swap(true, Relaxed) {
             let (account, stream) = self.key();
             tracing::info!(
                 account,

@@ -124,6 +124,22 @@ async fn a_snapshot_whose_state_does_not_fit_is_refused_until_it_does() {
     assert!(share.used(Purpose::State) >= leader.read(|it| it.memory_bytes()));
 }
 
+#[tokio::test]
+async fn purged_keys_count_as_unsaved_until_a_checkpoint_or_a_snapshot() {
+    for is_replaced in [false, true] {
+        let lagging = lagging(1, 8);
+        let follower = &lagging.follower;
+        apply(&[follower], Action::Purge(Default::default()));
+        follower.update_memory();
+        assert!(follower.unsaved_bytes() > u64::from(KEYS) * 500);
+        match is_replaced {
+            true => lagging.receive().finish(Bytes::new()).unwrap(),
+            false => Machine::checkpoint(&**follower, Bytes::new()).unwrap(),
+        }
+        assert!(follower.unsaved_bytes() < u64::from(KEYS) * 50);
+    }
+}
+
 fn admit_tick(replica: &Replica, is_first: bool) -> Result<(), Deferral> {
     let tick = Command {
         time_ns: 1,
