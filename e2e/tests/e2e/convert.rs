@@ -83,7 +83,7 @@ fn nack_resources_keep_their_meaning_and_the_rest_is_listed() {
         "allow": {"direct": true, "messageTTL": true, "rollup": true}, "republish": {"source": "orders.>", "destination": "seen.orders.>"},
     });
     let audit = json!({
-        "accountRef": account, "name": "AUDIT", "storage": "memory", "limits": {"maxBytes": "1000000"}, "managementPolicy": "CreateOnly",
+        "accountRef": account, "name": "AUDIT", "storage": "memory", "replicas": 1, "limits": {"maxBytes": "1000000"}, "managementPolicy": "CreateOnly",
         "sources": [{"name": "ORDERS", "startSequence": 1, "subjectTransforms": [{"source": "orders.>", "destination": "audit.>"}]}],
     });
     let shipping = json!({
@@ -95,7 +95,7 @@ fn nack_resources_keep_their_meaning_and_the_rest_is_listed() {
         "accountRef": account, "streamName": "ORDERS", "name": "feed", "type": "Push", "ack": {"policy": "none"},
         "push": {"subject": "feed.orders", "flowControl": true, "heartbeat": "5s"},
     });
-    let settings = json!({"accountRef": {"name": "default"}, "bucket": "settings", "history": 5, "limitMarkerTTL": "1m", "compression": "s2"});
+    let settings = json!({"accountRef": {"name": "default"}, "bucket": "settings", "replicas": 1, "history": 5, "limitMarkerTTL": "1m", "compression": "s2"});
     for (kind, name, expected) in [
         ("Stream", "orders", orders),
         ("Stream", "audit", audit),
@@ -105,7 +105,7 @@ fn nack_resources_keep_their_meaning_and_the_rest_is_listed() {
         (
             "ObjectStore",
             "invoices",
-            json!({"accountRef": account, "bucket": "invoices", "ttl": "720h"}),
+            json!({"accountRef": account, "bucket": "invoices", "replicas": 1, "ttl": "720h"}),
         ),
     ] {
         assert_eq!(*converted.spec(kind, name), expected);

@@ -109,6 +109,28 @@ fn more_brokers_take_over_what_one_has() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
+fn default_replicas_grow_with_the_brokers_and_are_not_lowered_unasked() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let file = dir.path().join("shop.yaml");
+    let port = free_up_port();
+    let apply = |brokers: &str, more: &str| {
+        let account = document("Account", "shop", "jetstreamLimits: {fileStore: 1Gi}");
+        let spec = format!("accountRef: {{name: shop}}, {more}");
+        let assets = ["Stream", "KVBucket", "ObjectStore"].map(|kind| document(kind, "a", &spec));
+        std::fs::write(&file, account + &assets.concat()).expect("room for a file");
+        once(&mut command(&file, dir.path(), port, brokers), "")
+    };
+    for brokers in ["1", "3"] {
+        let (is_synced, said) = apply(brokers, "");
+        assert!(is_synced, "{said}");
+    }
+    let (is_synced, said) = apply("3", "replicas: 1");
+    let held = said.matches("changing replicas from 3 to 1").count();
+    assert!(!is_synced && held >= 3, "{said}");
+}
+
+#[test]
 fn what_cannot_be_had_ends_with_the_reasons() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let unreadable = dir.path().join("unreadable.yaml");

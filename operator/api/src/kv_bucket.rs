@@ -37,7 +37,7 @@ use crate::{
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status"
     ),
-    printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
+    printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicaCount"),
     printcolumn(name = "Values", type_ = "integer", json_path = ".status.values"),
     printcolumn(
         name = "Reason",
@@ -124,10 +124,11 @@ pub struct KVBucketSpec {
         "storage is immutable; create a new KVBucket with another name and copy the values"
     ))]
     pub storage: Storage,
-    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server.
-    #[serde(default = "one")]
+    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server. Lowering it needs approval. Default: 3,
+    /// or the number of eligible brokers if that is lower.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
-    pub replicas: u8,
+    pub replicas: Option<u8>,
     /// Placement constraints for the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
@@ -204,6 +205,9 @@ pub struct KVBucketStatus {
     /// Size in bytes per replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
+    /// Number of replicas that the bucket is configured with on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica_count: Option<u64>,
     /// Server that is the bucket's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,

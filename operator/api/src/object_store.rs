@@ -37,7 +37,7 @@ use crate::{
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status"
     ),
-    printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
+    printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicaCount"),
     printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
     printcolumn(
         name = "Reason",
@@ -99,10 +99,11 @@ pub struct ObjectStoreSpec {
         "storage is immutable; create a new ObjectStore with another name and copy the objects"
     ))]
     pub storage: Storage,
-    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server.
-    #[serde(default = "one")]
+    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server. Lowering it needs approval. Default: 3,
+    /// or the number of eligible brokers if that is lower.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
-    pub replicas: u8,
+    pub replicas: Option<u8>,
     /// Placement constraints for the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
@@ -142,6 +143,9 @@ pub struct ObjectStoreStatus {
     /// Size in bytes per replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
+    /// Number of replicas that the object store is configured with on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica_count: Option<u64>,
     /// Server that is the object store's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
@@ -176,8 +180,4 @@ impl ObjectStore {
     pub fn stream_name(&self) -> String {
         format!("OBJ_{}", self.bucket_name())
     }
-}
-
-fn one() -> u8 {
-    1
 }

@@ -293,7 +293,7 @@ reasons! {
     "Problems of accounts, users, streams, consumers and buckets" {
         AnswerNotUnderstood: "The server sent an invalid response."
             => "Check the server's version.";
-        ApprovalNeeded: "The change would remove messages."
+        ApprovalNeeded: "The change would remove messages or replicas."
             => "Revert it to keep them, or approve it." in "develop/resources.md#approving-data-loss";
         AuthorizationNotReady: "A User or Account in `authorization` has no key yet."
             => "Check that resource.";
@@ -345,8 +345,8 @@ reasons! {
             => "Create it, or correct the reference.";
         PasswordPending: "The User's password has not reached the brokers."
             => "If it lasts, check the Cluster.";
-        QuotaExceeded: "The Account's limits exceed its namespace's quota."
-            => "Lower the limits, or raise the quota." in "secure/authentication.md#namespace-quotas";
+        QuotaExceeded: "The Account's limits exceed its namespace's quota, or a stream's default replicas exceed those limits."
+            => "Ask for less, or raise the quota or the limits." in "secure/authentication.md#namespace-quotas";
         RefusedByBroker: "The server refused the request."
             => "Look up the error in the message." in "on-call/symptoms.md#jetstream-errors";
         ReplicationFailing: "The mirror or a source reports an error."

@@ -40,7 +40,7 @@ pub use source::{External, SourceConsumer, SourceGap, SourceStatus, StreamSource
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].status"
     ),
-    printcolumn(name = "Replicas", type_ = "integer", json_path = ".spec.replicas"),
+    printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicaCount"),
     printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
     printcolumn(
         name = "Leader",
@@ -106,7 +106,7 @@ pub use source::{External, SourceConsumer, SourceGap, SourceStatus, StreamSource
     "allow.schedules requires allow.rollup; set it or remove schedules"
 ))]
 #[x_kube(validation = Rule::new(
-    "self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))"
+    "self.persistMode.lowerAscii() != 'async' || ((!has(self.replicas) || self.replicas == 1) && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))"
 ).message(
     "persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or \
      remove persistMode"
@@ -153,10 +153,11 @@ pub struct StreamSpec {
         "storage is immutable; create a new Stream with another name and move the messages"
     ))]
     pub storage: Storage,
-    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server.
-    #[serde(default = "one")]
+    /// Number of replicas. Use an odd number; 3 tolerates the loss of one server. Lowering it needs approval. Default: 3,
+    /// or the number of eligible brokers if that is lower.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
-    pub replicas: u8,
+    pub replicas: Option<u8>,
     /// Placement constraints for the replicas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<Placement>,
@@ -491,6 +492,9 @@ pub struct StreamStatus {
     /// Number of consumers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consumers: Option<u64>,
+    /// Number of replicas that the stream is configured with on the server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica_count: Option<u64>,
     /// Server that is the stream's leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
@@ -526,10 +530,6 @@ impl Stream {
     pub fn stream_name(&self) -> String {
         self.spec.name.clone().unwrap_or_else(|| self.name_any())
     }
-}
-
-fn one() -> u8 {
-    1
 }
 
 fn yes() -> bool {

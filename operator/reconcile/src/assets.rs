@@ -15,6 +15,7 @@ use crate::observe::{Freshness, Info, Observer};
 use crate::owner::{Mark, OwnerId};
 use crate::permit::Permit;
 use crate::plan::{Blocked, History, Observed, Plan, Why, plan, plan_deletion};
+use crate::replicas::{self, Replicas};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
 use crate::status::{Verdict, scheduling};
@@ -32,6 +33,7 @@ pub(crate) struct Session<'a> {
     pub(crate) owner: &'a OwnerId,
     pub(crate) lookup: &'a dyn Lookup,
     pub(crate) history: &'a History,
+    pub(crate) replicas: Replicas,
     /// The stream that a Consumer's status names.
     pub(crate) former_stream: Option<&'a str>,
     /// The resource's creation time. Set only on Kubernetes.
@@ -80,7 +82,7 @@ pub(crate) async fn reconcile(session: Session<'_>, mut desired: ValidatedAsset)
             {
                 *description = format!("{description}: {blockers}");
             }
-            return Reconciled::new(kind, Verdict::of_request(&error));
+            return Reconciled::new(kind, session.replicas.verdict(&desired.config, &error));
         }
     };
     if matches!(reconciled.verdict, Verdict::Synced | Verdict::Changed(_))
@@ -185,6 +187,8 @@ async fn observe(
     }
     let info = observer.info(&desired.address, freshness).await?;
     let mut found = info.as_ref().map(observed);
+    let existing = found.as_ref().map(|found| &found.config);
+    session.replicas.complete(&mut desired.config, existing);
     if let (Some(found), Some(stream)) = (&found, &stream_config) {
         follow_stream_replicas(&mut desired.config, &found.config, stream);
     }
@@ -228,6 +232,12 @@ async fn act(
         Plan::Create => {
             let info = session.create(desired).await?;
             (Some(info), Verdict::Changed(Action::Created), Vec::new())
+        }
+        Plan::Update { diff, .. }
+            if let Some(objection) =
+                session.objection_to_growth(desired, info.as_ref()).await? =>
+        {
+            (info, objection, diff)
         }
         Plan::Update { why, permit, diff } => {
             let info = session
@@ -368,7 +378,32 @@ impl Session<'_> {
         is_new && config.and_then(|config| self.other_owner(config)).is_some()
     }
 
-    async fn create(&self, desired: &ValidatedAsset) -> Result<Info, RequestError> {
+    /// Why the default must not add replicas to a stream now.
+    async fn objection_to_growth(
+        &self,
+        desired: &ValidatedAsset,
+        info: Option<&Info>,
+    ) -> Result<Option<Verdict>, RequestError> {
+        let Some(info @ Info::Stream(stream)) = info else {
+            return Ok(None);
+        };
+        if !self.replicas.grows(&desired.config, &observed(info).config) {
+            return Ok(None);
+        }
+        let account = client::decode("INFO", self.call("INFO", &Value::Null).await?)?;
+        Ok(replicas::objection(&desired.config, stream, &account))
+    }
+
+    async fn create(&self, desired: &mut ValidatedAsset) -> Result<Info, RequestError> {
+        loop {
+            match self.create_as(desired).await {
+                Err(refusal) if self.replicas.concede(&mut desired.config, &refusal) => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn create_as(&self, desired: &ValidatedAsset) -> Result<Info, RequestError> {
         let config = desired.config.marked(None, self.mark, desired.fields);
         let sealed = config.get("sealed") == Some(&Value::Bool(true));
         let first = if sealed {

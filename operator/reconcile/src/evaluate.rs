@@ -11,6 +11,7 @@ use crate::identities::{Registry, accounts, deletion_login, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
 use crate::plan::History;
+use crate::replicas::Replicas;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{
@@ -316,6 +317,7 @@ impl Evaluator<'_> {
             owner: self.owner,
             lookup: self.lookup,
             history: &history,
+            replicas: Replicas::of(self.lookup, resource, &desired),
             former_stream: match resource {
                 Resource::Consumer(it) => it.status.as_ref().and_then(|it| it.stream.as_deref()),
                 _ => None,

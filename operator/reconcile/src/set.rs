@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use api::cluster::NamespaceQuota;
 use api::{Account, AccountRef, Kind, Resource, ResourceId};
 
+use crate::fleet::Brokers;
 use crate::token_login::Issuers;
 
 /// Resources to find with [`Lookup::select`].
@@ -68,6 +69,11 @@ pub trait Lookup: Send + Sync {
         false
     }
 
+    /// The cluster's brokers, if they are known.
+    fn brokers(&self) -> Option<Brokers> {
+        None
+    }
+
     /// Replicas of a new stream for MQTT sessions, if the cluster has an MQTT listener and stores its sessions.
     fn mqtt_replicas(&self) -> Option<u16> {
         None
@@ -93,6 +99,8 @@ pub trait Lookup: Send + Sync {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ResourceSet {
     resources: BTreeMap<ResourceId, Resource>,
+    /// See [`Lookup::brokers`].
+    pub brokers: Option<Brokers>,
     /// See [`Lookup::mqtt_replicas`].
     pub mqtt_replicas: Option<u16>,
     /// See [`Lookup::issuers`].
@@ -156,6 +164,10 @@ impl Lookup for ResourceSet {
             Selection::AssetsOf(_) => &[],
         };
         Vec::from_iter(self.iter().filter(|it| kinds.contains(&it.kind())).cloned())
+    }
+
+    fn brokers(&self) -> Option<Brokers> {
+        self.brokers.clone()
     }
 
     fn mqtt_replicas(&self) -> Option<u16> {

@@ -47,6 +47,7 @@ pub(crate) struct ValidatedAsset {
     /// The JetStream domain. `None` means the servers' own domain.
     pub(crate) domain: Option<String>,
     pub(crate) address: Address,
+    /// A replica count that the spec omits is 0, until [`crate::replicas`] has decided it.
     pub(crate) config: Config,
     pub(crate) fields: Fields,
     pub(crate) policies: Policies,

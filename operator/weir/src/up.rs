@@ -256,6 +256,10 @@ impl Session {
         let mut noted = Vec::new();
         loop {
             self.manifests.set.mqtt_replicas = mqtt;
+            self.manifests.set.brokers = Some(reconcile::Brokers {
+                count: layout.replicas,
+                ..reconcile::Brokers::default()
+            });
             let report = self.reconciler.reconcile(&self.manifests.set).await;
             print(notice::changes(&report))?;
             for outcome in report.outcomes.iter().filter(|outcome| outcome.is_gone) {

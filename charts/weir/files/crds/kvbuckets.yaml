@@ -22,7 +22,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - jsonPath: .spec.replicas
+    - jsonPath: .status.replicaCount
       name: Replicas
       type: integer
     - jsonPath: .status.values
@@ -274,7 +274,6 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               replicas:
-                default: 1
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
@@ -470,6 +469,9 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              replicaCount:
+                minimum: 0.0
+                type: integer
               sources:
                 items:
                   properties:
@@ -523,7 +525,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - jsonPath: .spec.replicas
+    - jsonPath: .status.replicaCount
       name: Replicas
       type: integer
     - jsonPath: .status.values
@@ -835,8 +837,9 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               replicas:
-                default: 1
-                description: Number of replicas. Use an odd number; 3 tolerates the loss of one server.
+                description: |-
+                  Number of replicas. Use an odd number; 3 tolerates the loss of one server. Lowering it needs approval. Default: 3,
+                  or the number of eligible brokers if that is lower.
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
@@ -1086,6 +1089,10 @@ spec:
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
                 format: int64
+                type: integer
+              replicaCount:
+                description: Number of replicas that the bucket is configured with on the server.
+                minimum: 0.0
                 type: integer
               sources:
                 description: Replication status of `sources`.

@@ -22,7 +22,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - jsonPath: .spec.replicas
+    - jsonPath: .status.replicaCount
       name: Replicas
       type: integer
     - jsonPath: .status.bytes
@@ -230,7 +230,6 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               replicas:
-                default: 1
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
@@ -340,6 +339,9 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              replicaCount:
+                minimum: 0.0
+                type: integer
             type: object
         required:
         - spec
@@ -360,7 +362,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - jsonPath: .spec.replicas
+    - jsonPath: .status.replicaCount
       name: Replicas
       type: integer
     - jsonPath: .status.bytes
@@ -617,8 +619,9 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               replicas:
-                default: 1
-                description: Number of replicas. Use an odd number; 3 tolerates the loss of one server.
+                description: |-
+                  Number of replicas. Use an odd number; 3 tolerates the loss of one server. Lowering it needs approval. Default: 3,
+                  or the number of eligible brokers if that is lower.
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
@@ -758,6 +761,10 @@ spec:
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
                 format: int64
+                type: integer
+              replicaCount:
+                description: Number of replicas that the object store is configured with on the server.
+                minimum: 0.0
                 type: integer
             type: object
         required:

@@ -22,7 +22,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - jsonPath: .spec.replicas
+    - jsonPath: .status.replicaCount
       name: Replicas
       type: integer
     - jsonPath: .status.messages
@@ -437,7 +437,6 @@ spec:
                     type: integer
                 type: object
               replicas:
-                default: 1
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
@@ -629,7 +628,7 @@ spec:
             - message: allow.schedules requires allow.rollup; set it or remove schedules
               rule: '!has(self.allow) || !self.allow.schedules || self.allow.rollup'
             - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
-              rule: self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
+              rule: self.persistMode.lowerAscii() != 'async' || ((!has(self.replicas) || self.replicas == 1) && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
           status:
             default:
               observedGeneration: -1
@@ -751,6 +750,9 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              replicaCount:
+                minimum: 0.0
+                type: integer
               replicas:
                 items:
                   properties:
@@ -819,7 +821,7 @@ spec:
     - jsonPath: .status.conditions[?(@.type=="Ready")].status
       name: Ready
       type: string
-    - jsonPath: .spec.replicas
+    - jsonPath: .status.replicaCount
       name: Replicas
       type: integer
     - jsonPath: .status.messages
@@ -1334,8 +1336,9 @@ spec:
                     type: integer
                 type: object
               replicas:
-                default: 1
-                description: Number of replicas. Use an odd number; 3 tolerates the loss of one server.
+                description: |-
+                  Number of replicas. Use an odd number; 3 tolerates the loss of one server. Lowering it needs approval. Default: 3,
+                  or the number of eligible brokers if that is lower.
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
@@ -1570,7 +1573,7 @@ spec:
             - message: allow.schedules requires allow.rollup; set it or remove schedules
               rule: '!has(self.allow) || !self.allow.schedules || self.allow.rollup'
             - message: 'persistMode: async requires replicas: 1, storage: file and no allow.atomicPublish; change these or remove persistMode'
-              rule: self.persistMode.lowerAscii() != 'async' || (self.replicas == 1 && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
+              rule: self.persistMode.lowerAscii() != 'async' || ((!has(self.replicas) || self.replicas == 1) && self.storage.lowerAscii() == 'file' && (!has(self.allow) || !self.allow.atomicPublish))
             - message: duplicateWindow must not exceed limits.maxAge; shorten it or raise maxAge
               rule: '!(has(self.limits) && has(self.duplicateWindow) && self.duplicateWindow.matches(''^([0-9]{1,5}d|([0-9]{1,5}[smh]){1,3})$'') && has(self.limits.maxAge) && self.limits.maxAge.matches(''^([0-9]{1,5}d|([0-9]{1,5}[smh]){1,3})$'')) || duration(self.limits.maxAge.replace(''d'', ''h'')).getSeconds() * (self.limits.maxAge.endsWith(''d'') ? 24 : 1) == 0 || duration(self.duplicateWindow.replace(''d'', ''h'')).getSeconds() * (self.duplicateWindow.endsWith(''d'') ? 24 : 1) <= duration(self.limits.maxAge.replace(''d'', ''h'')).getSeconds() * (self.limits.maxAge.endsWith(''d'') ? 24 : 1)'
           status:
@@ -1736,6 +1739,10 @@ spec:
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
                 format: int64
+                type: integer
+              replicaCount:
+                description: Number of replicas that the stream is configured with on the server.
+                minimum: 0.0
                 type: integer
               replicas:
                 description: The stream's follower replicas.

@@ -123,7 +123,7 @@ fn defaults_are_filled_in() {
     };
     assert_eq!(
         (stream.spec.replicas, stream.spec.acknowledge_publishes),
-        (1, true)
+        (None, true)
     );
     assert_eq!(stream.stream_name(), "a");
 }

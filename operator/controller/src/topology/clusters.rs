@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::jiff::Timestamp;
 use kube::Resource as _;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
+use reconcile::Brokers;
 use reconcile::token_login::Issuers;
 use serde_json::Value;
 
@@ -28,6 +29,7 @@ pub struct ClusterView {
     pub verifies: bool,
     /// The revisions of the certificates whose CAs are copied into Users' Secrets.
     pub certificate_revisions: Vec<String>,
+    pub brokers: Brokers,
     mqtt: Option<MqttListener>,
     /// The replica count of the accounts' MQTT streams, if the Cluster stores such streams.
     pub mqtt_replicas: Option<u16>,
@@ -76,6 +78,13 @@ impl ClusterView {
             encrypts: served_url(object).map_or(tls.is_object(), |url| url.starts_with("tls:")),
             verifies: tls["verify"] == true,
             certificate_revisions: certificate_revisions(object),
+            brokers: Brokers {
+                count: brokers,
+                cluster: object.metadata.name.clone(),
+                domain: domain.map(str::to_owned),
+                tags: broker_tags(object),
+                unique_tag: spec["jetstream"]["uniqueTag"].as_str().map(str::to_owned),
+            },
             mqtt_replicas: mqtt
                 .as_ref()
                 .and_then(|mqtt| mqtt.local_replicas(brokers, domain)),
@@ -160,6 +169,16 @@ impl ClusterView {
 
 fn served_url(object: &ClusterObject) -> Option<&str> {
     object.data["status"]["endpoints"]["client"].as_str()
+}
+
+/// The tags of each broker that has a node. Until then it lacks those that come from the node's labels.
+fn broker_tags(object: &ClusterObject) -> Vec<Vec<String>> {
+    let members = object.data["status"]["members"].as_array();
+    let placed = members.into_iter().flatten();
+    let placed = placed.filter(|member| member["node"].is_string());
+    placed
+        .map(|member| serde_json::from_value(member["tags"].clone()).unwrap_or_default())
+        .collect()
 }
 
 fn approvals(object: &ClusterObject) -> String {

@@ -3,7 +3,7 @@
 use api::cluster::NamespaceQuota;
 use api::{Account, Resource, ResourceId};
 use reconcile::token_login::Issuers;
-use reconcile::{Lookup, Selection};
+use reconcile::{Brokers, Lookup, Selection};
 
 use super::clusters::ClusterView;
 use super::kinds::Topological;
@@ -68,6 +68,10 @@ impl Lookup for Tenancy<'_> {
 
     fn shares_accounts(&self) -> bool {
         self.latest().shares_accounts
+    }
+
+    fn brokers(&self) -> Option<Brokers> {
+        Some(self.latest().brokers)
     }
 
     fn mqtt_replicas(&self) -> Option<u16> {

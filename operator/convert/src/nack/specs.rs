@@ -135,7 +135,7 @@ const KEY_VALUE: &[Field] = &[
 ];
 
 pub fn stream(source: &mut Source, out: &mut Conversion) -> Value {
-    let mut spec = json!({"storage": "memory"});
+    let mut spec = json!({"storage": "memory", "replicas": 1});
     if source.get("storage").is_null() {
         source.note(
             Severity::Note,
@@ -336,7 +336,7 @@ pub fn key_value(source: &mut Source, out: &mut Conversion) -> Value {
 }
 
 pub fn object_store(source: &mut Source, _: &mut Conversion) -> Value {
-    let mut spec = object();
+    let mut spec = json!({"replicas": 1});
     source.copy(BUCKET, &mut spec);
     source.copy(PLACEMENT, &mut spec);
     spec

@@ -49,6 +49,7 @@ pub(crate) fn status(kind: Kind, info: Option<&Info>) -> Status {
 fn stream_status(kind: Kind, info: &StreamInfo) -> Status {
     let (messages, bytes) = (Some(info.state.messages), Some(info.state.bytes));
     let leader = leader(&info.cluster);
+    let replica_count = client::limit(info.config.num_replicas);
     let moving = info.cluster.desired.as_ref().map(moving);
     let mirror = info.mirror.as_ref().map(copied);
     let sources = info.sources.iter().map(copied).collect();
@@ -56,6 +57,7 @@ fn stream_status(kind: Kind, info: &StreamInfo) -> Status {
         Kind::KVBucket => Status::KVBucket(KVBucketStatus {
             values: messages,
             bytes,
+            replica_count,
             leader,
             moving,
             mirror,
@@ -64,6 +66,7 @@ fn stream_status(kind: Kind, info: &StreamInfo) -> Status {
         }),
         Kind::ObjectStore => Status::ObjectStore(ObjectStoreStatus {
             bytes,
+            replica_count,
             leader,
             moving,
             ..ObjectStoreStatus::default()
@@ -74,6 +77,7 @@ fn stream_status(kind: Kind, info: &StreamInfo) -> Status {
             first_sequence: Some(info.state.first_seq),
             last_sequence: Some(info.state.last_seq),
             consumers: Some(info.state.consumer_count as u64),
+            replica_count,
             leader,
             replicas: info.cluster.replicas.iter().map(replica).collect(),
             moving,

@@ -4,6 +4,7 @@ mod broker;
 mod causes;
 mod keys;
 mod passwords;
+mod replicas;
 mod revocation;
 mod scheduling;
 mod tenancy;

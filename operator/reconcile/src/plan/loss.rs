@@ -1,4 +1,4 @@
-//! Changes that would remove messages.
+//! Changes that would remove messages, or copies of them.
 
 #[cfg(test)]
 mod tests;
@@ -87,15 +87,23 @@ pub(super) fn find(
     let loses = |found: &&Difference| {
         rule_of(found.field.api).is_some_and(|rule| rule(found, contents, now_ns))
     };
-    match differences.iter().find(loses).map(Difference::shown) {
-        Some(FieldDiff {
+    let describe = |found: &Difference| {
+        let effect = match found.field.api {
+            "num_replicas" => "removes copies of the messages",
+            _ => effect,
+        };
+        let FieldDiff {
             field,
             observed,
             desired,
-        }) => Loss::Unrequested(format!(
-            "changing {field} from {observed} to {desired} {effect}"
-        )),
-        None => Loss::Nothing,
+        } = found.shown();
+        format!("changing {field} from {observed} to {desired} {effect}")
+    };
+    // One approval covers all differences, so every loss is named.
+    let losses = Vec::from_iter(differences.iter().filter(loses).map(describe));
+    match losses.is_empty() {
+        true => Loss::Nothing,
+        false => Loss::Unrequested(losses.join(", and ")),
     }
 }
 
@@ -110,6 +118,8 @@ pub(super) fn name_of_change(desired: &ValidatedAsset, differences: &[Difference
 
 fn stream_rule(field: &str) -> Option<Rule> {
     Some(match field {
+        // Also while the stream is empty, as a work queue often is.
+        "num_replicas" => |found, _, _| is_lowered(found),
         "max_msgs" => |found, contents, _| exceeds(contents.messages, found),
         "max_bytes" => |found, contents, _| exceeds(contents.bytes, found),
         // Assume the worst case: one subject has all messages, except one for each other subject.

@@ -331,7 +331,8 @@ fn changes_that_lose_data_wait_for_approval() {
         json!({"max_msgs_per_subject": -1}),
     );
     held("retention: interest", json!({"retention": "limits"}));
-    free("replicas: 3", json!({"num_replicas": 5}));
+    held("replicas: 3", json!({"num_replicas": 5}));
+    free("replicas: 3", json!({"num_replicas": 1}));
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     config.set("description", spec.description.clone().unwrap_or_default());
     config.set("retention", "limits");
     config.set("storage", storage(spec.storage));
-    config.set("num_replicas", spec.replicas);
+    config.set("num_replicas", spec.replicas.unwrap_or_default());
     config.set("placement", placement(spec.placement.as_ref()));
     config.set("max_consumers", -1);
     config.set("max_msgs", -1);

@@ -157,7 +157,11 @@ fn copies_of_buckets_are_configured_as_clients_do() {
 /// NATS clients create exactly this configuration.
 #[test]
 fn object_stores_are_configured_as_clients_do() {
-    let store = asset("ObjectStore", "ttl: 1h\nmaxBytes: 1Mi\ncompression: s2").config;
+    let store = asset(
+        "ObjectStore",
+        "ttl: 1h\nmaxBytes: 1Mi\ncompression: s2\nreplicas: 1",
+    )
+    .config;
     let expected = json!({
         "name": "OBJ_a", "subjects": ["$O.a.C.>", "$O.a.M.>"], "description": "",
         "retention": "limits", "storage": "file", "num_replicas": 1, "placement": null,
