@@ -57,10 +57,11 @@
 - apiGroups: [""]
   resources: [secrets]
   verbs: [get, list, watch, create, update, patch, delete]
-# Rolling updates evict pods, which respects the PodDisruptionBudget. PVCs are patched for volume expansion.
+# Rolling updates evict pods, which respects the PodDisruptionBudget, and delete those that are not ready.
+# PVCs are patched for volume expansion.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch, patch]
+  verbs: [get, list, watch, patch, delete]
 - apiGroups: [""]
   resources: [pods/eviction]
   verbs: [create]

@@ -27,6 +27,7 @@ mod client_ca;
 mod config_sync;
 mod dereference;
 mod diagnosis;
+mod drains;
 mod fleet;
 mod floor;
 mod guard;
@@ -88,6 +89,7 @@ use catching_up::CatchingUp;
 use certificates::Listener;
 use config_sync::Sync;
 use dereference::Found;
+use drains::Evictable;
 use fleet::{PodState, Server};
 use floor::Verdict;
 use observe::Observed;
@@ -360,10 +362,9 @@ impl Pass<'_> {
             now: self.now,
         })?;
         let mut built = build::build(valid, &plan.sizes, &route_tls);
-        let is_returning = stores::returning(&observed.quorum).is_some();
-        if catching_up.is_any() || is_returning || valid.recovery.is_active() {
-            built.objects.forbid_disruption();
-        }
+        let brokers = fleet::states(valid, &plan.sizes, &self.found);
+        let evictable = Evictable::of(valid, &brokers, &observed, &catching_up);
+        built.objects.allow_evictions(evictable);
         if self.is_without_quorum(&observed) {
             built.objects.serve_from_unready_brokers();
         }
@@ -444,7 +445,7 @@ impl Pass<'_> {
         let is_rebalancing = rebalance.as_ref().is_some_and(|progress| !progress.done);
         status.rebalance = rebalance.or(status.rebalance);
         let is_idle = valid.spec.hibernated || matches!(roll, Decision::Later { .. });
-        let is_settled = is_ready(&status) && !catching_up.is_any() && !is_rebalancing;
+        let is_settled = is_ready(&status) && evictable != Evictable::NoBroker && !is_rebalancing;
         let is_linked = status.links.iter().all(|link| link.reason.is_none());
         let wait = match is_idle || is_settled {
             true if config_sync::turn(&servers, self.now).is_some() => WORKING,

@@ -50,6 +50,7 @@ pub async fn recovered(world: &mut World) -> anyhow::Result<Outcome> {
         "{said}: {offer}"
     );
     site.core_nats_works().await;
+    is_kept_from_drains(&site, &survivor).await?;
 
     let approval = [
         "get",
@@ -109,6 +110,29 @@ pub async fn recovered(world: &mut World) -> anyhow::Result<Outcome> {
          old volume came back; the lost R1 stream was reported, and recreated on approval",
         MESSAGES + 1
     )))
+}
+
+async fn is_kept_from_drains(site: &Site<'_>, survivor: &str) -> anyhow::Result<()> {
+    let eviction = tempfile::NamedTempFile::new()?;
+    let request = format!(
+        r#"{{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {{"name": "{survivor}"}}}}"#
+    );
+    std::fs::write(&eviction, request)?;
+    let pod = format!("pod/{survivor}");
+    site.kubectl(&["wait", &pod, "--for=condition=Ready=false", "--timeout=2m"])
+        .await?;
+    let path = format!(
+        "/api/v1/namespaces/{}/pods/{survivor}/eviction",
+        site.namespace
+    );
+    let file = eviction.path().to_string_lossy();
+    let evicted = kubectl(&["create", "--raw", &path, "-f", &file]).await;
+    let refusal = evicted.err().context("a drain takes the last survivor")?;
+    ensure!(
+        refusal.to_string().contains("disruption budget"),
+        "{refusal}"
+    );
+    Ok(())
 }
 
 /// The Cluster grows to five brokers first, so that only the stream loses its quorum.

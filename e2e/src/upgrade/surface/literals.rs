@@ -46,7 +46,7 @@ const SECRET_KEY_SUFFIXES: [&str; 5] = [".nk", ".jwt", ".creds", ".crt", ".key"]
 /// Words in the operator that look like reasons, and are values of Kubernetes or NATS, or kinds.
 const NOT_REASONS: &str = "Always AlwaysAllow Certificate CertificateStatus Certificates Chunked Cluster Complete ContainerCreating \
     DoesNotExist Ei Exists ExternalProvisioning FailedAttachVolume FailedCreate FailedCreatePodSandBox FailedMount Failure \
-    FallbackToLogsOnError False Gi Gt IfNotPresent Image In Ingress Issuing Job Ki List Lt Mi Never None NotIn OnDelete OnRootMismatch \
+    FallbackToLogsOnError False Gi Gt IfHealthyBudget IfNotPresent Image In Ingress Issuing Job Ki List Lt Mi Never None NotIn OnDelete OnRootMismatch \
     Opaque Parallel PartialEq PersistentVolumeClaims Pi PodInitializing PodScheduled Pods PreferNoSchedule Push ReadWriteOnce Reconcile \
     ReplicaFailure Retain RollingUpdate RuntimeDefault ScheduleAnyway Secret Service Singleton StatefulSets Status Stream Terminating Ti \
     True User Warning";

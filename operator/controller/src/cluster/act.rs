@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::certificates::TlsSecret;
 use super::claim_settings::Obsolete;
-use super::fleet::Server;
+use super::fleet::{self, PodState, Server};
 use super::rebalance::Move;
 use super::recovery;
 use super::scale::{Next, Plan};
@@ -74,10 +74,10 @@ impl<'a> Actions<'a> {
         }
     }
 
-    /// Evicts a server's pod, which its StatefulSet then recreates. Returns false if the disruption budget
+    /// Stops a server's pod, which its StatefulSet then recreates. Returns false if the disruption budget
     /// refuses, as during a drain.
     pub async fn restart(&self, server: &Server) -> Result<bool, Error> {
-        match evict(&self.pods(), server).await {
+        match stop(&self.pods(), server).await {
             Ok(Eviction::Accepted) => {}
             Ok(Eviction::Gone) => return Ok(true),
             Ok(Eviction::NotNow) => return Ok(false),
@@ -415,6 +415,32 @@ enum Eviction {
     NotNow,
 }
 
+/// Evicts a pod, or deletes it if the budget refuses and it is not ready. The budget keeps such a pod from a drain, which
+/// may take its volume. A restart keeps the volume, and may be what the broker needs to become ready.
+async fn stop(pods: &Api<Pod>, server: &Server) -> kube::Result<Eviction> {
+    let eviction = evict(pods, server).await?;
+    if eviction != Eviction::NotNow || server.pod == PodState::Ready {
+        return Ok(eviction);
+    }
+    let found = pods.get_opt(&server.name).await?;
+    let Some(pod) = found.filter(|pod| pod.metadata.uid == server.uid) else {
+        return Ok(Eviction::Gone);
+    };
+    if fleet::state(&pod) == PodState::Ready {
+        return Ok(Eviction::NotNow);
+    }
+    let params = DeleteParams::default().preconditions(kube::api::Preconditions {
+        resource_version: pod.resource_version(),
+        uid: pod.uid(),
+    });
+    match pods.delete(&server.name, &params).await {
+        Ok(_) => Ok(Eviction::Accepted),
+        Err(kube::Error::Api(status)) if status.is_not_found() => Ok(Eviction::Gone),
+        Err(kube::Error::Api(status)) if status.is_conflict() => Ok(Eviction::NotNow),
+        Err(error) => Err(error),
+    }
+}
+
 /// Evicts a pod, subject to its disruption budget. A UID precondition protects a replacement pod of the same name.
 async fn evict(pods: &Api<Pod>, server: &Server) -> kube::Result<Eviction> {
     let eviction = policy::Eviction {
@@ -493,6 +519,37 @@ mod tests {
         let outcome = evict(&pods, &server).await.expect("it is understood");
         let body = seen.recv().await.expect("it was asked");
         (outcome, serde_json::from_slice(&body).expect("JSON"))
+    }
+
+    #[tokio::test]
+    async fn only_a_pod_that_is_still_not_ready_is_restarted_against_the_budget() {
+        for (seen, uid, is_ready, expected) in [
+            (PodState::Down, "u1", "False", Eviction::Accepted),
+            (PodState::Starting, "u1", "True", Eviction::NotNow),
+            (PodState::Ready, "u1", "False", Eviction::NotNow),
+            (PodState::Down, "u2", "False", Eviction::Gone),
+        ] {
+            let service = tower::service_fn(move |request: http::Request<Body>| async move {
+                let conditions = json!([{"type": "Ready", "status": is_ready}]);
+                let pod = json!({"metadata": {"uid": uid}, "status": {"conditions": conditions}});
+                let is_deleted = request.method() == http::Method::DELETE;
+                assert!(!is_deleted || expected == Eviction::Accepted);
+                let (code, body) = match request.method() == http::Method::POST {
+                    true => (429, json!({"kind": "Status", "code": 429})),
+                    false => (200, pod),
+                };
+                let body = Body::from(body.to_string().into_bytes());
+                http::Response::builder().status(code).body(body)
+            });
+            let server = Server {
+                name: "shop-1".to_owned(),
+                uid: Some("u1".to_owned()),
+                pod: seen,
+                ..Server::default()
+            };
+            let pods = Api::namespaced(Client::new(service, "default"), "sales");
+            assert_eq!(stop(&pods, &server).await.expect("an outcome"), expected);
+        }
     }
 
     #[tokio::test]

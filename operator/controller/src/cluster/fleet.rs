@@ -146,6 +146,16 @@ pub fn assess(
         .collect()
 }
 
+/// The names of all servers that should exist now, and the states of their pods.
+pub fn states(cluster: &ValidCluster, sizes: &Sizes, found: &Found) -> Vec<(String, PodState)> {
+    let servers = build::servers(cluster, sizes).into_iter();
+    let states = servers.map(|(_, name)| {
+        let pod = found.pods.get(&name).map_or(PodState::Missing, state);
+        (name, pod)
+    });
+    states.collect()
+}
+
 fn trouble(found: &Found, server: &str) -> Option<Trouble> {
     let Some(pod) = found.pods.get(server) else {
         return Some(Trouble::NoPod);

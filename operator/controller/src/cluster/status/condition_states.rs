@@ -11,6 +11,7 @@ use api::status::{READY, RECONCILING, STALLED};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::super::certificates::{Listener, TlsSecret};
+use super::super::drains::Evictable;
 use super::super::fleet::{self, ConfigState, PodState, Server};
 use super::super::roll::{self, Decision};
 use super::super::scale::Next;
@@ -52,7 +53,7 @@ pub fn all(
         stalled,
         available(situation, &quorum),
         quorum,
-        catching_up(situation, now).unwrap_or_else(|| safe(situation)),
+        catching_up(situation, now).unwrap_or_else(|| with_drains(situation, safe(situation))),
         upgrading,
         resizing,
         config,
@@ -288,6 +289,18 @@ fn catching_up(situation: &Situation<'_>, now: Timestamp) -> Option<ConditionSta
         ),
     };
     Some(ConditionState::new(SAFE_TO_RESTART, false, reason, message))
+}
+
+/// Adds to `SafeToRestart` that a broker's safe-to-stop check also blocks node drains, if it does.
+fn with_drains(situation: &Situation<'_>, mut safe: ConditionState) -> ConditionState {
+    let valid = situation.valid;
+    let brokers = Vec::from_iter(situation.servers.iter().map(|it| (it.name.clone(), it.pod)));
+    let evictable = Evictable::of(valid, &brokers, situation.observed, situation.catching_up);
+    let is_blocked = evictable == Evictable::NoBroker && valid.spec.pod_disruption_budget.enabled;
+    if is_blocked && matches!(safe.reason, Reason::InUse | Reason::NoAnswer) {
+        safe.message = format!("node drains are blocked: {}", safe.message);
+    }
+    safe
 }
 
 fn safe(situation: &Situation<'_>) -> ConditionState {

@@ -574,6 +574,25 @@ fn a_partial_reload_is_reported_once_every_broker_has_reloaded() {
 }
 
 #[test]
+fn a_blocked_drain_is_reported_with_its_cause() {
+    let mut world = World::new();
+    world.stop_safety(2).block("", "ORDERS", String::new());
+    for server in &world.servers {
+        let checks = &mut world.observed.stop_safety;
+        checks.extend(
+            server
+                .stop_safety
+                .clone()
+                .map(|it| (server.name.clone(), it)),
+        );
+    }
+    assert_eq!(
+        world.state(SAFE_TO_RESTART).message,
+        "node drains are blocked: broker shop-2: streams ORDERS would lose quorum without it"
+    );
+}
+
+#[test]
 fn the_conditions_repeat_the_verdict_on_a_store() {
     for (action, reason) in [
         (StoreAction::Wait, "StoreWaiting"),
