@@ -281,7 +281,7 @@ pub struct ClusterSpec {
     /// Stop all brokers and keep their volumes. Set to false to start them again.
     #[serde(default)]
     pub hibernated: bool,
-    /// Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, ledgers and
+    /// Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, CA, ledgers and
     /// encryption key, and its Accounts' keys. Deleting the namespace still stops the brokers and
     /// leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
     /// policy protects it too.

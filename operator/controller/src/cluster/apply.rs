@@ -97,14 +97,12 @@ pub async fn apply(
         to.ensure::<ServiceAccount>(account).await?;
     }
     // Store a CA before anything trusts it. Its creation is not reported as a repair, because an upgraded Cluster has none yet.
-    for (ca, name) in [
-        (route_ca, names::route_ca_secret(&cluster.name)),
-        (client_ca, names::client_ca_secret(&cluster.name)),
-    ] {
-        match ca {
-            Some(ca) => drop(Target::new(client, cluster, false).ensure(ca).await?),
-            None => to.remove::<Secret>(&name).await?,
-        }
+    if route_ca.is_none() {
+        let name = names::route_ca_secret(&cluster.name);
+        to.remove::<Secret>(&name).await?;
+    }
+    for ca in route_ca.into_iter().chain(client_ca) {
+        Target::new(client, cluster, false).ensure(ca).await?;
     }
     // Apply the certificates before the configuration, whose hash signals to servers that they have changed.
     match certificates {

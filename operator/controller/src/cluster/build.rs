@@ -37,6 +37,7 @@ pub struct Objects {
     pub config: Secret,
     pub certificates: Option<Secret>,
     pub route_ca: Option<Secret>,
+    /// `None` if no listener uses it. An existing one is then left for a later spec, because clients may still trust it.
     pub client_ca: Option<Secret>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,
@@ -78,7 +79,7 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
                 .authority
                 .as_ref()
                 .map(|ca| config::managed_ca(cluster, ca)),
-            client_ca: client_ca.map(|ca| config::managed_ca(cluster, ca)),
+            client_ca: client_ca.map(|ca| config::client_ca(cluster, ca)),
             certificates: config::certificates(cluster),
             client_service: services::client(cluster),
             websocket_service: services::websocket(cluster),

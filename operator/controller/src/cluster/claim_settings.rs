@@ -22,6 +22,15 @@ const RESERVED_PREFIXES: [&str; 4] = [
     "volume.beta.kubernetes.io/",
 ];
 
+/// A claim has no owner, and its label `app.kubernetes.io/instance` can make Argo CD take it for its own once the Cluster is pruned.
+const ARGO_OPTIONS: [(&str, &[&str]); 2] = [
+    (
+        "argocd.argoproj.io/sync-options",
+        &["Prune=false", "Delete=false"],
+    ),
+    ("argocd.argoproj.io/compare-options", &["IgnoreExtraneous"]),
+];
+
 /// An object that must be deleted before a pool can use another StorageClass.
 #[derive(Debug, PartialEq)]
 pub enum Obsolete<'a> {
@@ -81,7 +90,7 @@ pub fn template_annotations(
 ) -> Option<BTreeMap<String, String>> {
     match found.claim_template(stateful_set) {
         Some(template) => template.metadata.annotations.clone(),
-        None => Some(annotations(storage)).filter(|all| !all.is_empty()),
+        None => Some(annotations(storage)),
     }
 }
 
@@ -112,6 +121,13 @@ fn annotations(storage: &Storage) -> BTreeMap<String, String> {
     let keys: Vec<&str> = storage.annotations.keys().map(String::as_str).collect();
     if !keys.is_empty() {
         all.insert(KEYS_ANNOTATION.to_owned(), keys.join(","));
+    }
+    for (key, needed) in ARGO_OPTIONS {
+        let given = storage.annotations.get(key).into_iter();
+        let given = given.flat_map(|options| options.split(',')).map(str::trim);
+        let others = given.filter(|option| !needed.contains(option));
+        let options = Vec::from_iter(needed.iter().copied().chain(others));
+        all.insert(key.to_owned(), options.join(","));
     }
     all
 }

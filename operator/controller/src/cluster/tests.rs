@@ -122,3 +122,43 @@ async fn brokers_with_plaintext_routes_are_left_alone_until_they_hibernate() {
     assert_eq!(applied(&kubernetes), (json!(1), json!("weir:new")));
     assert!(entries(&kubernetes)["main-config/main-0.conf"].contains("pinned-"));
 }
+
+#[tokio::test]
+async fn the_client_ca_outlives_its_cluster_and_its_listener() {
+    const CA: &str = "/api/v1/namespaces/shop/secrets/main-managed-client-ca";
+    let (kubernetes, context) = Release::all()[0].restore();
+    let listen = |listeners: Value| {
+        edit(&kubernetes, CLUSTER, |cluster| {
+            cluster["spec"]["listeners"] = listeners
+        });
+    };
+    kubernetes.remove(CA);
+    listen(json!({"client": {"tls": {"managed": true}}}));
+    pass(&kubernetes, &context).await;
+    let ca = kubernetes.get(CA).unwrap();
+    assert!(ca["metadata"]["ownerReferences"].is_null());
+    assert!(ca["metadata"]["labels"]["app.kubernetes.io/instance"].is_null());
+    listen(json!({}));
+    pass(&kubernetes, &context).await;
+    edit(&kubernetes, CLUSTER, |cluster| {
+        cluster["metadata"]["uid"] = "another".into()
+    });
+    for owned in ["main-config", "main-certificates", "main-managed-route-ca"] {
+        kubernetes.remove(&format!("/api/v1/namespaces/shop/secrets/{owned}"));
+    }
+    for kind in [
+        "/apis/apps",
+        "/apis/policy",
+        "/apis/networking",
+        "/api/v1/namespaces/shop/service",
+    ] {
+        kubernetes.remove_below(kind);
+    }
+    listen(json!({"client": {"tls": {"managed": true}}}));
+    pass(&kubernetes, &context).await;
+    assert_eq!(
+        kubernetes.get(CA).unwrap()["data"]["ca.crt"],
+        ca["data"]["ca.crt"]
+    );
+    assert!(entries(&kubernetes).contains_key("main-config/main-0.conf"));
+}

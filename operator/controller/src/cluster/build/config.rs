@@ -83,11 +83,29 @@ pub fn sample(cluster: &ValidCluster) -> String {
 /// The Secret with the servers' certificates, if any listener uses TLS.
 pub fn certificates(cluster: &ValidCluster) -> Option<Secret> {
     let data = cluster.certificates.data();
-    (!data.is_empty()).then(|| opaque(cluster, &names::certificates_secret(&cluster.name), data))
+    let name = names::certificates_secret(&cluster.name);
+    let secret = (!data.is_empty()).then(|| opaque(cluster, &name, data))?;
+    // While the managed CA is being replaced, only this Secret has the certificate that all clients trust.
+    Some(match cluster.certificates.ca_switch_times.is_empty() {
+        true => secret,
+        false => retained(cluster, secret),
+    })
 }
 
 pub fn managed_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
     opaque(cluster, &authority.leaf.name, authority.data())
+}
+
+/// Clients trust this CA, so it outlives the Cluster like the keys.
+pub fn client_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
+    retained(cluster, managed_ca(cluster, authority))
+}
+
+fn retained(cluster: &ValidCluster, secret: Secret) -> Secret {
+    Secret {
+        metadata: metadata::retained(cluster, secret.metadata.name.as_deref().unwrap_or_default()),
+        ..secret
+    }
 }
 
 pub fn secret(

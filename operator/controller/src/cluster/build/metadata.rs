@@ -15,3 +15,15 @@ pub fn owned(cluster: &ValidCluster, name: &str) -> ObjectMeta {
         ..ObjectMeta::default()
     }
 }
+
+/// The metadata of an object that outlives its cluster, and that a later one of the same name adopts.
+pub fn retained(cluster: &ValidCluster, name: &str) -> ObjectMeta {
+    let mut labels = names::labels(&cluster.name);
+    // Argo CD can take an object without an owner for its own by this label, and prune it.
+    labels.remove("app.kubernetes.io/instance");
+    ObjectMeta {
+        labels: Some(labels),
+        owner_references: None,
+        ..owned(cluster, name)
+    }
+}

@@ -19,6 +19,7 @@ struct Model {
     /// Whether brokers load their configuration before the next pass.
     do_brokers_load: bool,
     switch_time: Option<Timestamp>,
+    is_mounted_retained: bool,
 }
 
 impl Model {
@@ -29,9 +30,20 @@ impl Model {
             now: Timestamp::constant(1_800_000_000, 0),
             do_brokers_load: true,
             switch_time: None,
+            is_mounted_retained: false,
         };
         model.listen(json!({"client": {"tls": tls}}));
         model
+    }
+
+    /// Deletes the Cluster with all that it owns, and creates it again.
+    fn recreate(&mut self) {
+        self.cluster.status = None;
+        let found = &mut self.found;
+        found
+            .client_ca
+            .take_if(|it| it.metadata.owner_references.is_some());
+        found.kept_tls.retain(|_, _| self.is_mounted_retained);
     }
 
     fn listen(&mut self, listeners: Value) {
@@ -50,7 +62,8 @@ impl Model {
             let key = &ca.data.as_ref().unwrap()["ca.key"];
             assert!(mounted.data.iter().flatten().all(|(_, it)| it != key));
         }
-        self.found.client_ca = objects.client_ca;
+        self.found.client_ca = objects.client_ca.or(self.found.client_ca.take());
+        self.is_mounted_retained = mounted.metadata.owner_references.is_none();
         self.found.kept_tls = Certificates::kept(&mounted);
         let times = &valid.certificates.ca_switch_times;
         self.switch_time = times.get(&Listener::Client).copied();
@@ -222,7 +235,20 @@ fn a_supplied_certificate_stays_for_the_overlap_and_can_come_back() {
     assert!(model.connects(&both, &switched, SERVICE));
     model.listen(json!({"client": {"tls": supplied}}));
     assert_eq!(model.pass().revision(), own.revision());
-    assert_eq!(model.found.client_ca, None);
+}
+
+#[test]
+fn clients_still_trust_a_cluster_that_is_created_again_even_during_a_rotation() {
+    let mut model = managed();
+    let client = model.pass();
+    let changes: [fn(&mut Model); 2] = [|_| {}, |it| it.request("1")];
+    for change in changes {
+        change(&mut model);
+        model.pass();
+        model.recreate();
+        let broker = model.pass();
+        assert!(model.connects(&client, &broker, SERVICE));
+    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub fn to_change(cluster: &Cluster, accounts: &[Account], secrets: &[Metadata]) 
     let is_here = |account: &&Account| host_of(account).is_none_or(|found| found == host);
     let (here, elsewhere): (Vec<_>, Vec<_>) = accounts.iter().partition(is_here);
     let mut needed: BTreeSet<String> = here.iter().map(|account| seed_place(account).0).collect();
-    needed.insert(names::keys_secret(&name));
+    needed.extend([names::keys_secret(&name), names::client_ca_secret(&name)]);
     let jetstream = serde_json::to_value(&cluster.spec.jetstream).unwrap_or_default();
     needed.extend(
         jetstream["encryption"]["secretName"]
@@ -98,6 +98,7 @@ mod tests {
     fn every_key_that_the_volumes_need_is_protected() {
         let needed = [
             "main-keys",
+            "main-managed-client-ca",
             "main-ledger-abc",
             "app-account",
             "own-account-state",

@@ -265,3 +265,32 @@ fn a_new_storage_class_replaces_only_what_holds_no_data() {
         assert_eq!(next(&found), "nothing");
     }
 }
+
+#[test]
+fn argo_cd_prunes_no_claim_although_the_template_predates_that() {
+    const OPTIONS: &str = "argocd.argoproj.io/sync-options";
+    let mut found = running("{}");
+    let set = found.stateful_sets.get_mut("shop").expect("a StatefulSet");
+    let templates = set
+        .spec
+        .as_mut()
+        .and_then(|it| it.volume_claim_templates.as_mut());
+    let former = templates.expect("a template")[0]
+        .metadata
+        .annotations
+        .take();
+    assert_eq!(json!(former)[OPTIONS], "Prune=false,Delete=false");
+    add_claim(&mut found, json!({}), json!({}));
+    for (spec, expected) in [
+        ("{}", "Prune=false,Delete=false"),
+        (
+            "storage: {annotations: {argocd.argoproj.io/sync-options: 'Replace=true, Prune=false'}}",
+            "Prune=false,Delete=false,Replace=true",
+        ),
+    ] {
+        let valid = validated(spec, &found).expect("it is valid");
+        assert_eq!(valid.pools[0].template_annotations, None);
+        let patches = claim_settings::annotation_patches(&valid.pools, &found);
+        assert_eq!(patches[0].1[OPTIONS], expected);
+    }
+}
