@@ -64,7 +64,8 @@ crds:
 deletionProtection:
   # Install ValidatingAdmissionPolicies that reject the deletion of a Cluster with `deletionProtection: true`, its PVCs
   # and its keys Secret. Without them, a deleted Cluster stays Terminating until the field is false, and its PVCs and keys
-  # can be deleted. Another rejects a change that points a reference at a different namespace.
+  # can be deleted. One rejects the deletion of a namespace whose Cluster has accounts, until it is approved.
+  # Another rejects a change that points a reference at a different namespace.
   admissionPolicy: true
 
 podTemplatePolicy:

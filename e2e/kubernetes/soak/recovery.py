@@ -23,6 +23,8 @@ def restore(installation: Installation, schedule: Any) -> str:
     kube = installation.kube
     kube.patch("wcl/main", deletionProtection=False)
     kube.kubectl(f"label namespace {PLATFORM} weir.dev/protected-")
+    kube.kubectl(f"annotate namespace {PLATFORM} weir.dev/approve=delete-messages")
+    wait("the keys are no longer protected", lambda: not kube.kubectl("get secrets -l weir.dev/protected-by -o name"))
     kube.kubectl(f"delete namespace {PLATFORM}")
 
     started = time.monotonic()

@@ -24,6 +24,7 @@ mod placement;
 mod platform;
 mod plugin;
 mod pools;
+mod pruned;
 mod quorum_loss;
 mod refusals;
 mod release;
@@ -163,6 +164,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("volumes in another namespace", |world| {
         Box::pin(copied_volumes::in_another_namespace(world))
+    }),
+    shown("pruned namespace", |world| {
+        Box::pin(pruned::reverted(world))
     }),
     shown("protected namespace rescued", |world| {
         Box::pin(copied_volumes::rescued(world))

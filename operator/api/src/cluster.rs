@@ -282,9 +282,7 @@ pub struct ClusterSpec {
     #[serde(default)]
     pub hibernated: bool,
     /// Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, CA, ledgers and
-    /// encryption key, and its Accounts' keys. Deleting the namespace still stops the brokers and
-    /// leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
-    /// policy protects it too.
+    /// encryption key, and its Accounts' keys. The namespace cannot be deleted either, not even with an approval.
     #[serde(default)]
     pub deletion_protection: bool,
 }

@@ -19,6 +19,9 @@ pub const CLUSTER_LABEL: &str = "weir.dev/cluster";
 pub const PROTECTED_LABEL: &str = "weir.dev/protected";
 /// Accompanies [`PROTECTED_LABEL`] and names the Cluster, so that it can remove both labels even after its Accounts are gone.
 pub const PROTECTED_BY_LABEL: &str = "weir.dev/protected-by";
+/// On the keys of a Cluster in a super-cluster, with its name. Such a Cluster holds streams of accounts whose ledgers are elsewhere,
+/// so the chart's admission policy needs this label to protect its namespace.
+pub const SHARED_BY_LABEL: &str = "weir.dev/shared-by";
 /// The standard label with a node's zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 pub const POOL_LABEL: &str = "weir.dev/pool";

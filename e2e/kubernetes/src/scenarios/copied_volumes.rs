@@ -1,14 +1,14 @@
 //! The manual's restores from volumes and Secrets: into another namespace, and after a protected one was deleted.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use async_nats::jetstream;
 use serde_json::{Value, json};
 
 use super::Outcome;
 use super::install::STREAM_NAME;
-use crate::objects::{CLUSTER, LATER, SOON, USER};
+use crate::objects::{CLUSTER, LATER, SOON, USER, wait};
 use crate::place::Place;
-use crate::world::{BROKERS, World};
+use crate::world::{BROKERS, RELEASE, SYSTEM, World};
 
 const MESSAGES: usize = 50;
 
@@ -90,9 +90,7 @@ pub async fn rescued(world: &mut World) -> anyhow::Result<Outcome> {
         .await;
     drop(context);
 
-    place
-        .kubectl(&format!("delete namespace {NAMESPACE} --wait=false"))
-        .await?;
+    delete_despite_protection(&place).await?;
     let advice = clusters
         .says(LATER, BROKERS, "Stalled", "NamespaceTerminating")
         .await;
@@ -128,14 +126,46 @@ pub async fn rescued(world: &mut World) -> anyhow::Result<Outcome> {
 
     patch_volumes(json!({"persistentVolumeReclaimPolicy": "Delete"})).await?;
     protect(false).await?;
-    place
-        .kubectl(&format!("delete namespace {NAMESPACE} --wait=false"))
-        .await?;
+    let delete = format!("delete namespace {NAMESPACE} --wait=false");
+    wait(SOON, "the protection ends", async || {
+        place.kubectl(&delete).await
+    })
+    .await;
     Ok(Outcome::Passed(format!(
         "{} Secrets and {} volumes outlast the deletion and bring back all {MESSAGES} messages; the Cluster said: {advice}",
         secrets.len(),
         claims.len()
     )))
+}
+
+/// Deletes the namespace as was possible before the chart's policy refused it.
+async fn delete_despite_protection(place: &Place<'_>) -> anyhow::Result<()> {
+    let delete = format!("delete namespace {} --wait=false", place.namespace);
+    let refusal = place
+        .kubectl(&delete)
+        .await
+        .err()
+        .context("it is deleted")?;
+    ensure!(
+        refusal.to_string().contains("deletionProtection"),
+        "{refusal}"
+    );
+    let policy = format!("{RELEASE}-{SYSTEM}-namespace-deletion");
+    let enforce = async |action: &str| {
+        let change = json!({"spec": {"validationActions": [action]}});
+        for suffix in ["ledgers", "protected"] {
+            let binding = format!("validatingadmissionpolicybinding/{policy}-{suffix}");
+            let command = format!("patch {binding} --field-manager=helm --patch {change}");
+            place.kubectl(&command).await?;
+        }
+        anyhow::Ok(())
+    };
+    enforce("Warn").await?;
+    wait(SOON, "the policy only warns", async || {
+        place.kubectl(&delete).await
+    })
+    .await;
+    enforce("Deny").await
 }
 
 async fn patch_volumes(place: &Place<'_>, claims: &[Value], spec: Value) -> anyhow::Result<()> {

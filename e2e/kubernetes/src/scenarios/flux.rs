@@ -224,6 +224,7 @@ pub async fn life_of_a_repository(world: &mut World) -> anyhow::Result<Outcome> 
     kubectl(&["wait", "--for=delete", "namespace/shop", "--timeout=120s"]).await?;
     broker_streams(world, 1).await;
     remove_account(world).await?;
+    crate::programs::approve_namespace_deletion("messaging").await?;
     repository.kustomizations.delete("platform").await?;
     repository.kustomizations.gone("platform").await;
     Ok(Outcome::Passed(format!(

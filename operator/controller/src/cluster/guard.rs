@@ -1,5 +1,5 @@
 //! Deletion protection. A finalizer holds the Cluster for as long as `deletionProtection` is set. A label on its volumes and keys
-//! makes the chart's admission policy refuse their deletion too; otherwise they would be deleted with their namespace.
+//! makes the chart's admission policy refuse their deletion too, and that of their namespace.
 
 pub mod keys;
 
@@ -42,6 +42,9 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
     if stays && is_protected || is_held(cluster) && !is_protected {
         label(cluster, context, is_protected).await?;
     }
+    if stays && cluster.spec.gateway.is_some() {
+        label_shared_keys(cluster, context).await?;
+    }
     let Some(finalizers) = finalizers(cluster) else {
         return Ok(stays);
     };
@@ -68,6 +71,10 @@ pub async fn guard(cluster: &Cluster, context: &Context) -> kube::Result<bool> {
 /// Adds or removes the protection labels on volumes and keys.
 async fn label(cluster: &Cluster, context: &Context, is_protected: bool) -> kube::Result<()> {
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    let labels = serde_json::json!({
+        names::PROTECTED_LABEL: is_protected.then_some("true"),
+        names::PROTECTED_BY_LABEL: is_protected.then_some(&name),
+    });
     let is_other = match is_protected {
         true => format!("!{}", names::PROTECTED_LABEL),
         false => names::PROTECTED_LABEL.to_owned(),
@@ -76,7 +83,7 @@ async fn label(cluster: &Cluster, context: &Context, is_protected: bool) -> kube
     let selector = format!("{}={name},{is_other}", names::CLUSTER_LABEL);
     let others = ListParams::default().labels(&selector);
     for claim in claims.list_metadata(&others).await? {
-        set_labels(&claims, &claim.name_any(), &name, is_protected).await?;
+        patch_labels(&claims, &claim.name_any(), &labels).await?;
     }
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
     let all = ListParams::default();
@@ -85,9 +92,22 @@ async fn label(cluster: &Cluster, context: &Context, is_protected: bool) -> kube
     let accounts = accounts.list(&all).await?.into_iter();
     let accounts: Vec<Account> = accounts.filter_map(|account| account.0.ok()).collect();
     for secret in keys::to_change(cluster, &accounts, &found) {
-        set_labels(&secrets, &secret, &name, is_protected).await?;
+        patch_labels(&secrets, &secret, &labels).await?;
     }
     Ok(())
+}
+
+async fn label_shared_keys(cluster: &Cluster, context: &Context) -> kube::Result<()> {
+    let name = cluster.name_any();
+    let namespace = cluster.namespace().unwrap_or_default();
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &namespace);
+    let keys = names::keys_secret(&name);
+    let found = secrets.get_metadata_opt(&keys).await?;
+    if found.is_none_or(|keys| keys.labels().contains_key(names::SHARED_BY_LABEL)) {
+        return Ok(());
+    }
+    let labels = serde_json::json!({ names::SHARED_BY_LABEL: name });
+    patch_labels(&secrets, &keys, &labels).await
 }
 
 /// The message to report if an error shows that the namespace of a protected Cluster is being deleted.
@@ -100,20 +120,12 @@ pub fn explain_termination(cluster: &Cluster, error: &str) -> Option<&'static st
     )
 }
 
-async fn set_labels<K>(
-    api: &Api<K>,
-    name: &str,
-    cluster: &str,
-    is_protected: bool,
-) -> kube::Result<()>
+async fn patch_labels<K>(api: &Api<K>, name: &str, labels: &serde_json::Value) -> kube::Result<()>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
     K: Clone + serde::de::DeserializeOwned + std::fmt::Debug,
 {
-    let patch = serde_json::json!({ "metadata": { "labels": {
-        names::PROTECTED_LABEL: is_protected.then_some("true"),
-        names::PROTECTED_BY_LABEL: is_protected.then_some(cluster),
-    } } });
+    let patch = serde_json::json!({ "metadata": { "labels": labels } });
     let params = PatchParams {
         field_manager: Some(MANAGER.to_owned()),
         ..PatchParams::default()

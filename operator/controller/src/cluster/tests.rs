@@ -162,3 +162,18 @@ async fn the_client_ca_outlives_its_cluster_and_its_listener() {
     );
     assert!(entries(&kubernetes).contains_key("main-config/main-0.conf"));
 }
+
+#[tokio::test]
+async fn the_keys_of_a_cluster_with_gateways_protect_its_namespace() {
+    let (kubernetes, context) = Release::all()[0].restore();
+    let mut cluster: Cluster = serde_json::from_value(kubernetes.get(CLUSTER).unwrap()).unwrap();
+    let gateway = serde_json::from_value(json!({})).unwrap();
+    for (gateway, expected) in [(None, Value::Null), (Some(gateway), json!("main"))] {
+        cluster.spec.gateway = gateway;
+        guard::guard(&cluster, &context).await.unwrap();
+        let keys = kubernetes
+            .get("/api/v1/namespaces/shop/secrets/main-keys")
+            .unwrap();
+        assert_eq!(keys["metadata"]["labels"][names::SHARED_BY_LABEL], expected);
+    }
+}
