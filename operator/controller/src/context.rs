@@ -66,6 +66,7 @@ impl Context {
             controller: MANAGER.to_owned(),
             instance: Some(options.identity()),
         };
+        let operator_namespace = client.default_namespace().to_owned();
         Context {
             recorder: Recorder::new(client.clone(), reporter),
             client,
@@ -76,6 +77,7 @@ impl Context {
             pods: PodDefaults {
                 pull_secrets: options.image_pull_secrets.clone(),
                 platform_ids: options.platform_ids,
+                operator_namespace,
             },
             job_image: options
                 .job_image

@@ -23,6 +23,8 @@ pub struct PodDefaults {
     pub pull_secrets: Vec<String>,
     /// The platform assigns user and group IDs.
     pub platform_ids: bool,
+    /// The namespace of the operator's own pods.
+    pub operator_namespace: String,
 }
 
 impl PodDefaults {

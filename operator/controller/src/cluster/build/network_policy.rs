@@ -28,13 +28,13 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
         true => vec![everywhere(LabelSelector::default())],
         false => {
             let mut from = settings.monitor_from.clone();
-            from.push(everywhere(selects(operator())));
+            from.push(operator(cluster));
             from
         }
     };
     // The operator is a client too.
     let clients = clients.map(|mut from| {
-        from.push(everywhere(selects(operator())));
+        from.push(operator(cluster));
         from
     });
     // An Account can admit Bridges of any namespace.
@@ -114,13 +114,21 @@ fn selects(labels: BTreeMap<String, String>) -> LabelSelector {
     }
 }
 
-/// Labels of the operator's pods, as the chart writes them.
-fn operator() -> BTreeMap<String, String> {
-    [
-        ("app.kubernetes.io/name", "weir"),
-        ("app.kubernetes.io/component", "operator"),
-    ]
-    .into_iter()
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .collect()
+/// The operator's pods. Anyone can give a pod the labels that the chart writes, so they count only in the operator's namespace.
+fn operator(cluster: &ValidCluster) -> NetworkPolicyPeer {
+    let matching = |labels: &[(&str, &str)]| {
+        let labels = labels
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), value.to_owned()));
+        Some(selects(labels.collect()))
+    };
+    let namespace = cluster.pod_defaults.operator_namespace.as_str();
+    NetworkPolicyPeer {
+        namespace_selector: matching(&[("kubernetes.io/metadata.name", namespace)]),
+        pod_selector: matching(&[
+            ("app.kubernetes.io/name", "weir"),
+            ("app.kubernetes.io/component", "operator"),
+        ]),
+        ..NetworkPolicyPeer::default()
+    }
 }

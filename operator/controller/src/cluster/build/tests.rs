@@ -74,7 +74,10 @@ pub fn found() -> Found {
         }),
         issuance: issuance(json!([{"type": "Ready", "status": "True"}])),
         links: Default::default(),
-        pod_defaults: Default::default(),
+        pod_defaults: crate::pod::PodDefaults {
+            operator_namespace: "weir-system".to_owned(),
+            ..Default::default()
+        },
         logins: Default::default(),
         token_login: Default::default(),
         stateful_sets: BTreeMap::new(),

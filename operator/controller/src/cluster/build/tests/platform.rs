@@ -294,3 +294,16 @@ fn argo_cd_prunes_no_claim_although_the_template_predates_that() {
         assert_eq!(patches[0].1[OPTIONS], expected);
     }
 }
+
+#[test]
+fn the_operator_is_admitted_only_from_its_namespace() {
+    let spec =
+        "networkPolicy: {clientsFrom: [{podSelector: {}}], monitorFrom: [{podSelector: {}}]}";
+    let policy = json!(objects(spec, &found()).network_policy);
+    let rules = policy["spec"]["ingress"].as_array().expect("rules").iter();
+    let peers = rules.flat_map(|rule| rule["from"].as_array().expect("peers"));
+    let operators = peers.filter(|peer| peer["podSelector"].to_string().contains("operator"));
+    let own = json!({"matchLabels": {"kubernetes.io/metadata.name": "weir-system"}});
+    let namespaces = Vec::from_iter(operators.map(|peer| &peer["namespaceSelector"]));
+    assert_eq!(namespaces, [&own, &own]);
+}
