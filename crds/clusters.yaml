@@ -2615,10 +2615,8 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, ledgers and
-                  encryption key, and its Accounts' keys. Deleting the namespace still stops the brokers and
-                  leaves the namespace stuck in Terminating; label it `weir.dev/protected: "true"` so that the chart's admission
-                  policy protects it too.
+                  Block deletion of the Cluster, its PVCs, and the Secrets in its namespace that they need: its keys, CA, ledgers and
+                  encryption key, and its Accounts' keys. The namespace cannot be deleted either, not even with an approval.
                 type: boolean
               gateway:
                 description: |-
@@ -4956,7 +4954,8 @@ spec:
               resources:
                 description: |-
                   Compute resources of each broker. Default: `requests` of `cpu: 100m` and `memory: 256Mi`, so that brokers are
-                  not evicted first under node pressure.
+                  not evicted first under node pressure. Without `limits.memory`, the limit is the request, unless the Cluster has
+                  data from before 0.5.0 or from a backup, or `jetstream.memoryStore` needs more. `limits.memory: 0` sets none.
                 properties:
                   limits:
                     additionalProperties:

@@ -185,7 +185,7 @@ fn chart_values_become_a_cluster_with_the_same_logins() {
         "replicas": 3, "storage": {"size": "20Gi", "className": "fast"}, "jetstream": {"memoryStore": "256Mi"},
         "listeners": {"client": {"noAdvertise": true}, "websocket": {"tls": {"secretName": "websocket-tls"}}, "leafnode": {}},
         "limits": {"maxPayload": "2Mi", "writeDeadline": "5s"}, "configOverrides": {"ping_max": 3},
-        "resources": {"requests": {"cpu": "0.5", "memory": "1Gi"}}, "nodeSelector": {"ssd": "on"}, "podTemplate": {"onePerNode": true},
+        "resources": {"requests": {"cpu": "0.5", "memory": "1Gi"}, "limits": {"memory": 0}}, "nodeSelector": {"ssd": "on"}, "podTemplate": {"onePerNode": true},
         "logins": [
             login("web", "main-logins", "web"), login("worker", "worker", "password"), login("batch", "main-logins", "batch"),
             {"anonymous": true, "userRef": {"name": "shop-guest"}},

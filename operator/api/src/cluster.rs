@@ -224,7 +224,8 @@ pub struct ClusterSpec {
     #[serde(default)]
     pub storage: Storage,
     /// Compute resources of each broker. Default: `requests` of `cpu: 100m` and `memory: 256Mi`, so that brokers are
-    /// not evicted first under node pressure.
+    /// not evicted first under node pressure. Without `limits.memory`, the limit is the request, unless the Cluster has
+    /// data from before 0.5.0 or from a backup, or `jetstream.memoryStore` needs more. `limits.memory: 0` sets none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
     /// Node selector of the default pool and of pools that set none.

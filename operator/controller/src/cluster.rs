@@ -35,6 +35,7 @@ mod issue;
 mod links;
 mod logins;
 mod maintenance;
+mod memory_limit;
 mod nodes;
 mod observe;
 mod overrides;

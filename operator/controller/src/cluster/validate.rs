@@ -20,7 +20,7 @@ use super::links::{self, Login, Remote};
 use super::maintenance::Window;
 use super::storage_keys::StorageKeys;
 use super::trouble::Trouble;
-use super::{build, claim_settings, volumes};
+use super::{build, claim_settings, memory_limit, volumes};
 use crate::names;
 use crate::pod::{Extensions, PodDefaults};
 
@@ -387,6 +387,7 @@ fn pools(spec: &ClusterSpec, cluster: &str, found: &Found) -> Result<Vec<ValidPo
     if servers > MAX_SERVERS {
         return Err(Invalid::TooMany(servers));
     }
+    memory_limit::complete(spec, found, &mut pools);
     Ok(pools)
 }
 

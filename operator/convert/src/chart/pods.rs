@@ -1,6 +1,7 @@
 //! Scheduling, the Service, and the chart's other workloads.
 
-use serde_json::Value;
+use api::container::Resources;
+use serde_json::{Value, json};
 
 use super::{drop_default, is_enabled};
 use crate::output::set;
@@ -88,6 +89,13 @@ const HOST_LABEL: &str = "kubernetes.io/hostname";
 
 pub fn convert(values: &mut Source, spec: &mut Value, out: &mut Conversion) {
     values.copy(FIELDS, spec);
+    // The chart sets no limit, whereas a Cluster would take its request for one.
+    if spec.pointer("/resources/limits/memory").is_none() {
+        if spec.get("resources").is_none() {
+            spec["resources"] = json!(Resources::least());
+        }
+        set(spec, "resources.limits.memory", 0);
+    }
     values.copy(SERVICE, spec);
     let listeners = spec
         .get("listeners")

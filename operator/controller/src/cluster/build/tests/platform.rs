@@ -307,3 +307,44 @@ fn the_operator_is_admitted_only_from_its_namespace() {
     let namespaces = Vec::from_iter(operators.map(|peer| &peer["namespaceSelector"]));
     assert_eq!(namespaces, [&own, &own]);
 }
+
+fn memory_limit(spec: &str, found: &Found) -> Value {
+    pod(spec, found)["containers"][0]["resources"]["limits"]["memory"].clone()
+}
+
+#[test]
+fn the_memory_limit_of_a_new_cluster_is_its_request() {
+    for (spec, expected) in [
+        ("{}", json!("256Mi")),
+        ("resources: {requests: {cpu: 1}}", json!("256Mi")),
+        ("resources: {requests: {memory: 2Gi}}", json!("2Gi")),
+        ("resources: {limits: {memory: 1Gi}}", json!("1Gi")),
+        ("resources: {limits: {memory: 0}}", Value::Null),
+        ("jetstream: {memoryStore: 192Mi}", json!("256Mi")),
+        ("jetstream: {memoryStore: 1Gi}", Value::Null),
+    ] {
+        assert_eq!(memory_limit(spec, &found()), expected, "{spec}");
+        assert_eq!(memory_limit(spec, &running(spec)), expected, "{spec}");
+    }
+}
+
+#[test]
+fn data_that_was_stored_without_a_memory_limit_gets_none_unasked() {
+    let restored = running("bootstrap: {restoreRef: {name: recovery}}");
+    assert_eq!(memory_limit("{}", &restored), Value::Null);
+    let mut retained = found();
+    add_claim(&mut retained, json!({}), json!({}));
+    assert_eq!(memory_limit("{}", &retained), Value::Null);
+    assert_eq!(
+        memory_limit("resources: {limits: {memory: 1Gi}}", &retained),
+        "1Gi"
+    );
+    let limited = running("{}");
+    let template = limited.claim_template("shop").expect("a template");
+    add_claim(
+        &mut retained,
+        json!(template.metadata.annotations),
+        json!({}),
+    );
+    assert_eq!(memory_limit("{}", &retained), "256Mi");
+}
