@@ -461,8 +461,9 @@ spec:
                 type: boolean
               passphraseSecretRef:
                 description: |-
-                  The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
-                  Default: keys are neither backed up nor restored.
+                  The passphrase, of at least 12 bytes, that encrypts the backup. With it, the keys are backed up and restored too. Keep
+                  a copy outside Kubernetes. Default: a Backup is not encrypted, and a Restore uses the passphrase of another resource of this
+                  namespace and repository, for the streams only.
                 properties:
                   key:
                     description: Key in the Secret's data.

@@ -296,6 +296,8 @@ spec:
                 maxLength: 253
                 minLength: 1
                 type: string
+              skipKeys:
+                type: boolean
               skipSafetyBackup:
                 default: false
                 type: boolean
@@ -329,8 +331,8 @@ spec:
               rule: has(self.clusterRef) != has(self.accountRef)
             - message: untilTime and untilSequence are mutually exclusive; remove one of them
               rule: '!has(self.untilTime) || !has(self.untilSequence)'
-            - message: fromAccount needs accountRef, and keys cannot be restored under another name
-              rule: '!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))'
+            - message: fromAccount needs accountRef
+              rule: '!has(self.fromAccount) || has(self.accountRef)'
             - message: namespaces needs clusterRef
               rule: has(self.clusterRef) || !has(self.namespaces)
           status:
@@ -477,7 +479,7 @@ spec:
                 - name
                 type: object
               fromAccount:
-                description: 'Name of the account in the backup. Default: that in `accountRef`.'
+                description: 'Name of the account in the backup, whose keys are then not restored. Default: that in `accountRef`.'
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -494,8 +496,9 @@ spec:
                 x-kubernetes-list-type: atomic
               passphraseSecretRef:
                 description: |-
-                  The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
-                  Default: keys are neither backed up nor restored.
+                  The passphrase, of at least 12 bytes, that encrypts the backup. With it, the keys are backed up and restored too. Keep
+                  a copy outside Kubernetes. Default: a Backup is not encrypted, and a Restore uses the passphrase of another resource of this
+                  namespace and repository, for the streams only.
                 properties:
                   key:
                     description: Key in the Secret's data.
@@ -808,6 +811,9 @@ spec:
                 maxLength: 253
                 minLength: 1
                 type: string
+              skipKeys:
+                description: Use the passphrase only to decrypt the streams, and restore no Secrets.
+                type: boolean
               skipSafetyBackup:
                 default: false
                 description: Replace streams without backing them up first, as a read-only repository requires.
@@ -847,8 +853,8 @@ spec:
               rule: has(self.clusterRef) != has(self.accountRef)
             - message: untilTime and untilSequence are mutually exclusive; remove one of them
               rule: '!has(self.untilTime) || !has(self.untilSequence)'
-            - message: fromAccount needs accountRef, and keys cannot be restored under another name
-              rule: '!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))'
+            - message: fromAccount needs accountRef
+              rule: '!has(self.fromAccount) || has(self.accountRef)'
             - message: namespaces needs clusterRef
               rule: has(self.clusterRef) || !has(self.namespaces)
           status:

@@ -1,6 +1,7 @@
 //! `weir backup` and `weir restore` against a broker and a directory.
 
 mod conservation;
+mod encryption;
 mod guards;
 mod jobs;
 mod largest;

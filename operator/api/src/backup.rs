@@ -179,8 +179,8 @@ pub struct Retention {
 #[x_kube(validation = Rule::new("!has(self.untilTime) || !has(self.untilSequence)").message(
     "untilTime and untilSequence are mutually exclusive; remove one of them"
 ))]
-#[x_kube(validation = Rule::new("!has(self.fromAccount) || (has(self.accountRef) && !has(self.passphraseSecretRef))").message(
-    "fromAccount needs accountRef, and keys cannot be restored under another name"
+#[x_kube(validation = Rule::new("!has(self.fromAccount) || has(self.accountRef)").message(
+    "fromAccount needs accountRef"
 ))]
 #[x_kube(validation = Rule::new("has(self.clusterRef) || !has(self.namespaces)").message(
     "namespaces needs clusterRef"
@@ -197,7 +197,7 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub series: Option<String>,
-    /// Name of the account in the backup. Default: that in `accountRef`.
+    /// Name of the account in the backup, whose keys are then not restored. Default: that in `accountRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub from_account: Option<String>,
@@ -210,6 +210,9 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub skip_streams: Vec<String>,
+    /// Use the passphrase only to decrypt the streams, and restore no Secrets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_keys: bool,
     /// Replace streams without backing them up first, as a read-only repository requires.
     #[serde(default)]
     pub skip_safety_backup: bool,
@@ -223,6 +226,12 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub replicas: Option<u32>,
+}
+
+impl RestoreSpec {
+    pub fn restores_keys(&self) -> bool {
+        self.job.passphrase_secret_ref.is_some() && !self.skip_keys && self.from_account.is_none()
+    }
 }
 
 /// Starts a new Cluster from a backup.

@@ -405,6 +405,8 @@ reasons! {
             => "Allow deletion, or remove an unreadable one with `weir backup prune --delete`.";
         VerificationFailed: "The backup did not restore into a scratch broker."
             => "Correct the cause in the message, and create the resource again.";
+        WrongPassphrase: "The series is encrypted, and the passphrase is missing or another one."
+            => "Correct `passphraseSecretRef`. To back up with another passphrase, start a new `series`." in "operate/backup-restore.md#encryption";
     }
     "Problems of a Bridge" {
         AccountNotFound: "The Account does not exist."

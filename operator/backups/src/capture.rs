@@ -73,8 +73,16 @@ impl Stored {
         })
     }
 
-    /// The stored state of a stream in an earlier backup. It is empty if the stream's index is unreadable.
+    /// The stored state of a stream in an earlier backup. It is empty if the stream's index is unreadable, or if only one
+    /// of the two backups is encrypted.
     pub async fn read(repository: &Repository, stream: &Stream) -> Stored {
+        if stream.index.is_encrypted != repository.encrypts() {
+            say(
+                &stream.label(),
+                "copying in full: its last backup is not encrypted",
+            );
+            return Stored::default();
+        }
         match repository.index(stream).await {
             Ok(index) => Stored {
                 created: stream.created.clone(),

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::format::{Manifest, Missing, Selection, time_text};
 use crate::safety::protected_series;
-use crate::{Repository, Wanted, incarnation, listed};
+use crate::{PassphraseError, Repository, Wanted, incarnation, listed};
 
 /// Which backup to use.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +39,7 @@ pub struct Summary {
     pub(crate) source: String,
     pub(crate) history: String,
     pub(crate) selection: Selection,
+    pub(crate) is_encrypted: bool,
     /// The manifest has no selection, so `selection` was inferred from its content.
     pub(crate) is_inferred: bool,
     /// The accounts of its streams.
@@ -64,6 +65,7 @@ impl Summary {
             series: manifest.series.clone(),
             source: manifest.source.clone(),
             history: manifest.history().to_owned(),
+            is_encrypted: manifest.is_encrypted,
             is_inferred: selection.is_none(),
             selection: selection.unwrap_or_else(|| Selection::held_by(manifest)),
             accounts: manifest
@@ -112,6 +114,14 @@ impl Repository {
                 let (latest, has_wanted) = &found[0];
                 // Without candidates, use the latest backup, so that the restore reports what it lacks.
                 let chosen = pick(&candidates, selector.covering_ns, wanted)?.unwrap_or(latest);
+                // Writing an unencrypted backup needs no passphrase, so it is no proof of its origin.
+                ensure!(
+                    chosen.is_encrypted
+                        || !found
+                            .iter()
+                            .any(|(it, _)| it.is_encrypted && it.id < chosen.id),
+                    "backup {chosen} is not encrypted, although an earlier one of its series is; name the ID of one"
+                );
                 (chosen.id.clone(), (!has_wanted).then(|| latest.id.clone()))
             }
         };
@@ -140,17 +150,27 @@ impl Repository {
     async fn series(&self, selector: &Selector, wanted: &Wanted) -> Result<Vec<(Summary, bool)>> {
         let mut found = Vec::new();
         let mut is_final = false;
+        let is_meant = |series: &str| match &selector.series {
+            Some(meant) => meant == series,
+            None => protected_series(series).is_none(),
+        };
         for id in self.ids().await?.iter().rev() {
             let manifest = match self.find_manifest(id).await {
                 Ok(Some(manifest)) => manifest,
-                Err(error) if !is_final => return Err(error),
-                _ => continue,
+                Ok(None) => continue,
+                Err(error) => match error.downcast_ref::<PassphraseError>() {
+                    // Even an older backup counts, because it may be the last one of a lost cluster.
+                    Some(other) if is_meant(&other.series) && !found.is_empty() => {
+                        return Err(error.context(
+                            "not all candidates are readable, so name a series or a backup ID",
+                        ));
+                    }
+                    Some(other) if is_meant(&other.series) => return Err(error),
+                    None if !is_final => return Err(error),
+                    _ => continue,
+                },
             };
-            let is_meant = match &selector.series {
-                Some(series) => *series == manifest.series,
-                None => protected_series(&manifest.series).is_none(),
-            };
-            if is_meant {
+            if is_meant(&manifest.series) {
                 let has_wanted = wanted.absent_from(&manifest).is_none();
                 is_final |= has_wanted && !covers(manifest.started_ns, selector.covering_ns);
                 found.push((Summary::of(&manifest), has_wanted));

@@ -60,6 +60,7 @@ async fn create_locked(
     mut request: Request,
 ) -> Result<Manifest> {
     let (id, started_ns) = (new_id(), now_ns());
+    let mut uploads = Uploads::begin(repository, &id, &request.series, &request.source).await?;
     let mut parents = previous_streams(repository, &request).await?;
     let (mut found, mut missing) = survey(accounts, &mut request, &parents).await;
     if request.full {
@@ -70,7 +71,6 @@ async fn create_locked(
             is_compact(stream) && stream.objects().all(|object| exists(&sizes, object))
         });
     }
-    let mut uploads = Uploads::new(repository, &id);
     let mut attempts = 1..ATTEMPTS_MAX;
     let mut streams = loop {
         let (streams, unread) = read_streams(repository, &found, &parents, &mut uploads).await?;
@@ -134,6 +134,7 @@ async fn create_locked(
         written_bytes: uploads.bytes,
         keys,
         streams,
+        is_encrypted: false,
     };
     commit(repository, manifest).await
 }
@@ -146,7 +147,7 @@ pub(crate) async fn commit(repository: &Repository, mut manifest: Manifest) -> R
     if let Some(object) = manifest.objects().find(|object| !exists(&sizes, object)) {
         bail!("object {} disappeared during the backup", object.name);
     }
-    repository.commit(&manifest).await?;
+    repository.commit(&mut manifest).await?;
     Ok(manifest)
 }
 

@@ -7,11 +7,10 @@
 //! ```
 //!
 //! A manifest names every object that its backup needs, so no backup depends on another's manifest. Data objects are
-//! never changed.
+//! never changed. With a passphrase, both are encrypted.
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
@@ -22,9 +21,6 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use stream_snapshot::SequenceSet;
 
-const VERSION: u64 = 1;
-/// The version of a manifest with [`Missing`] parts. A release that reads only version 1 would treat it as complete.
-const VERSION_INCOMPLETE: u64 = 2;
 /// The largest entry: a consumer with about 250 million unacknowledged messages. Memory is the practical limit.
 pub(crate) const ENTRY_BYTES_MAX: u64 = 16 << 30;
 /// Entries of a snapshot that are not messages.
@@ -59,6 +55,9 @@ pub struct Manifest {
     /// The encrypted [`Bundle`](crate::keys::Bundle).
     pub keys: Option<Object>,
     pub streams: Vec<Stream>,
+    /// Whether it is stored encrypted, and so are all its objects.
+    #[serde(skip)]
+    pub is_encrypted: bool,
 }
 
 /// The data that a backup was asked to hold.
@@ -120,8 +119,10 @@ pub struct Segment {
 pub struct Object {
     pub name: String,
     pub bytes: u64,
-    /// CRC-64/NVME in hexadecimal.
+    /// CRC-64/NVME of the stored bytes, in hexadecimal.
     pub checksum: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_encrypted: bool,
 }
 
 /// A stream without its messages.
@@ -146,47 +147,7 @@ pub(crate) struct Index {
     pub is_imported: bool,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Envelope<'a> {
-    version: u64,
-    checksum: &'a str,
-    #[serde(borrow)]
-    manifest: &'a RawValue,
-}
-
 impl Manifest {
-    pub(crate) fn encode(&self) -> Result<Vec<u8>> {
-        let manifest = serde_json::value::to_raw_value(self)?;
-        Ok(serde_json::to_vec(&Envelope {
-            version: match self.missing.is_empty() {
-                true => VERSION,
-                false => VERSION_INCOMPLETE,
-            },
-            checksum: &checksum(manifest.get().as_bytes()),
-            manifest: &manifest,
-        })?)
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Manifest> {
-        #[derive(Deserialize)]
-        struct Versioned {
-            version: u64,
-        }
-        const CORRUPT: &str = "its manifest is corrupt";
-        let Versioned { version } = serde_json::from_slice(bytes).context(CORRUPT)?;
-        ensure!(
-            (VERSION..=VERSION_INCOMPLETE).contains(&version),
-            "it has format version {version}, but this release reads up to version {VERSION_INCOMPLETE}; upgrade Weir"
-        );
-        let envelope: Envelope<'_> = serde_json::from_slice(bytes).context(CORRUPT)?;
-        let text = envelope.manifest.get();
-        ensure!(
-            checksum(text.as_bytes()) == envelope.checksum,
-            "{CORRUPT}: checksum mismatch"
-        );
-        serde_json::from_str(text).context(CORRUPT)
-    }
-
     pub fn history(&self) -> &str {
         self.history.as_deref().unwrap_or(&self.source)
     }

@@ -71,7 +71,7 @@ impl Import {
         let id = new_id();
         Ok(Import {
             repository: repository.clone(),
-            uploads: Uploads::new(repository, &id),
+            uploads: Uploads::begin(repository, &id, series, "").await?,
             manifest: Manifest {
                 id,
                 series: series.to_owned(),
@@ -87,6 +87,7 @@ impl Import {
                 written_bytes: 0,
                 keys: None,
                 streams: Vec::new(),
+                is_encrypted: false,
             },
         })
     }

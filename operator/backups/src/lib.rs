@@ -1,6 +1,7 @@
 //! Incremental backups of JetStream accounts to object storage or a directory, as an ordinary NATS client.
 //!
 //! - [`mod@format`]: what is stored. [`Repository`]: reading and writing it, with checksums.
+//!   With a passphrase, `cipher` encrypts every object, and `envelope` the manifests.
 //! - [`create()`]: one backup; `rounds` reads its streams in the `order` in which messages move, and `capture` copies one.
 //!   `history` links it to earlier ones.
 //! - [`Import`] writes a backup from the files of a stopped nats-server.
@@ -15,8 +16,10 @@
 mod account;
 mod capture;
 mod catalog;
+mod cipher;
 mod consumer;
 mod create;
+mod envelope;
 pub mod format;
 mod history;
 mod import;
@@ -39,6 +42,7 @@ mod storage;
 
 pub use account::Account;
 pub use catalog::{Chosen, Selector, Summary};
+pub use cipher::PassphraseError;
 pub use client::Login;
 pub use create::{Request, create};
 pub use import::Import;

@@ -10,7 +10,7 @@ use crate::catalog::Summary;
 use crate::format::{Missing, now_ns};
 use crate::incarnation::LastBackups;
 use crate::safety::protected_series;
-use crate::{Repository, listed, lock};
+use crate::{PassphraseError, Repository, listed, lock};
 
 const DELETIONS_AT_ONCE: usize = 16;
 /// How long the last backup of a stream stays. No backup can tell whether the stream was lost or deleted on purpose.
@@ -124,13 +124,17 @@ pub async fn prune(repository: &Repository, expiry: &Expiry) -> Result<Pruned> {
         repository.forget(id).await?;
     }
     let (mut backups, mut last) = (Vec::new(), LastBackups::default());
+    let is_own = |series: &str| {
+        protected_series(series).unwrap_or(series) == expiry.series || series == expiry.series
+    };
+    // A new backup supersedes none with another passphrase.
+    let is_foreign = |it: &PassphraseError| expiry.superseded_by.is_some() || !is_own(&it.series);
     for id in ids.iter().filter(|id| !expiry.deleted.contains(id)) {
-        let manifest = repository.find_manifest(id).await;
-        let manifest =
-            manifest.context("retention stops until this backup is readable or deleted")?;
-        let own = manifest.filter(|it| {
-            it.series == expiry.series || protected_series(&it.series) == Some(&*expiry.series)
-        });
+        let manifest = match repository.find_manifest(id).await {
+            Err(error) if error.downcast_ref().is_some_and(is_foreign) => continue,
+            found => found.context("retention stops until this backup is readable or deleted")?,
+        };
+        let own = manifest.filter(|it| is_own(&it.series));
         if let Some(own) = own
             .as_ref()
             .filter(|it| protected_series(&it.series).is_none())
@@ -180,11 +184,11 @@ async fn collect_garbage(
     ids.dedup();
     ids.retain(|id| !dry_run.unwrap_or_default().contains(id));
     for id in ids {
-        let Some(manifest) = repository.find_manifest(&id).await? else {
+        let Some(manifest) = repository.stored_manifest(&id).await? else {
             return Ok(None);
         };
-        for object in manifest.objects() {
-            unused.remove(&object.name);
+        for name in manifest.into_header().objects {
+            unused.remove(&name);
         }
     }
     // Never delete objects that other programs wrote to the same destination.

@@ -1,4 +1,4 @@
-//! Reads and writes the objects of a repository, and checks them.
+//! Reads and writes the objects of a repository. It checks them, and encrypts them if there is a passphrase.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -13,6 +13,8 @@ use stream_snapshot::Entry;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
+use crate::cipher::{Cipher, PassphraseError};
+use crate::envelope::StoredManifest;
 use crate::format::{Index, Manifest, Object, Segment, Stream, checksum};
 use crate::interruption::Interruption;
 use crate::lock::Lock;
@@ -27,18 +29,26 @@ const TRANSFERS_MAX: usize = 3;
 #[derive(Clone)]
 pub struct Repository {
     pub(crate) store: Storage,
+    cipher: Option<Arc<Cipher>>,
     lock: Arc<Mutex<Option<Lock>>>,
     pub(crate) interruption: Arc<Interruption>,
 }
 
 impl Repository {
-    pub fn open(options: &cloud_storage::Options) -> Result<Repository> {
+    /// With a passphrase, everything that is written is encrypted. Unencrypted backups can be read either way.
+    pub fn open(options: &cloud_storage::Options, passphrase: Option<&str>) -> Result<Repository> {
+        let cipher = passphrase.map(Cipher::new).transpose()?;
         let store = Storage::open(options);
         Ok(Repository {
             store: store.with_context(|| format!("cannot open {}", options.url))?,
+            cipher: cipher.map(Arc::new),
             lock: Arc::default(),
             interruption: Arc::default(),
         })
+    }
+
+    pub(crate) fn encrypts(&self) -> bool {
+        self.cipher.is_some()
     }
 
     /// For a dry run: from now on the repository is only read, and whatever is written goes to this directory.
@@ -88,18 +98,40 @@ impl Repository {
     }
 
     pub(crate) async fn find_manifest(&self, id: &str) -> Result<Option<Manifest>> {
+        let stored = self.stored_manifest(id).await?;
+        stored.map(|it| it.open(self.cipher.as_deref())).transpose()
+    }
+
+    /// Needs no passphrase.
+    pub(crate) async fn stored_manifest(&self, id: &str) -> Result<Option<StoredManifest>> {
         let bytes = match self.store.get(&manifest_name(id)).await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => read.with_context(|| format!("cannot read backup {id}"))?,
         };
-        let manifest = Manifest::decode(&bytes).with_context(|| refused(id))?;
+        let manifest = StoredManifest::decode(&bytes).with_context(|| refused(id))?;
         ensure!(
-            manifest.id == id,
+            manifest.id() == id,
             "{}: its manifest is that of {}",
             refused(id),
-            manifest.id
+            manifest.id()
         );
         Ok(Some(manifest))
+    }
+
+    /// Fails if the latest backup of this series and source is encrypted, but not with this passphrase. Otherwise a
+    /// forgotten flag would store plaintext, and a typo would store backups that cannot be restored.
+    async fn check_passphrase(&self, series: &str, source: &str) -> Result<()> {
+        let is_own = |it: &PassphraseError| it.series == series && it.source == source;
+        for id in self.ids().await?.iter().rev() {
+            match self.find_manifest(id).await {
+                Ok(Some(found)) if found.series == series && found.source == source => break,
+                Err(error) if error.downcast_ref().is_some_and(is_own) => {
+                    return Err(error.context("a series keeps its passphrase, and only a new one can have another or none"));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// The encrypted keys of a backup.
@@ -112,9 +144,11 @@ impl Repository {
         self.read(object).await.with_context(|| refused(id))
     }
 
-    pub(crate) async fn commit(&self, manifest: &Manifest) -> Result<()> {
+    pub(crate) async fn commit(&self, manifest: &mut Manifest) -> Result<()> {
+        manifest.is_encrypted = self.encrypts();
         let name = manifest_name(&manifest.id);
-        let written = self.store.put(&name, manifest.encode()?.into()).await;
+        let stored = StoredManifest::encode(manifest, self.cipher.as_deref())?;
+        let written = self.store.put(&name, stored.into()).await;
         written.with_context(|| format!("cannot write {name}"))
     }
 
@@ -147,7 +181,13 @@ impl Repository {
             bytes.len() as u64 == object.bytes && checksum(&bytes) == object.checksum,
             "object {name} is corrupt: checksum mismatch"
         );
-        Ok(bytes)
+        if !object.is_encrypted {
+            return Ok(bytes);
+        }
+        let cipher = self.cipher.as_ref();
+        let plain = cipher.and_then(|cipher| cipher.decrypt(name.as_bytes(), bytes.into()));
+        let plain = plain.with_context(|| format!("object {name} fails authentication"))?;
+        Ok(plain.into())
     }
 
     /// Reads objects in order, and reads ahead while the caller works.
@@ -277,25 +317,38 @@ pub(crate) struct Uploads {
 }
 
 impl Uploads {
-    pub fn new(repository: &Repository, id: &str) -> Uploads {
-        Uploads {
+    /// Fails if the passphrase is not that of the series.
+    pub async fn begin(
+        repository: &Repository,
+        id: &str,
+        series: &str,
+        source: &str,
+    ) -> Result<Uploads> {
+        repository.check_passphrase(series, source).await?;
+        Ok(Uploads {
             repository: repository.clone(),
             id: id.to_owned(),
             count: 0,
             running: JoinSet::new(),
             bytes: 0,
             has_failed: false,
-        }
+        })
     }
 
     pub async fn add(&mut self, content: Bytes) -> Result<Object> {
         self.wait_until(TRANSFERS_MAX - 1).await?;
         self.count += 1;
+        let name = format!("{DATA}/{}/{:08}", self.id, self.count);
+        let content: Bytes = match &self.repository.cipher {
+            Some(cipher) => cipher.encrypt(name.as_bytes(), content.into())?.into(),
+            None => content,
+        };
         self.bytes += content.len() as u64;
         let object = Object {
-            name: format!("{DATA}/{}/{:08}", self.id, self.count),
+            name,
             bytes: content.len() as u64,
             checksum: checksum(&content),
+            is_encrypted: self.repository.encrypts(),
         };
         let (store, name) = (self.repository.store.clone(), object.name.clone());
         self.running.spawn(async move {

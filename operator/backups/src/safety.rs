@@ -53,6 +53,7 @@ impl Safety {
             written_bytes: 0,
             keys: None,
             streams: Vec::new(),
+            is_encrypted: false,
         };
         Safety { manifest }
     }
@@ -90,7 +91,8 @@ impl Safety {
         streams: &[(&Account, &Stream)],
     ) -> Result<Manifest> {
         let (mut manifest, id) = (self.manifest.clone(), new_id());
-        let mut uploads = Uploads::new(repository, &id);
+        let series = protected_series(&manifest.series).unwrap_or_default();
+        let mut uploads = Uploads::begin(repository, &id, series, &manifest.source).await?;
         if self.id().is_none() {
             (manifest.id, manifest.started_ns) = (id, now_ns());
         }
@@ -121,7 +123,7 @@ impl Safety {
         manifest.selection = Some(Selection::held_by(&manifest));
         manifest.written_bytes += uploads.bytes;
         manifest.finished_ns = now_ns();
-        repository.commit(&manifest).await?;
+        repository.commit(&mut manifest).await?;
         Ok(manifest)
     }
 }

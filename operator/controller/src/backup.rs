@@ -10,6 +10,7 @@
 mod approval;
 mod job;
 mod keys;
+mod passphrase;
 mod plan;
 mod restoring;
 mod run;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::output::{print, record, report};
 use crate::table::table;
-use places::{Location, Servers, read};
+use places::{Location, Servers};
 
 const DEFAULT_SERIES: &str = "default";
 
@@ -69,9 +69,6 @@ pub struct Create {
     /// Only these streams; buckets are KV_name, object stores OBJ_name. Default: all.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     stream: Vec<String>,
-    /// Include the directory of --keys, encrypted with the passphrase in this file.
-    #[arg(long, value_name = "FILE", requires = "keys")]
-    passphrase_file: Option<PathBuf>,
     /// Copy everything, and reuse nothing of earlier backups.
     #[arg(long)]
     full: bool,
@@ -211,6 +208,7 @@ fn summary(manifest: &Manifest) -> Value {
         "bytes": manifest.objects().map(|object| object.bytes).sum::<u64>(),
         "written": manifest.written_bytes,
         "keys": manifest.keys.is_some(),
+        "encrypted": manifest.is_encrypted,
         "complete": manifest.missing.is_empty(),
         "missing": Vec::from_iter(manifest.missing.iter().map(ToString::to_string)),
     })
@@ -258,9 +256,9 @@ async fn prune(repository: &Repository, expiry: &Expiry) -> Result<()> {
 }
 
 async fn create(options: Create) -> Result<()> {
-    let keys = match (&options.servers.keys, &options.passphrase_file) {
-        (Some(directory), Some(file)) => {
-            Some(keys::seal(&key_files::read(directory)?, &read(file)?)?)
+    let keys = match (&options.servers.keys, options.location.passphrase()?) {
+        (Some(directory), Some(passphrase)) => {
+            Some(keys::seal(&key_files::read(directory)?, &passphrase)?)
         }
         _ => None,
     };
@@ -335,7 +333,16 @@ async fn list(location: &Location) -> Result<()> {
         }
     }
     let head = [
-        "ID", "SERIES", "FINISHED", "STREAMS", "MESSAGES", "BYTES", "WRITTEN", "KEYS", "COMPLETE",
+        "ID",
+        "SERIES",
+        "FINISHED",
+        "STREAMS",
+        "MESSAGES",
+        "BYTES",
+        "WRITTEN",
+        "KEYS",
+        "COMPLETE",
+        "ENCRYPTED",
     ];
     report(tabulate(head, &backups), json!({"backups": backups}))?;
     ensure!(unreadable == 0, "{unreadable} backups are unreadable");

@@ -10,7 +10,7 @@ use super::{Site, assert_says};
 /// What is restored afterwards, and the error.
 async fn attempt(site: &Site) -> (Restored, Option<String>) {
     let url = format!("file://{}", site.path("repo").display());
-    let repository = Repository::open(&cloud_storage::Options::new(url)).unwrap();
+    let repository = Repository::open(&cloud_storage::Options::new(url), None).unwrap();
     let login = Login {
         urls: vec![site.broker.setup.url()],
         ..Login::default()

@@ -91,8 +91,9 @@ async fn repository() {
         let ids: Vec<_> = manifests.iter().flat_map(|it| it.file_stem()).collect();
         assert_eq!(ids.len(), 2);
 
-        let keys = format!("{REPOSITORY} --keys data/keys");
-        weir(format!("restore {keys} --passphrase-file {PASSPHRASE}")).await;
+        let repository = format!("{REPOSITORY} --passphrase-file {PASSPHRASE}");
+        let keys = format!("{repository} --keys data/keys");
+        weir(format!("restore {keys}")).await;
         let up = Up::start(e2e::weir(), dir.path()).await;
         let (client, site) = (
             up.client(&clerk).await,
@@ -100,7 +101,7 @@ async fn repository() {
         );
         for (id, inventory) in ids.iter().zip([FIRST_INVENTORY, INVENTORY]) {
             weir(format!(
-                "backup verify {REPOSITORY} --backup {}",
+                "backup verify {repository} --backup {}",
                 id.display()
             ))
             .await;
@@ -114,18 +115,16 @@ async fn repository() {
 
         content::resume_events(&client).await;
         let expected = as_restored(inventory::take(&client).await);
-        weir(format!(
-            "backup create {site} --passphrase-file {PASSPHRASE} --keep-last 2"
-        ))
-        .await;
+        weir(format!("backup create {site} --keep-last 2")).await;
         weir(format!("restore {site} --replace")).await;
         assert_streams(&client, &expected).await;
         // Retention has kept what the incremental backup needs of the expired one.
         assert!(!manifests[0].exists());
         weir(format!(
-            "backup verify {REPOSITORY} --backup {}",
+            "backup verify {repository} --backup {}",
             ids[1].display()
         ))
         .await;
+        weir(format!("backup list {repository}")).await;
     }
 }

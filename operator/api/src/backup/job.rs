@@ -26,8 +26,9 @@ pub struct JobSettings {
     pub streams: Vec<String>,
     /// Where the backups are.
     pub repository: Repository,
-    /// The passphrase, of at least 12 bytes, that encrypts the keys in the backup. Keep a copy outside Kubernetes.
-    /// Default: keys are neither backed up nor restored.
+    /// The passphrase, of at least 12 bytes, that encrypts the backup. With it, the keys are backed up and restored too. Keep
+    /// a copy outside Kubernetes. Default: a Backup is not encrypted, and a Restore uses the passphrase of another resource of this
+    /// namespace and repository, for the streams only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passphrase_secret_ref: Option<SecretKeyRef>,
     /// Name of a Secret with `tls.crt` and `tls.key`, for a Cluster of another namespace that verifies client certificates.

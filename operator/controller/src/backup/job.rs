@@ -107,6 +107,10 @@ impl<'a, K: Kind> Stage<'a, K> {
             {
                 return Ok(Some(report));
             }
+            Some(report) if report.has_wrong_passphrase => {
+                let error = report.error.unwrap_or_default();
+                return Err(Halt::failed(Reason::WrongPassphrase, error));
+            }
             report => report.and_then(|report| report.error),
         };
         let problem = error.or_else(|| pods.last().and_then(trouble_of));
@@ -250,6 +254,7 @@ impl<'a, K: Kind> Stage<'a, K> {
             "app.kubernetes.io/component".to_owned(),
             "backup".to_owned(),
         );
+        let final_exit = json!({"containerName": CONTAINER, "operator": "In", "values": [plan::WRONG_PASSPHRASE_EXIT]});
         let job = json!({
             "metadata": self.metadata(&self.name),
             "spec": {
@@ -257,6 +262,7 @@ impl<'a, K: Kind> Stage<'a, K> {
                 "activeDeadlineSeconds": timeout(self.settings).as_secs(),
                 "ttlSecondsAfterFinished": KEPT_S,
                 "podReplacementPolicy": "Failed",
+                "podFailurePolicy": {"rules": [{"action": "FailJob", "onExitCodes": final_exit}]},
                 "template": {"metadata": {"labels": labels, "annotations": template.annotations}, "spec": pod},
             },
         });

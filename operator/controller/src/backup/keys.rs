@@ -257,7 +257,7 @@ pub async fn restore(
             Some(found) if seed(&found) != seed(secret) => {
                 let message = format!(
                     "Secret {} holds another key than the backup, and is never overwritten; restore into a new \
-                     namespace, or remove passphraseSecretRef to restore only the streams",
+                     namespace, or set skipKeys to restore only the streams",
                     secret.name_any()
                 );
                 return Err(Halt::failed(Reason::KeysDiffer, message));

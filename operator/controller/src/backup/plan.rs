@@ -13,6 +13,9 @@ pub const REPORT_PATH: &str = "/dev/termination-log";
 const REPORT_BYTES_MAX: usize = 2048;
 const SHORTENED: &str = "... (the Job's log has the rest)";
 
+/// The exit code for a missing or wrong passphrase, which no further attempt can correct.
+pub const WRONG_PASSPHRASE_EXIT: i32 = 3;
+
 /// The plan is split into the files `plan-0`, `plan-1` and so on, each from its own Secret.
 pub const PLAN_FILE: &str = "plan";
 pub const PASSPHRASE_FILE: &str = "passphrase";
@@ -77,6 +80,8 @@ pub struct Report {
     pub written_bytes: Option<u64>,
     /// The backup was written but is incomplete. `error` lists the missing parts.
     pub is_incomplete: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_wrong_passphrase: bool,
     /// Whether the backup could be restored, if that was tried.
     pub verified: Option<bool>,
     /// The annotation value that approves the plan in `note`. If it is set, this attempt restored nothing.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use api::backup::{Phase, RESTORED_ANNOTATION, RunStatus};
+use api::backup::{JobSettings, Phase, RESTORED_ANNOTATION, RunStatus};
 use api::{APPROVE_ANNOTATION, Reason, Restore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,10 +11,10 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
 use super::job::{self, Files, Stage};
-use super::keys;
 use super::plan::{self, Plan, Report, Work};
 use super::run::{self, Halt};
 use super::target::{Target, clusters, not_found};
+use super::{keys, passphrase};
 use crate::context::Context;
 use crate::topology::clusters::ClusterView;
 use crate::workers::Action;
@@ -34,7 +34,7 @@ async fn advance(
     context: &Context,
     status: &mut RunStatus,
 ) -> Result<String, Halt> {
-    if restore.spec.job.passphrase_secret_ref.is_some() && status.keys_restored != Some(true) {
+    if restore.spec.restores_keys() && status.keys_restored != Some(true) {
         restore_keys(restore, context, status).await?;
         status.keys_restored = Some(true);
     }
@@ -148,7 +148,6 @@ async fn restore_streams(
     context: &Context,
     status: &mut RunStatus,
 ) -> Result<String, Halt> {
-    let settings = &restore.spec.job;
     let approval = status.approval.clone();
     if approval
         .as_ref()
@@ -164,6 +163,10 @@ async fn restore_streams(
             message.unwrap_or_default(),
         ));
     }
+    let settings = &JobSettings {
+        passphrase_secret_ref: passphrase::find(context, restore).await?,
+        ..restore.spec.job.clone()
+    };
     let stage = Stage::new(
         context,
         restore,

@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use api::backup::{BackupSettings, RestoreSpec};
 use backups::format::{Manifest, Missing, Selection};
 use backups::{
-    Account, Chosen, Existing, Expiry, Login, Repository, Request, Restore, RestoreOptions,
-    Restored, Retention, ScratchOptions, Selector, Until, Wanted, keys, listed,
+    Account, Chosen, Existing, Expiry, Login, PassphraseError, Repository, Request, Restore,
+    RestoreOptions, Restored, Retention, ScratchOptions, Selector, Until, Wanted, keys, listed,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,6 +25,10 @@ pub async fn run() -> Result<()> {
     let mut report = Report::default();
     let outcome = start(&mut report).await;
     report.error = outcome.as_ref().err().map(|error| format!("{error:#}"));
+    report.has_wrong_passphrase = outcome
+        .as_ref()
+        .is_err_and(anyhow::Error::is::<PassphraseError>);
+    let is_final = report.has_wrong_passphrase;
     if !report.note.is_empty() {
         writeln!(
             std::io::stdout(),
@@ -34,6 +38,10 @@ pub async fn run() -> Result<()> {
         .ok();
     }
     std::fs::write(plan::REPORT_PATH, report.encode()?).context("cannot write the report")?;
+    if let (Err(error), true) = (&outcome, is_final) {
+        eprintln!("weir-operator: {error:#}");
+        std::process::exit(plan::WRONG_PASSPHRASE_EXIT);
+    }
     outcome
 }
 
@@ -43,7 +51,11 @@ async fn start(report: &mut Report) -> Result<()> {
         bytes.extend(std::fs::read(part)?);
     }
     let plan: Plan = serde_json::from_slice(&bytes).context("invalid plan")?;
-    let repository = Repository::open(&location(&plan.repository))?;
+    let passphrase = file(plan::PASSPHRASE_FILE).map(|_| text(plan::PASSPHRASE_FILE));
+    let repository = Repository::open(
+        &location(&plan.repository),
+        passphrase.transpose()?.as_deref(),
+    )?;
     repository.session(work(plan, &repository, report)).await
 }
 
@@ -89,6 +101,11 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
         }
         Work::FetchKeys(spec) => {
             let manifest = choose(repository, &spec, report).await?.manifest;
+            ensure!(
+                manifest.keys.is_some(),
+                "backup {} has no keys; to restore its streams, set skipKeys",
+                manifest.id
+            );
             // Verify first, so that no Cluster starts from a backup whose messages are corrupt.
             backups::verify(repository, &manifest).await?;
             let bundle = keys::open(

@@ -34,7 +34,7 @@ pub fn read(root: &Path) -> Result<Bundle> {
 pub fn write(root: &Path, bundle: &Bundle) -> Result<()> {
     ensure!(
         !fs::read_dir(root).is_ok_and(|mut entries| entries.next().is_some()),
-        "{} is not empty; keys are never overwritten",
+        "{} is not empty; keys are never overwritten. To restore streams, add --server",
         root.display()
     );
     for name in bundle.keys() {

@@ -31,6 +31,9 @@ pub struct Location {
     /// Additional CA bundle (PEM) for verifying the storage service.
     #[arg(long, value_name = "FILE")]
     s3_ca: Option<PathBuf>,
+    /// File with the passphrase, of at least 12 bytes, that encrypts the backups.
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -39,7 +42,8 @@ pub struct Location {
     .value_name("[ACCOUNT=]FILE")
     .help("Credentials file. For several accounts, repeat it as ACCOUNT=FILE [env: NATS_CREDS]")))]
 pub struct Servers {
-    /// Key directory of `weir up`, such as .weir/keys. Without another login, all its accounts are used.
+    /// Key directory of `weir up`, such as .weir/keys. Without another login, all its accounts are used. A backup with a
+    /// passphrase includes it. With a passphrase and without --server, a restore only fills this directory.
     #[arg(long, value_name = "DIR")]
     pub keys: Option<PathBuf>,
     #[command(flatten)]
@@ -54,6 +58,10 @@ impl Location {
             "there is no directory {place}"
         );
         self.open_or_create()
+    }
+
+    pub fn passphrase(&self) -> Result<Option<String>> {
+        self.passphrase_file.as_deref().map(read).transpose()
     }
 
     /// `None` for object storage.
@@ -73,16 +81,24 @@ impl Location {
                 std::path::absolute(&self.repository)?.display()
             ),
         };
-        Repository::open(&cloud_storage::Options {
+        let options = cloud_storage::Options {
             endpoint: self.s3_endpoint.clone(),
             region: self.s3_region.clone(),
             ca_file: self.s3_ca.clone(),
             ..cloud_storage::Options::new(&url)
-        })
+        };
+        Repository::open(&options, self.passphrase()?.as_deref())
     }
 }
 
 impl Servers {
+    /// Whether a flag names the servers.
+    pub fn are_named(&self) -> bool {
+        ["server", "context"]
+            .iter()
+            .any(|flag| !self.login.values(flag).is_empty())
+    }
+
     /// The accounts that were asked for by name; `None` for all those of a key directory.
     pub fn selection(&self) -> Result<Option<BTreeSet<String>>> {
         let is_all = self.login.values("creds").is_empty()

@@ -1,7 +1,5 @@
 //! `weir restore`.
 
-use std::path::PathBuf;
-
 use anyhow::{Context as _, Result, ensure};
 use backups::{
     Chosen, Existing, Plan, Repository, Restore, RestoreOptions, Until, Wanted, keys, listed,
@@ -10,7 +8,7 @@ use clap::Args;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 
-use super::places::{DEFAULT_ACCOUNT, Location, Servers, read};
+use super::places::{DEFAULT_ACCOUNT, Location, Servers};
 use super::{Choice, key_files};
 use crate::output::{print, record, report};
 use crate::table::table;
@@ -23,14 +21,6 @@ pub struct Options {
     choice: Choice,
     #[command(flatten)]
     servers: Servers,
-    /// Restore no streams, but decrypt the keys into the empty directory of --keys with the passphrase in this file.
-    #[arg(
-        long,
-        value_name = "FILE",
-        requires = "keys",
-        conflicts_with = "server"
-    )]
-    passphrase_file: Option<PathBuf>,
     /// Only this account of the backup.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
@@ -63,7 +53,7 @@ pub struct Options {
     #[arg(long)]
     accept_loss: bool,
     /// Verify the backup and show what would remain, but change neither streams nor the repository.
-    #[arg(long, conflicts_with = "passphrase_file")]
+    #[arg(long)]
     dry_run: bool,
 }
 
@@ -83,8 +73,15 @@ pub async fn run(options: Options) -> Result<()> {
     };
     let selector = options.choice.selector(time_ns);
     let chosen = repository.choose(&selector, &wanted).await?;
-    if let (Some(directory), Some(file)) = (&options.servers.keys, &options.passphrase_file) {
-        let bundle = keys::open(&repository.keys(&chosen.manifest).await?, &read(file)?)?;
+    if let (Some(directory), Some(passphrase)) =
+        (&options.servers.keys, options.location.passphrase()?)
+        && !options.servers.are_named()
+    {
+        ensure!(
+            !options.dry_run,
+            "--dry-run is for streams, and restoring those needs --server"
+        );
+        let bundle = keys::open(&repository.keys(&chosen.manifest).await?, &passphrase)?;
         key_files::write(directory, &bundle)?;
         record(json!({"restored": {"key_files": bundle.len(), "backups": [&chosen.manifest.id]}}));
         return print(format!(

@@ -253,17 +253,11 @@ async fn repository(weir: &Path, dir: &Path) {
 /// A directory of `weir up` in which a restore has replaced every stream.
 async fn replaced(weir: &Path, dir: &Path) {
     fs::write(dir.join(fixture::MANIFEST), fixture::SHOP).expect("written");
-    fs::write(dir.join(PASSPHRASE), "the passphrase of a test fixture").expect("written");
     let up = Up::start(weir, dir).await;
     let client = up.client(&fixture::credentials(dir, "clerk")).await;
     content::write(&client, 1).await;
     let site = format!("{REPOSITORY} --server {} --keys data/keys", up.url());
-    run_weir(
-        weir,
-        dir,
-        &format!("backup create {site} --passphrase-file {PASSPHRASE}"),
-    )
-    .await;
+    run_weir(weir, dir, &format!("backup create {site}")).await;
     content::publish(&client, "jobs", &[], "undone by the restore").await;
     run_weir(weir, dir, &format!("restore {site} --replace")).await;
     inventory::save(&client, &dir.join(fixture::INVENTORY)).await;
