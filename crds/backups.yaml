@@ -61,7 +61,6 @@ spec:
                 default: false
                 type: boolean
               includeTenants:
-                default: false
                 type: boolean
               passphraseSecretRef:
                 properties:
@@ -441,7 +440,7 @@ spec:
                 minLength: 1
                 type: string
               clusterRef:
-                description: A Cluster, with the Accounts of its own namespace.
+                description: A Cluster, with all its accounts.
                 properties:
                   name:
                     description: Name of a resource in the same namespace.
@@ -456,8 +455,7 @@ spec:
                 description: Copy everything, and reuse nothing of earlier backups.
                 type: boolean
               includeTenants:
-                default: false
-                description: 'With `clusterRef`: also back up the streams of its Accounts in other namespaces, without their keys.'
+                description: 'With `clusterRef`: back up the accounts of other namespaces too. Default: true.'
                 type: boolean
               passphraseSecretRef:
                 description: |-
@@ -871,7 +869,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               excludedAccounts:
-                description: 'Backup only: Accounts of the Cluster that it leaves out, as `NAMESPACE/NAME`; at most 100. See `includeTenants`.'
+                description: 'Backup only: Accounts that `includeTenants` or the Cluster''s `allowedNamespaces` leaves out, as `NAMESPACE/NAME`; at most 100.'
                 items:
                   type: string
                 type: array

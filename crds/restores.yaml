@@ -468,7 +468,7 @@ spec:
                 minLength: 1
                 type: string
               clusterRef:
-                description: A Cluster, with the Accounts of its own namespace.
+                description: A Cluster, with all its accounts.
                 properties:
                   name:
                     description: Name of a resource in the same namespace.
@@ -484,9 +484,7 @@ spec:
                 minLength: 1
                 type: string
               namespaces:
-                description: |-
-                  With `clusterRef`: restore the Accounts of these namespaces, from a backup with `includeTenants`. Default: this
-                  namespace.
+                description: 'With `clusterRef`: restore only the Accounts of these namespaces. Default: all that the backup has.'
                 items:
                   maxLength: 63
                   minLength: 1
@@ -915,7 +913,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               excludedAccounts:
-                description: 'Backup only: Accounts of the Cluster that it leaves out, as `NAMESPACE/NAME`; at most 100. See `includeTenants`.'
+                description: 'Backup only: Accounts that `includeTenants` or the Cluster''s `allowedNamespaces` leaves out, as `NAMESPACE/NAME`; at most 100.'
                 items:
                   type: string
                 type: array

@@ -1,4 +1,4 @@
-# Hourly backups of the Cluster of cluster.yaml to S3, with its keys and the Accounts of its namespace.
+# Hourly backups of the Cluster of cluster.yaml to S3, encrypted, with its keys and all its accounts.
 #   kubectl create secret generic backup-s3 --from-literal=accessKeyId=... --from-literal=secretAccessKey=...
 #   kubectl create secret generic backup-passphrase --from-file=passphrase=FILE   # keep a copy outside Kubernetes
 apiVersion: weir.dev/v1

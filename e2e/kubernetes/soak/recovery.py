@@ -5,7 +5,7 @@ import time
 from datetime import datetime
 from typing import Any
 
-from soak.installation import TENANTS, Installation, manifest
+from soak.installation import Installation, manifest
 from soak.kube import PLATFORM, Kube, wait
 
 
@@ -32,10 +32,7 @@ def restore(installation: Installation, schedule: Any) -> str:
     _create_restore(kube, "cluster", schedule, passphraseSecretRef=schedule["spec"]["passphraseSecretRef"])
     # The former brokers were full, so the same streams need not fit into the same memory in another order.
     kube.apply(manifest("cluster", bootstrap="{restoreRef: {name: cluster}}", memory="512Mi", archive="restored"))
-    _wait_for_restore(kube, "cluster")
-    installation.wait_until_ready("wcl,wacc")
-    _create_restore(kube, "tenants", schedule, namespaces=TENANTS)
-    status = _wait_for_restore(kube, "tenants")
+    status = _wait_for_restore(kube, "cluster")
     installation.wait_until_ready()
     installation.find_services()
     return f"{status['streams']} streams with {status['messages']} messages, ready after {time.monotonic() - started:.0f} s"

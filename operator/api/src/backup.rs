@@ -131,12 +131,18 @@ pub struct BackupSettings {
     /// storage for the largest stream. A backup that does not restore fails, and expires no other.
     #[serde(default)]
     pub verify_restore: bool,
-    /// With `clusterRef`: also back up the streams of its Accounts in other namespaces, without their keys.
-    #[serde(default)]
-    pub include_tenants: bool,
+    /// With `clusterRef`: back up the accounts of other namespaces too. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub include_tenants: Option<bool>,
     /// Which backups of the series, with the same source and selection, stay after a successful one. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+}
+
+impl BackupSettings {
+    pub fn includes_tenants(&self) -> bool {
+        self.job.cluster_ref.is_some() && self.include_tenants != Some(false)
+    }
 }
 
 /// A backup stays if either rule keeps it. The latest always stays.
@@ -201,8 +207,7 @@ pub struct RestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub from_account: Option<String>,
-    /// With `clusterRef`: restore the Accounts of these namespaces, from a backup with `includeTenants`. Default: this
-    /// namespace.
+    /// With `clusterRef`: restore only the Accounts of these namespaces. Default: all that the backup has.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 63)))]
     pub namespaces: Vec<String>,
@@ -306,7 +311,7 @@ pub struct RunStatus {
     /// Restore only: ID of the backup that holds the streams that it replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub safety_backup_id: Option<String>,
-    /// Backup only: Accounts of the Cluster that it leaves out, as `NAMESPACE/NAME`; at most 100. See `includeTenants`.
+    /// Backup only: Accounts that `includeTenants` or the Cluster's `allowedNamespaces` leaves out, as `NAMESPACE/NAME`; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excluded_accounts: Vec<String>,
     /// Why the Job's pod does not start, or why its last attempt failed.
@@ -318,8 +323,8 @@ pub struct RunStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ScheduledBackupStatus {
-    /// Conditions: `Ready`, which is false if backups cannot run, the last one failed or a good one is overdue,
-    /// `Reconciling` and `Stalled`.
+    /// Conditions: `Ready`, which is false if backups cannot run, the last one failed or omits tenants unasked, or a good
+    /// one is overdue; `Reconciling` and `Stalled`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -353,4 +358,7 @@ pub struct ScheduledBackupStatus {
     /// Accounts of the Cluster that the last good backup leaves out, as `NAMESPACE/NAME`; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excluded_accounts: Vec<String>,
+    /// Whether `includeTenants: false` may be the default of an earlier release, and has not been confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub omits_tenants_by_default: Option<bool>,
 }

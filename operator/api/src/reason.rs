@@ -403,6 +403,8 @@ reasons! {
             => "Apply them.";
         RetentionFailed: "The backup is good, but old ones were not deleted."
             => "Allow deletion, or remove an unreadable one with `weir backup prune --delete`.";
+        TenantsOmitted: "The schedule leaves out tenants, which was the default when it was created."
+            => "Remove `includeTenants`, or approve the omission." in "operate/backup-restore.md#back-up-on-kubernetes";
         VerificationFailed: "The backup did not restore into a scratch broker."
             => "Correct the cause in the message, and create the resource again.";
         WrongPassphrase: "The series is encrypted, and the passphrase is missing or another one."

@@ -72,7 +72,12 @@ fn supersedes(newer: &Summary, older: &Summary) -> bool {
     }
     let is_same_selection = match older.is_inferred {
         true => newer.selection.covers(&older.selection),
-        false => newer.selection == older.selection,
+        // A series that begins to include its tenants still expires its earlier backups.
+        false => {
+            newer.selection.covers(&older.selection)
+                && newer.selection.has_same_names(&older.selection)
+                && newer.selection.keys == older.selection.keys
+        }
     };
     is_same_selection
         && is_subset(&newer.missing, &older.missing)
@@ -303,6 +308,14 @@ mod tests {
         ] {
             assert_eq!(keep_last(&[&safety, &later]), [stays, true], "{later:?}");
         }
+    }
+
+    #[test]
+    fn a_backup_with_tenants_expires_one_without_but_not_the_reverse() {
+        let without = backup(|_| {});
+        let with = backup(|it| it.selection.tenants = true);
+        assert_eq!(keep_last(&[&without, &with]), [false, true]);
+        assert_eq!(keep_last(&[&with, &without]), [true, true]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub struct Wanted {
     pub account: Option<String>,
     /// Only the accounts of these namespaces; all if empty. `""` stands for the accounts whose name has none.
     pub namespaces: Vec<String>,
+    pub skipped_accounts: Vec<String>,
     /// All if empty.
     pub streams: Vec<String>,
     pub skipped_streams: Vec<String>,
@@ -22,6 +23,7 @@ pub struct Wanted {
 impl Wanted {
     fn has_account(&self, account: &str) -> bool {
         self.account.as_ref().is_none_or(|wanted| wanted == account)
+            && self.skipped_accounts.iter().all(|it| it != account)
             && (self.namespaces.is_empty()
                 || self.namespaces.iter().any(|it| it == namespace_of(account)))
     }
@@ -33,6 +35,12 @@ impl Wanted {
 
     pub(crate) fn has_stream(&self, stream: &Stream) -> bool {
         self.has_account(&stream.account) && self.has_name(&stream.name)
+    }
+
+    /// The accounts that have streams to restore.
+    pub fn accounts_in(&self, manifest: &Manifest) -> BTreeSet<String> {
+        let streams = manifest.streams.iter().filter(|it| self.has_stream(it));
+        streams.map(|it| it.account.clone()).collect()
     }
 
     pub(crate) fn is_affected_by(&self, missing: &Missing) -> bool {

@@ -4,12 +4,15 @@
 //! starts a `job` in the resource's namespace, whose `worker` does the work and reports in its termination message. So
 //! a tenant gets neither the operator's network position nor its cloud identity.
 //!
-//! `taking`, `restoring` and `schedule` are the three controllers. `target` finds accounts and credentials, `keys`
-//! turns Secrets into a bundle and back, and `run` is the status that Backups and Restores share.
+//! `taking`, `restoring` and `schedule` are the three controllers. `target` finds accounts and credentials, `coverage`
+//! decides which of them a backup holds, and `tenants` which come back. `keys` turns Secrets into a bundle and back, and
+//! `run` is the status that Backups and Restores share.
 
 mod approval;
+mod coverage;
 mod job;
 mod keys;
+mod ledgers;
 mod passphrase;
 mod plan;
 mod restoring;
@@ -17,6 +20,7 @@ mod run;
 mod schedule;
 mod taking;
 mod target;
+mod tenants;
 pub mod worker;
 
 use std::fmt::Debug;

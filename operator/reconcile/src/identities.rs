@@ -19,6 +19,7 @@ mod resolver;
 mod retained;
 mod revocations;
 mod rotation;
+mod saved_ledger;
 mod signing;
 mod tokens;
 pub(crate) mod usage;
@@ -38,6 +39,7 @@ pub(crate) use deletion_login::deletion_login;
 pub(crate) use former::AccountTagCache;
 pub use ledgers::Ledgers;
 pub use passwords::Password;
+pub use saved_ledger::SavedLedger;
 
 /// The dependencies for signing and publishing claims.
 #[derive(Clone, Copy)]

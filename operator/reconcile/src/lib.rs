@@ -56,7 +56,7 @@ pub use evaluate::{Obstacle, blocked_outcome};
 pub use export::{Export, Exported, Target, export};
 pub use fleet::Brokers;
 pub use identities::users::issued_for;
-pub use identities::{Ledgers, Password};
+pub use identities::{Ledgers, Password, SavedLedger};
 pub use keys::{Directory, Entry, KeyStore, KeyStoreError, Secret};
 pub use location::{LOCATION_ANNOTATION, Location};
 pub use owner::OwnerId;

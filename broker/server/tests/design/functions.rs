@@ -23,7 +23,7 @@ const EXCEPTIONS: List<'_> = &[
     (
         "kubernetes",
         "scenarios/backups.rs:back_up_under_load scenarios/mqtt.rs:session scenarios/platform.rs:pod_template \
-         scenarios/shared_backups.rs:with_tenant scenarios/tls.rs:renewed scenarios/token_login.rs:rotated",
+         scenarios/tls.rs:renewed scenarios/token_login.rs:rotated",
     ),
     ("routing", "deliver/service.rs:deliver"),
     ("server", "jetstream.rs:start"),

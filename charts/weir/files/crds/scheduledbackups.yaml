@@ -68,7 +68,6 @@ spec:
                 default: false
                 type: boolean
               includeTenants:
-                default: false
                 type: boolean
               overdueAfter:
                 maxLength: 64
@@ -397,6 +396,8 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              omitsTenantsByDefault:
+                type: boolean
               overdueTime:
                 format: date-time
                 type: string
@@ -454,7 +455,7 @@ spec:
                 minLength: 1
                 type: string
               clusterRef:
-                description: A Cluster, with the Accounts of its own namespace.
+                description: A Cluster, with all its accounts.
                 properties:
                   name:
                     description: Name of a resource in the same namespace.
@@ -473,8 +474,7 @@ spec:
                 description: Take the first backup at once.
                 type: boolean
               includeTenants:
-                default: false
-                description: 'With `clusterRef`: also back up the streams of its Accounts in other namespaces, without their keys.'
+                description: 'With `clusterRef`: back up the accounts of other namespaces too. Default: true.'
                 type: boolean
               overdueAfter:
                 description: 'Age of the last good backup at which it is overdue. Default: when the second backup after it is due.'
@@ -860,8 +860,8 @@ spec:
             properties:
               conditions:
                 description: |-
-                  Conditions: `Ready`, which is false if backups cannot run, the last one failed or a good one is overdue,
-                  `Reconciling` and `Stalled`.
+                  Conditions: `Ready`, which is false if backups cannot run, the last one failed or omits tenants unasked, or a good
+                  one is overdue; `Reconciling` and `Stalled`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -928,6 +928,9 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              omitsTenantsByDefault:
+                description: 'Whether `includeTenants: false` may be the default of an earlier release, and has not been confirmed.'
+                type: boolean
               overdueTime:
                 description: When the last good backup will be too old.
                 format: date-time

@@ -5,7 +5,6 @@ spec:
   schedule: "@every 2m"
   immediate: true
   clusterRef: {name: main}
-  includeTenants: true
   repository:
     s3: {bucket: backups, endpoint: "${s3}", secretName: s3}
   passphraseSecretRef: {name: passphrase, key: passphrase}

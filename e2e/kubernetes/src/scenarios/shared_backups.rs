@@ -45,32 +45,24 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
     let session = host.session("main", &credentials).await?;
     publish(&session, 10).await?;
 
-    let status = back_up(&host, "own", json!({})).await?;
+    let status = back_up(&host, "own", json!({"includeTenants": false})).await?;
     ensure!(
         status["excludedAccounts"] == json!([format!("{TENANT}/app")]),
         "{status}"
     );
-    let status = back_up(
-        &host,
-        "all",
-        json!({"series": "all", "includeTenants": true}),
-    )
-    .await?;
+    let status = back_up(&host, "all", json!({})).await?;
     ensure!(status["messages"] == 10, "{status}");
     rewind_past_the_backup(&host, &session).await?;
     drop(session);
+
+    refuse_another_passphrase(&host).await?;
 
     // Another Cluster writes to the series, as one that GitOps created again would.
     host.kubectl("delete namespace shared-host --timeout=400s")
         .await?;
     let other = Place::create(world, "shared-other").await?;
     create_cluster(&other, Value::Null).await?;
-    back_up(
-        &other,
-        "empty",
-        json!({"series": "all", "includeTenants": true}),
-    )
-    .await?;
+    back_up(&other, "empty", json!({"series": "all"})).await?;
     let host = Place::create(world, "shared-new").await?;
     let restores = host.objects(RESTORE);
     restores
@@ -79,25 +71,7 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
     let refusal = host.finished(RESTORE, "vague", "Failed").await?.to_string();
     ensure!(refusal.contains("different sources"), "{refusal}");
 
-    let id = &status["backupId"];
-    restores
-        .create("cluster", job(json!({"backupId": id})))
-        .await?;
-    let bootstrap = json!({"restoreRef": {"name": "cluster"}});
-    create_cluster(&host, bootstrap.clone()).await?;
-    host.finished(RESTORE, "cluster", "Completed").await?;
-    // A Cluster that is created again does not wait for the completed Restore.
-    host.objects(CLUSTER).delete("main").await?;
-    host.objects(CLUSTER).gone("main").await;
-    create_cluster(&host, bootstrap).await?;
-
-    tenant.objects(ACCOUNT).delete("app").await?;
-    tenant.objects(ACCOUNT).gone("app").await;
-    join(&tenant, &host).await?;
-    let mut spec = job(json!({"backupId": id, "namespaces": [TENANT]}));
-    spec["passphraseSecretRef"] = Value::Null;
-    restores.create("tenant", spec).await?;
-    host.finished(RESTORE, "tenant", "Completed").await?;
+    restore(&host, &tenant, &status["backupId"]).await?;
     tenant.objects(STREAM).touch("s").await?;
     tenant.objects(STREAM).ready(LATER, "s").await;
     let session = host
@@ -113,9 +87,60 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
         .await?;
     Ok(Outcome::Passed(
         "a tenant with restrictive permissions and no free connection is backed up, rewound to a time after the backup, and \
-         restored into a new Cluster; a successor's empty backup is not chosen"
+         restored with its key into a new Cluster; a successor's empty backup and a wrong passphrase are refused"
             .to_owned(),
     ))
+}
+
+/// One Restore brings back the Cluster and its tenant, whose Account and key are lost too.
+async fn restore(host: &Place<'_>, tenant: &Place<'_>, id: &Value) -> anyhow::Result<()> {
+    let key = async || {
+        anyhow::Ok(tenant.objects(ACCOUNT).get("app").await?["status"]["publicKey"].take())
+    };
+    let former_key = key().await?;
+    let restores = host.objects(RESTORE);
+    restores
+        .create("cluster", job(json!({"backupId": id})))
+        .await?;
+    let bootstrap = json!({"restoreRef": {"name": "cluster"}});
+    host.objects(CLUSTER)
+        .create("main", cluster(&bootstrap))
+        .await?;
+    let waiting = restores
+        .says(SOON, "cluster", "Ready", "ResourcesMissing")
+        .await;
+    ensure!(waiting.contains(&format!("{TENANT}/app")), "{waiting}");
+
+    tenant.objects(ACCOUNT).delete("app").await?;
+    tenant.objects(ACCOUNT).gone("app").await;
+    tenant.kubectl("delete secret app-account").await?;
+    join(tenant, host).await?;
+    let status = host.finished(RESTORE, "cluster", "Completed").await?;
+    ensure!(status["messages"] == 10, "{status}");
+    ensure!(key().await? == former_key, "the tenant has another key");
+
+    // A Cluster that is created again does not wait for the completed Restore.
+    host.objects(CLUSTER).delete("main").await?;
+    host.objects(CLUSTER).gone("main").await;
+    create_cluster(host, bootstrap).await
+}
+
+async fn refuse_another_passphrase(host: &Place<'_>) -> anyhow::Result<()> {
+    host.kubectl("create secret generic typo --from-literal=passphrase=only-for-this-text")
+        .await?;
+    let mut spec = job(json!({"series": "all"}));
+    spec["passphraseSecretRef"]["name"] = "typo".into();
+    for kind in [BACKUP, RESTORE] {
+        host.objects(kind).create("typo", spec.clone()).await?;
+        host.objects(kind)
+            .says(SOON, "typo", "Stalled", "WrongPassphrase")
+            .await;
+    }
+    Ok(())
+}
+
+fn cluster(bootstrap: &Value) -> Value {
+    json!({"replicas": 1, "allowedNamespaces": [TENANT], "bootstrap": bootstrap})
 }
 
 /// The spec of a Backup or Restore of the Cluster, with these further fields.
@@ -127,8 +152,10 @@ fn job(mut spec: Value) -> Value {
 }
 
 async fn create_cluster(place: &Place<'_>, bootstrap: Value) -> anyhow::Result<()> {
-    let spec = json!({"replicas": 1, "allowedNamespaces": [TENANT], "bootstrap": bootstrap});
-    place.objects(CLUSTER).create("main", spec).await?;
+    place
+        .objects(CLUSTER)
+        .create("main", cluster(&bootstrap))
+        .await?;
     place.objects(CLUSTER).ready(LATER, "main").await;
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::{Duration, SecretKeyRef};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct JobSettings {
-    /// A Cluster, with the Accounts of its own namespace.
+    /// A Cluster, with all its accounts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<LocalRef>,
     /// One Account.

@@ -1,8 +1,14 @@
 //! The approval that a destructive Restore requires. Pure.
 
+use api::APPROVE_ANNOTATION;
 use backups::Plan;
 use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
+
+pub fn is_given(object: &impl kube::ResourceExt, value: &str) -> bool {
+    let given = object.annotations().get(APPROVE_ANNOTATION);
+    given.is_some_and(|given| given.split([',', ' ']).any(|one| one.trim() == value))
+}
 
 /// The value of the approval annotation, if the plan replaces streams or loses data. It hashes the backup ID, the identity of
 /// each replaced stream, its restored message count and the losses, so that an old annotation approves nothing else. Live and

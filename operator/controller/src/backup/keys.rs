@@ -6,25 +6,29 @@
 use std::collections::BTreeMap;
 
 use api::backup::JobSettings;
-use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Reason, Stream, User};
+use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Reason, Restore, Stream, User};
 use backups::keys::Bundle;
 use k8s_openapi::api::core::v1::Secret;
-use kube::api::{ListParams, ObjectMeta, PostParams};
+use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::Kind;
+use super::ledgers::{self, Secrets};
+use super::plan::ACCOUNTS_FILE;
 use super::run::Halt;
 use super::target::{Target, clusters, list};
+use super::{Kind, approval, tenants};
 use crate::account::seed_place;
-use crate::context::{Context, MANAGER};
+use crate::context::Context;
 use crate::names;
-use crate::secrets::{LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SHARED_WITH};
+use crate::secrets::{ACCOUNT_KEY, LEDGER_KEY, OPERATOR_KEY, SHARED_WITH};
 
 const INDEX: &str = "index.json";
 /// The value of the approval annotation that lets a Cluster start without some Users of the backup.
 const REVOKE_MISSING_USERS: &str = "revoke-missing-users";
+/// Follows the name of a ledger, for the keys in its Secret.
+const COPY_SUFFIX: &str = "-keys";
 const NAMES_SHOWN_MAX: usize = 20;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -41,6 +45,11 @@ enum Role {
     /// A ledger, with the suffix that follows the Cluster's name in its Secret's name.
     Ledger(String),
     StorageKey,
+    ClientCa,
+    /// The Cluster's copy of the keys of a tenant, or of an account whose Account is gone.
+    SeedCopy {
+        account: String,
+    },
     AccountSeed {
         account: String,
         entry: String,
@@ -58,6 +67,7 @@ impl Role {
     fn account(&self) -> Option<&str> {
         match self {
             Role::AccountSeed { account, .. }
+            | Role::SeedCopy { account }
             | Role::AccountState { account }
             | Role::Credentials { account, .. } => Some(account),
             _ => None,
@@ -74,19 +84,19 @@ impl Role {
     }
 }
 
+/// `ours` has the operator's Secrets in the target's namespace. For a Cluster, `others` has the name and public key of each
+/// account that the backup holds, and that has no Account in that namespace.
 pub async fn collect(
     context: &Context,
     target: &Target,
-    with_cluster: bool,
+    ours: &Secrets,
+    others: Option<&[(String, String)]>,
 ) -> Result<Bundle, Halt> {
     let namespace = &target.namespace;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
-    let ours = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
-    let ours = secrets.list(&ours).await?.into_iter();
-    let ours: BTreeMap<String, Secret> = ours.map(|secret| (secret.name_any(), secret)).collect();
     let mut bundle = Bundle::new();
     let mut desired = Vec::new();
-    for account in &target.accounts {
+    for account in target.own_accounts() {
         let (name, (secret, entry)) = (account.name_any(), seed_place(account));
         for state in [format!("{name}-account"), format!("{name}-account-state")] {
             if state != secret && ours.contains_key(&state) {
@@ -128,44 +138,34 @@ pub async fn collect(
     add_members::<ObjectStore>(context, target, &mut bundle).await?;
     add_members::<Consumer>(context, target, &mut bundle).await?;
     add_members::<Bridge>(context, target, &mut bundle).await?;
-    if with_cluster {
-        let name = &target.cluster.name;
-        let cluster = json!(clusters(context, namespace).get(name).await?);
+    if let Some(others) = others {
+        let cluster = json!(
+            clusters(context, namespace)
+                .get(&target.cluster.name)
+                .await?
+        );
         add_resource(&mut bundle, &cluster);
-        let storage_key = cluster["spec"]["jetstream"]["encryption"]["secretName"].as_str();
-        desired.extend(storage_key.map(|secret| (secret.to_owned(), Role::StorageKey)));
-        desired.extend(ours.keys().filter_map(|secret| {
-            let end = secret
-                .strip_prefix(name.as_str())
-                .filter(|end| end.starts_with("-ledger-"))?;
-            Some((secret.clone(), Role::Ledger(end.to_owned())))
-        }));
-        // The Cluster's keys come last, because the Cluster starts as soon as they are restored.
-        desired.push((names::keys_secret(name), Role::ClusterKeys));
+        desired.extend(of_cluster(&cluster, ours, others));
     }
     for (name, role) in &desired {
-        let secret = match ours.get(name) {
-            Some(secret) => Some(secret.clone()),
-            None => secrets.get_opt(name).await?,
+        let stored = match role {
+            Role::SeedCopy { .. } => name.strip_suffix(COPY_SUFFIX).unwrap_or(name),
+            _ => name.as_str(),
         };
-        let mut secret = secret.ok_or_else(|| {
+        let secret = match ours.get(stored) {
+            Some(secret) => Some(secret.clone()),
+            None => secrets.get_opt(stored).await?,
+        };
+        let secret = secret.ok_or_else(|| {
             Halt::pending(
                 Reason::SecretNotFound,
-                format!("Secret {name} does not exist"),
+                format!("Secret {stored} does not exist"),
             )
         })?;
-        secret.metadata = ObjectMeta {
-            name: Some(name.clone()),
-            labels: secret.metadata.labels,
-            ..ObjectMeta::default()
-        };
-        if let (Role::Ledger(_), Some(data)) = (role, &mut secret.data) {
-            // The copies of tenants' keys stay out of the Cluster's backup.
-            data.retain(|entry, _| entry == LEDGER_KEY);
-        }
-        secret.labels_mut().remove(names::PROTECTED_LABEL);
-        secret.labels_mut().remove(names::PROTECTED_BY_LABEL);
-        bundle.insert(format!("secrets/{name}.json"), json!(secret).to_string());
+        bundle.insert(
+            secret_path(name),
+            json!(packed(secret, name, role)).to_string(),
+        );
     }
     let index = Index {
         namespace: namespace.clone(),
@@ -173,6 +173,51 @@ pub async fn collect(
     };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)
+}
+
+/// The Secrets of a Cluster itself.
+fn of_cluster(cluster: &Value, ours: &Secrets, others: &[(String, String)]) -> Vec<(String, Role)> {
+    let name = cluster["metadata"]["name"].as_str().unwrap_or_default();
+    let storage_key = cluster["spec"]["jetstream"]["encryption"]["secretName"].as_str();
+    let mut desired =
+        Vec::from_iter(storage_key.map(|secret| (secret.to_owned(), Role::StorageKey)));
+    for ledger in ledgers::of(ours, name) {
+        let secret = ledger.secret.name_any();
+        let other = others.iter().find(|(_, key)| *key == ledger.key);
+        if let (Some((account, _)), Some(_)) = (other, ledger.seed()) {
+            let account = account.clone();
+            desired.push((format!("{secret}{COPY_SUFFIX}"), Role::SeedCopy { account }));
+        }
+        let end = secret[name.len()..].to_owned();
+        desired.push((secret, Role::Ledger(end)));
+    }
+    let ca = names::client_ca_secret(name);
+    desired.extend(ours.contains_key(&ca).then_some((ca, Role::ClientCa)));
+    // The Cluster's keys come last, because the Cluster starts as soon as they are restored.
+    desired.push((names::keys_secret(name), Role::ClusterKeys));
+    desired
+}
+
+/// The part of a Secret that a backup holds.
+fn packed(mut secret: Secret, name: &str, role: &Role) -> Secret {
+    secret.metadata = ObjectMeta {
+        name: Some(name.to_owned()),
+        labels: secret.metadata.labels,
+        ..ObjectMeta::default()
+    };
+    secret.labels_mut().remove(names::PROTECTED_LABEL);
+    secret.labels_mut().remove(names::PROTECTED_BY_LABEL);
+    // A ledger shares its Secret with the copies of the account's keys, which a backup without that account must not hold.
+    match (role, &mut secret.data) {
+        (Role::Ledger(_), Some(data)) => data.retain(|entry, _| entry == LEDGER_KEY),
+        (Role::SeedCopy { .. }, Some(data)) => data.retain(|entry, _| entry != LEDGER_KEY),
+        _ => {}
+    }
+    secret
+}
+
+fn secret_path(name: &str) -> String {
+    format!("secrets/{name}.json")
 }
 
 /// Adds the resources of a kind that belong to the target's accounts, and returns them.
@@ -201,8 +246,7 @@ async fn add_members<K: Kind + Serialize>(
                     .as_str()
                     .is_none_or(|namespace| namespace == target.namespace)
                     && target
-                        .accounts
-                        .iter()
+                        .own_accounts()
                         .any(|account| account.name_any() == name)
             }
             None => stream.is_some_and(|name| bundle.contains_key(&resource_path("Stream", name))),
@@ -236,13 +280,9 @@ fn add_resource(bundle: &mut Bundle, object: &Value) {
 }
 
 /// Creates the Secrets that are missing, and changes none that exist.
-pub async fn restore(
-    context: &Context,
-    namespace: &str,
-    settings: &JobSettings,
-    bundle: &Bundle,
-    is_approved: impl Fn(&str) -> bool,
-) -> Result<(), Halt> {
+pub async fn restore(context: &Context, restore: &Restore, bundle: &Bundle) -> Result<(), Halt> {
+    let namespace = &restore.namespace().unwrap_or_default();
+    let settings = &restore.spec.job;
     let mut desired = secrets_of(bundle, settings)
         .map_err(|message| Halt::failed(Reason::KeysNotUsable, message))?;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
@@ -251,10 +291,8 @@ pub async fn restore(
         let Some(entry) = role.identity() else {
             continue;
         };
-        let seed =
-            |secret: &Secret| Some(secret.data.as_ref()?.get(entry)?.0.trim_ascii().to_vec());
         match secrets.get_opt(&secret.name_any()).await? {
-            Some(found) if seed(&found) != seed(secret) => {
+            Some(found) if ledgers::entry(&found, entry) != ledgers::entry(secret, entry) => {
                 let message = format!(
                     "Secret {} holds another key than the backup, and is never overwritten; restore into a new \
                      namespace, or set skipKeys to restore only the streams",
@@ -279,7 +317,7 @@ pub async fn restore(
             Role::Credentials { user, .. }
                 if users.iter().all(|found| found.name_any() != *user) =>
             {
-                if starts_cluster && !is_approved(REVOKE_MISSING_USERS) {
+                if starts_cluster && !approval::is_given(restore, REVOKE_MISSING_USERS) {
                     missing.push(format!("User {user}"));
                 }
                 false
@@ -297,7 +335,28 @@ pub async fn restore(
             return Err(Halt::pending(Reason::ResourcesMissing, message));
         }
     }
-    for (secret, _) in desired {
+    let mut copies = BTreeMap::new();
+    let mut created = Vec::new();
+    for (mut secret, role) in desired {
+        secret.metadata.namespace = Some(namespace.clone());
+        match role {
+            Role::SeedCopy { account } => copies.extend([(account, secret)]),
+            Role::ClientCa if !starts_cluster => {}
+            _ => created.push(secret),
+        }
+    }
+    if starts_cluster {
+        let with_streams = parse(bundle, ACCOUNTS_FILE).unwrap_or_default();
+        created.splice(
+            ..0,
+            tenants::seeds(context, restore, with_streams, copies).await?,
+        );
+    }
+    for secret in created {
+        let secrets = Api::<Secret>::namespaced(
+            context.client.clone(),
+            &secret.namespace().unwrap_or_default(),
+        );
         match secrets.create(&PostParams::default(), &secret).await {
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             created => drop(created?),
@@ -318,14 +377,26 @@ fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Ro
         .as_ref()
         .map(|reference| &*reference.name);
     let mut secrets = Vec::new();
-    for (name, role) in index.secrets {
+    for (name, mut role) in index.secrets {
         if account.is_some() && role.account() != account {
             continue;
         }
-        let mut secret: Secret = parse(bundle, &format!("secrets/{name}.json"))?;
+        let mut secret: Secret = parse(bundle, &secret_path(&name))?;
         match &role {
             Role::ClusterKeys => {
                 secret.metadata.name = Some(names::keys_secret(cluster));
+            }
+            Role::ClientCa => {
+                secret.metadata.name = Some(names::client_ca_secret(cluster));
+                // The Cluster adopts it by these labels.
+                secret.labels_mut().extend(names::labels(cluster));
+            }
+            Role::SeedCopy { account: own } if account.is_some() => {
+                secret.metadata.name = Some(format!("{own}-account"));
+                role = Role::AccountSeed {
+                    account: own.clone(),
+                    entry: ACCOUNT_KEY.to_owned(),
+                };
             }
             Role::Ledger(end) => {
                 secret.metadata.name = Some(format!("{cluster}{end}"));
@@ -377,7 +448,72 @@ fn with_origin(ledger: &[u8], namespace: &str) -> serde_json::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
+    use k8s_openapi::ByteString;
+
     use super::*;
+
+    /// The bundle of the Cluster `main`, whose Secrets hold their own names, and the ledgers `shop` and `excluded`.
+    fn bundle() -> Bundle {
+        let names = [
+            "main-keys",
+            "main-managed-client-ca",
+            "main-ledger-shop",
+            "main-ledger-excluded",
+        ];
+        let ours = Secrets::from(names.map(|name| {
+            let data =
+                json!({LEDGER_KEY: ByteString("{}".into()), ACCOUNT_KEY: ByteString(name.into())});
+            let secret =
+                json!({"metadata": {"name": name, "labels": names::labels("main")}, "data": data});
+            (
+                name.to_owned(),
+                serde_json::from_value::<Secret>(secret).unwrap(),
+            )
+        }));
+        let others = [("shop/app".to_owned(), "SHOP".to_owned())];
+        let secrets = of_cluster(&json!({"metadata": {"name": "main"}}), &ours, &others);
+        let mut bundle = Bundle::from_iter(secrets.iter().map(|(name, role)| {
+            let secret = ours.get(name).unwrap_or(&ours["main-ledger-shop"]).clone();
+            (
+                secret_path(name),
+                json!(packed(secret, name, role)).to_string(),
+            )
+        }));
+        let namespace = "host".to_owned();
+        bundle.insert(
+            INDEX.to_owned(),
+            json!(Index { namespace, secrets }).to_string(),
+        );
+        bundle
+    }
+
+    fn unpacked(target: &str, name: &str) -> Result<Vec<(Secret, Role)>, String> {
+        let settings = json!({target: {"name": name}, "repository": {}});
+        secrets_of(&bundle(), &serde_json::from_value(settings).unwrap())
+    }
+
+    #[test]
+    fn a_renamed_cluster_gets_the_ca_and_the_keys_of_included_tenants() {
+        let secrets = unpacked("clusterRef", "new").unwrap();
+        let found = secrets
+            .iter()
+            .map(|(it, _)| (it.name_any(), ledgers::entry(it, ACCOUNT_KEY).is_some()));
+        let expected = [
+            ("new-ledger-excluded", false),
+            ("main-ledger-shop-keys", true),
+            ("new-ledger-shop", false),
+            ("new-managed-client-ca", true),
+            ("new-keys", true),
+        ];
+        assert_eq!(json!(Vec::from_iter(found)), json!(expected));
+        assert!(names::is_owned(&secrets[3].0.metadata, "new", "uid"));
+    }
+
+    #[test]
+    fn an_account_gets_no_key_of_a_tenant_of_the_same_name() {
+        let refusal = unpacked("accountRef", "app").err();
+        assert_eq!(refusal.unwrap(), "the backup has no keys of Account app");
+    }
 
     #[test]
     fn a_ledger_without_a_namespace_gets_that_of_its_backup() {

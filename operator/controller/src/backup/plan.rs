@@ -26,6 +26,8 @@ pub const KEY_FILE: &str = "tls.key";
 /// A random passphrase, with which a Job encrypts the keys that it returns. They go through its log, because a
 /// termination message is too small and the Job has no access to the Kubernetes API.
 pub const TRANSPORT_FILE: &str = "transport";
+/// Returned with the keys: the names of the accounts that have streams to restore.
+pub const ACCOUNTS_FILE: &str = "accounts.json";
 /// The prefix of each log line that carries the encrypted keys.
 pub const KEYS_LINE: &str = "encrypted-keys ";
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::backup::{JobSettings, Phase, RESTORED_ANNOTATION, RunStatus};
-use api::{APPROVE_ANNOTATION, Reason, Restore};
+use api::{APPROVE_ANNOTATION, Account, Reason, Restore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::ResourceExt as _;
@@ -14,7 +14,7 @@ use super::job::{self, Files, Stage};
 use super::plan::{self, Plan, Report, Work};
 use super::run::{self, Halt};
 use super::target::{Target, clusters, not_found};
-use super::{keys, passphrase};
+use super::{approval, keys, passphrase, tenants};
 use crate::context::Context;
 use crate::topology::clusters::ClusterView;
 use crate::workers::Action;
@@ -44,53 +44,50 @@ async fn advance(
     Ok(format!("backup {id} is restored{note}"))
 }
 
-fn is_approved(restore: &Restore, value: &str) -> bool {
-    let given = restore.annotations().get(APPROVE_ANNOTATION);
-    given.is_some_and(|given| given.split([',', ' ']).any(|one| one.trim() == value))
-}
-
 /// The spec, pinned to the backup that an earlier Job chose, because the latest backup may be a different one by now.
 fn pinned(restore: &Restore, status: &RunStatus) -> Box<api::backup::RestoreSpec> {
     let mut spec = Box::new(restore.spec.clone());
     spec.backup_id = status.backup_id.clone().or(spec.backup_id);
-    if spec.job.cluster_ref.is_some() {
-        let namespaces = namespaces(restore).into_iter();
-        let is_other = |name: &String| Some(name) != restore.metadata.namespace.as_ref();
-        let relative = namespaces.map(|name| Some(name).filter(is_other).unwrap_or_default());
-        spec.namespaces = relative.collect();
+    for name in &mut spec.namespaces {
+        if Some(&*name) == restore.metadata.namespace.as_ref() {
+            name.clear();
+        }
     }
     spec
 }
 
-fn namespaces(restore: &Restore) -> Vec<String> {
-    match restore.spec.namespaces.is_empty() {
-        true => restore.namespace().into_iter().collect(),
-        false => restore.spec.namespaces.clone(),
-    }
-}
-
+/// The accounts to restore into, once the brokers have them.
 async fn find_target(restore: &Restore, context: &Context) -> Result<Target, Halt> {
     let own = restore.namespace().unwrap_or_default();
-    let mut target = Target::find(context, &own, &restore.spec.job).await?;
+    let settings = &restore.spec.job;
+    let mut target = Target::find(context, &own, settings).await?;
     let desired = &restore.spec.namespaces;
-    if desired.is_empty() || restore.spec.job.cluster_ref.is_none() {
-        return Ok(target);
+    let mut others = match settings.cluster_ref {
+        Some(_) => target.tenants(context).await?.0,
+        None => Vec::new(),
+    };
+    for accounts in [&mut target.accounts, &mut others] {
+        accounts.retain(|it| {
+            desired.is_empty() || desired.contains(&it.namespace().unwrap_or_default())
+        });
     }
-    let tenants = target.tenants(context).await?;
-    let accounts = &mut target.accounts;
-    accounts.extend(tenants);
-    accounts.retain(|account| desired.contains(&account.namespace().unwrap_or_default()));
     let is_empty = |name: &&String| {
-        accounts
+        others
             .iter()
             .all(|it| it.namespace().as_ref() != Some(name))
     };
-    match desired.iter().find(is_empty) {
-        Some(name) => Err(not_found(format!(
+    if let Some(name) = desired.iter().filter(|it| **it != own).find(is_empty) {
+        return Err(not_found(format!(
             "an Account of namespace {name} on this Cluster"
-        ))),
-        None => Ok(target),
+        )));
     }
+    await_brokers(context, &target, &others).await?;
+    // The Job requests approval to leave out the tenants that are not usable by now.
+    others.retain(|account| account.public_key().is_some());
+    let own_accounts = std::mem::replace(&mut target.accounts, others);
+    target.set_aside_keyless(context, settings).await?;
+    target.accounts.extend(own_accounts);
+    Ok(target)
 }
 
 async fn restore_keys(
@@ -130,16 +127,7 @@ async fn restore_keys(
             format!("cannot read the keys from the log of Job {}", stage.name),
         )
     };
-    let namespace = restore.namespace().unwrap_or_default();
-    let approves = |value: &str| is_approved(restore, value);
-    keys::restore(
-        context,
-        &namespace,
-        settings,
-        &bundle.ok_or_else(unreadable)?,
-        approves,
-    )
-    .await
+    keys::restore(context, restore, &bundle.ok_or_else(unreadable)?).await
 }
 
 /// Restores the streams. Returns the remarks to append to the final status message.
@@ -151,7 +139,7 @@ async fn restore_streams(
     let approval = status.approval.clone();
     if approval
         .as_ref()
-        .is_some_and(|value| !is_approved(restore, value))
+        .is_some_and(|value| !approval::is_given(restore, value))
     {
         let message = status
             .conditions
@@ -186,7 +174,6 @@ async fn restore_streams(
     let Some(report) = outcome? else {
         let namespace = restore.namespace().unwrap_or_default();
         let target = find_target(restore, context).await?;
-        await_brokers(context, &target).await?;
         let work = Work::Restore {
             spec: pinned(restore, status),
             is_backup_named: restore.spec.backup_id.is_some(),
@@ -231,33 +218,30 @@ fn with_first_error(message: String, failures: &[Report]) -> String {
     }
 }
 
-async fn await_brokers(context: &Context, target: &Target) -> Result<(), Halt> {
+async fn await_brokers(context: &Context, target: &Target, others: &[Account]) -> Result<(), Halt> {
     let cluster = &target.cluster;
     let object = clusters(context, &cluster.namespace)
         .get(&cluster.name)
         .await?;
-    let mut conditions = object.data["status"]["conditions"]
-        .as_array()
-        .into_iter()
-        .flatten();
+    let ready = tenants::ready_since(&object.data["status"]);
     // A new Cluster may respond before it has enough brokers for the streams' replicas.
-    if cluster.awaited_restore.is_some()
-        && !conditions.any(|found| found["type"] == api::status::READY && found["status"] == "True")
-    {
+    if cluster.awaited_restore.is_some() && ready.is_none() {
         return Err(Halt::pending(
             Reason::ClusterNotReady,
             format!("waiting for Cluster {} to be ready", cluster.id()),
         ));
     }
-    match target
-        .accounts
-        .iter()
-        .find(|account| account.public_key().is_none())
-    {
+    let now = run::now(context);
+    let keyless = target.accounts.iter().find(|it| it.public_key().is_none());
+    match keyless.or_else(|| {
+        others
+            .iter()
+            .find(|it| tenants::is_expected(it, ready, now))
+    }) {
         Some(account) => {
             let message = format!(
                 "Account {} has not been created on the brokers yet",
-                account.name_any()
+                target.name_of(account)
             );
             Err(Halt::pending(Reason::AccountNotReady, message))
         }
@@ -318,10 +302,10 @@ mod tests {
     }
 
     #[test]
-    fn tenants_are_restored_only_on_request() {
+    fn all_namespaces_are_restored_unless_some_are_named() {
         let desired =
             |namespaces| pinned(&restore(namespaces, "Pending"), &RunStatus::default()).namespaces;
-        assert_eq!(desired(&[]), [""]);
+        assert!(desired(&[]).is_empty());
         assert_eq!(desired(&["shop", "own"]), ["shop", ""]);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::backup::{BackupSpec, Phase, RunStatus, ScheduledBackupSpec, ScheduledBackupStatus};
 use api::status::{READY, RECONCILING, STALLED};
-use api::{Backup, Reason, ScheduledBackup};
+use api::{APPROVE_ANNOTATION, Backup, Reason, ScheduledBackup};
 use jetstream::schedule::{Invalid, Schedule};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -18,7 +18,7 @@ use kube::{Resource as _, ResourceExt as _};
 
 use super::job::child_name;
 use super::run::{self, Halt, beside};
-use super::taking;
+use super::{approval, taking};
 use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::explain::chain;
@@ -38,6 +38,9 @@ const BLOCKED_RESYNC: Duration = Duration::from_secs(5);
 /// A pod may need this long for its volume and image.
 const START_GRACE: SignedDuration = SignedDuration::from_mins(2);
 const METRICS_EVERY: Duration = Duration::from_secs(2);
+
+/// The value of the approval annotation that confirms an `includeTenants: false` which may be a former default.
+const OMIT_TENANTS: &str = "omit-tenants";
 
 /// The reason and message of whatever keeps Backups from starting.
 type Obstacle = Option<(Reason, String)>;
@@ -116,20 +119,7 @@ fn decide(
     now: Timestamp,
 ) -> (ScheduledBackupStatus, Option<Timestamp>) {
     let spec = &scheduled.spec;
-    let mut status = scheduled.status.clone().unwrap_or_default();
-    if let Some(good) = runs.iter().rfind(|run| run.phase == Phase::Completed)
-        && good.backup_time >= status.last_successful_time
-    {
-        status.last_successful_time.clone_from(&good.backup_time);
-        status.last_backup_id.clone_from(&good.backup_id);
-        status.excluded_accounts.clone_from(&good.excluded_accounts);
-    }
-    if let Some(proved) = runs.iter().rfind(|run| run.verified == Some(true))
-        && proved.backup_time >= status.last_verified_time
-    {
-        status.last_verified_time.clone_from(&proved.backup_time);
-        status.last_verified_backup_id.clone_from(&proved.backup_id);
-    }
+    let mut status = recorded(scheduled, runs);
     let created = scheduled.creation_timestamp().map_or(now, |time| time.0);
     let schedule = parse(spec);
     let after = |time: Timestamp| {
@@ -168,7 +158,7 @@ fn decide(
     };
     if !status.excluded_accounts.is_empty() {
         let names = backups::listed(&status.excluded_accounts);
-        last_good += &format!(", and without includeTenants it leaves out the Accounts {names}");
+        last_good += &format!(", and it leaves out the Accounts {names}");
     }
     let blocked = obstacle.clone().or_else(|| {
         let why = runs.iter().find_map(|run| why_stuck(run, now))?;
@@ -189,6 +179,19 @@ fn decide(
                 .map_or("", |condition| &condition.message);
             (false, Reason::BackupFailed, format!("{last_good}; {why}"))
         }
+        _ if status.omits_tenants_by_default == Some(true)
+            && !status.excluded_accounts.is_empty() =>
+        {
+            let remedy = format!(
+                "to include them, remove spec.includeTenants, which an earlier release set to false; to leave them out, \
+                 annotate this ScheduledBackup with {APPROVE_ANNOTATION}={OMIT_TENANTS}"
+            );
+            (
+                false,
+                Reason::TenantsOmitted,
+                format!("{last_good}; {remedy}"),
+            )
+        }
         _ if overdue.is_some_and(|overdue| overdue <= now) => {
             (false, Reason::BackupOverdue, last_good)
         }
@@ -208,6 +211,34 @@ fn decide(
         now,
     );
     (status, due)
+}
+
+/// The status with the last good backup and the last proved one.
+fn recorded(scheduled: &ScheduledBackup, runs: &[RunStatus]) -> ScheduledBackupStatus {
+    let mut status = scheduled.status.clone().unwrap_or_default();
+    let former_time = status.last_successful_time.clone();
+    if let Some(good) = runs.iter().rfind(|run| run.phase == Phase::Completed)
+        && good.backup_time >= status.last_successful_time
+    {
+        status.last_successful_time.clone_from(&good.backup_time);
+        status.last_backup_id.clone_from(&good.backup_id);
+        status.excluded_accounts.clone_from(&good.excluded_accounts);
+    }
+    if let Some(proved) = runs.iter().rfind(|run| run.verified == Some(true))
+        && proved.backup_time >= status.last_verified_time
+    {
+        status.last_verified_time.clone_from(&proved.backup_time);
+        status.last_verified_backup_id.clone_from(&proved.backup_id);
+    }
+    // The API server stored `includeTenants: false` in every schedule of releases up to 0.4.0, whose status lacks this field.
+    let was_default = status
+        .omits_tenants_by_default
+        .unwrap_or(!status.conditions.is_empty());
+    let omits = scheduled.spec.backup.include_tenants == Some(false)
+        || (!status.excluded_accounts.is_empty() && status.last_successful_time == former_time);
+    status.omits_tenants_by_default =
+        Some(was_default && omits && !approval::is_given(scheduled, OMIT_TENANTS));
+    status
 }
 
 /// How often a backup must be verified, or `None` if never.
@@ -446,6 +477,38 @@ mod tests {
         stuck[0].problem = Some("unschedulable".to_owned());
         assert!(ready(&stuck, None, "01:01").starts_with("True"));
         assert!(ready(&stuck, None, "01:02").starts_with("False BackupBlocked"));
+    }
+
+    #[test]
+    fn a_schedule_that_omits_tenants_is_ready_only_if_that_was_chosen() {
+        let mut runs = [run(Phase::Completed, "01:00")];
+        runs[0].excluded_accounts = vec!["shop/app".to_owned()];
+        let reconcile = |scheduled: &mut ScheduledBackup| {
+            let status = decide(scheduled, &runs, at("01:10")).0;
+            scheduled.status.insert(status).conditions[0].reason.clone()
+        };
+        let mut new = hourly("@hourly");
+        new.spec.backup.include_tenants = Some(false);
+        for _ in 0..2 {
+            assert_eq!(reconcile(&mut new), "Scheduled");
+        }
+
+        let mut upgraded = new.clone();
+        upgraded.status.as_mut().unwrap().omits_tenants_by_default = None;
+        for _ in 0..2 {
+            assert_eq!(reconcile(&mut upgraded), "TenantsOmitted");
+        }
+        let mut approved = upgraded.clone();
+        let annotations = approved.annotations_mut();
+        annotations.insert(APPROVE_ANNOTATION.to_owned(), OMIT_TENANTS.to_owned());
+        assert_eq!(reconcile(&mut approved), "Scheduled");
+
+        // The remedy counts once a backup has the tenants.
+        upgraded.spec.backup.include_tenants = None;
+        assert_eq!(reconcile(&mut upgraded), "TenantsOmitted");
+        let status = decide(&upgraded, &[run(Phase::Completed, "02:00")], at("02:10")).0;
+        assert_eq!(status.conditions[0].reason, "Scheduled");
+        assert_eq!(status.omits_tenants_by_default, Some(false));
     }
 
     #[test]

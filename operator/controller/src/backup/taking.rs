@@ -8,8 +8,8 @@ use kube::Resource as _;
 use kube::ResourceExt as _;
 use kube::runtime::events::EventType;
 
+use super::coverage;
 use super::job::{self, Stage};
-use super::keys;
 use super::plan::Work;
 use super::run::{self, Halt};
 use super::target::Target;
@@ -70,7 +70,7 @@ async fn advance(
         return Ok(match status.excluded_accounts.is_empty() {
             true => format!("backup {id} is complete; {}", report.note),
             false => format!(
-                "backup {id} is complete for this namespace, but without includeTenants it leaves out the Accounts {}; {}",
+                "backup {id} is complete, but for the Accounts that includeTenants or allowedNamespaces leaves out: {}; {}",
                 backups::listed(&status.excluded_accounts),
                 report.note
             ),
@@ -78,30 +78,15 @@ async fn advance(
     }
     let namespace = backup.namespace().unwrap_or_default();
     let mut target = find_target(context, &namespace, &settings.job).await?;
-    let is_cluster = settings.job.cluster_ref.is_some();
-    let (mut unreachable, mut tenants) = (Vec::new(), Vec::new());
-    if is_cluster {
-        unreachable = target.set_aside_keyless(context, &settings.job).await?;
-        tenants = target.tenants(context).await?;
-        tenants.retain(|account| account.public_key().is_some());
-    }
-    // Collect the keys before the tenants are added, because their keys must stay in their namespaces.
-    let keys = match settings.job.passphrase_secret_ref {
-        Some(_) => Some(keys::collect(context, &target, is_cluster).await?),
-        None => None,
-    };
-    if settings.include_tenants && !tenants.is_empty() {
-        target.accounts.append(&mut tenants);
-        unreachable.extend(target.set_aside_keyless(context, &settings.job).await?);
-    }
-    let excluded = tenants.iter().take(EXCLUDED_ACCOUNTS_MAX);
-    status.excluded_accounts = excluded.map(|account| target.name_of(account)).collect();
+    let coverage = coverage::complete(context, &mut target, settings).await?;
+    status.excluded_accounts = coverage.excluded;
+    status.excluded_accounts.truncate(EXCLUDED_ACCOUNTS_MAX);
     let work = Work::Backup {
         settings: Box::new(settings.clone()),
         series: settings.series.clone().unwrap_or_else(|| backup.name_any()),
         source: format!("{namespace}/{}", target.uid),
-        keys,
-        unreachable,
+        keys: coverage.keys,
+        unreachable: coverage.missing,
     };
     let (plan, files) = target.plan(context, &settings.job, work).await?;
     Err(stage.start(&plan, files).await)

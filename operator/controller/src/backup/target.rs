@@ -1,8 +1,9 @@
 //! The accounts that a Backup or Restore covers, and how its Job reaches them.
 //!
 //! Accounts of other namespaces are included only for a Cluster in the resource's own namespace, whose owner has access to their
-//! data anyway. Their seeds never leave the operator.
+//! data anyway. Only the seeds of which that namespace has a copy leave the operator.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use api::backup::JobSettings;
@@ -30,6 +31,8 @@ pub struct Target {
     pub namespace: String,
     pub cluster: ClusterView,
     pub accounts: Vec<Account>,
+    /// The seeds of the accounts that have no readable Account, by their names in backups.
+    pub retained: BTreeMap<String, String>,
     /// The UID of the Cluster or the Account.
     pub uid: String,
 }
@@ -61,6 +64,12 @@ fn may_have_jetstream(account: &Account) -> bool {
     spec.jetstream_limits.is_some()
         || !spec.jetstream_tiers.is_empty()
         || spec.management_policy != ManagementPolicy::Full
+}
+
+/// Credentials for a Job, unless the seed is invalid.
+fn issue(context: &Context, settings: &JobSettings, seed: &str) -> Option<String> {
+    let lifetime = timeout(settings) + CREDS_MARGIN;
+    reconcile::backup_creds(seed, lifetime, &context.environment).ok()
 }
 
 impl Target {
@@ -121,18 +130,28 @@ impl Target {
             namespace: namespace.to_owned(),
             cluster,
             accounts,
+            retained: BTreeMap::new(),
             uid: uid.unwrap_or_default(),
         })
     }
 
-    /// The Accounts of other namespaces that the Cluster hosts.
-    pub async fn tenants(&self, context: &Context) -> kube::Result<Vec<Account>> {
+    /// The Accounts of other namespaces that the Cluster hosts, and the namespace and name of every Account that cannot be parsed.
+    pub async fn tenants(
+        &self,
+        context: &Context,
+    ) -> kube::Result<(Vec<Account>, BTreeSet<(String, String)>)> {
         let host = Some((self.cluster.namespace.clone(), self.cluster.name.clone()));
         let mut tenants = Vec::new();
+        let mut unparsable = BTreeSet::new();
         for scope in context.scopes() {
             let api = scope.api::<DeserializeGuard<Account>>();
-            let all = api.list(&ListParams::default()).await?.into_iter();
-            tenants.extend(all.filter_map(|account| account.0.ok()));
+            for account in api.list(&ListParams::default()).await? {
+                let id = (account.namespace().unwrap_or_default(), account.name_any());
+                match account.0 {
+                    Ok(account) => tenants.push(account),
+                    Err(_) => unparsable.extend([id]),
+                }
+            }
         }
         tenants.retain(|account| {
             let namespace = account.namespace().unwrap_or_default();
@@ -141,14 +160,26 @@ impl Target {
                 && host_of(account) == host
                 && account.metadata.deletion_timestamp.is_none()
         });
-        Ok(tenants)
+        Ok((tenants, unparsable))
+    }
+
+    pub fn own_accounts(&self) -> impl Iterator<Item = &Account> {
+        let is_own = |it: &&Account| it.metadata.namespace.as_ref() == Some(&self.namespace);
+        self.accounts.iter().filter(is_own)
     }
 
     /// The name of an account in backups. It includes the namespace, unless that is the target's.
     pub fn name_of(&self, account: &Account) -> String {
-        match account.namespace().filter(|it| *it != self.namespace) {
-            Some(namespace) => format!("{namespace}/{}", account.name_any()),
-            None => account.name_any(),
+        self.label(
+            &account.namespace().unwrap_or_default(),
+            &account.name_any(),
+        )
+    }
+
+    pub fn label(&self, namespace: &str, name: &str) -> String {
+        match namespace == self.namespace {
+            true => name.to_owned(),
+            false => format!("{namespace}/{name}"),
         }
     }
 
@@ -181,10 +212,7 @@ impl Target {
         let found = beside::<Secret>(context, account).get_opt(&secret).await?;
         let seed = found.and_then(|found| found.data?.remove(&key));
         let seed = seed.map(|seed| String::from_utf8_lossy(&seed.0).into_owned());
-        let lifetime = timeout(settings) + CREDS_MARGIN;
-        let creds =
-            reconcile::backup_creds(&seed.unwrap_or_default(), lifetime, &context.environment);
-        creds.map_err(|_| {
+        issue(context, settings, &seed.unwrap_or_default()).ok_or_else(|| {
             let name = self.name_of(account);
             Halt::pending(
                 Reason::SecretNotFound,
@@ -206,6 +234,13 @@ impl Target {
                 true => accounts.push((name, self.credentials(context, settings, account).await?)),
                 false => without_jetstream.push(name),
             }
+        }
+        for (name, seed) in &self.retained {
+            // With an invalid seed, the Job reports the account as missing.
+            accounts.push((
+                name.clone(),
+                issue(context, settings, seed).unwrap_or_default(),
+            ));
         }
         let plan = Plan {
             repository: settings.repository.clone(),

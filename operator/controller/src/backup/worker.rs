@@ -1,5 +1,6 @@
 //! `weir-operator backup-job`: carries out the plan that is mounted into its pod.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -89,7 +90,7 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
                 selection: Selection {
                     accounts: None,
                     streams: Selection::named(&settings.job.streams),
-                    tenants: settings.include_tenants,
+                    tenants: settings.includes_tenants(),
                     keys: keys.is_some(),
                 },
                 unreachable,
@@ -108,10 +109,12 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             );
             // Verify first, so that no Cluster starts from a backup whose messages are corrupt.
             backups::verify(repository, &manifest).await?;
-            let bundle = keys::open(
+            let mut bundle = keys::open(
                 &repository.keys(&manifest).await?,
                 &text(plan::PASSPHRASE_FILE)?,
             )?;
+            let accounts = serde_json::to_string(&selection(&spec).accounts_in(&manifest))?;
+            bundle.insert(plan::ACCOUNTS_FILE.to_owned(), accounts);
             let mut out = std::io::stdout().lock();
             for line in keys::seal(&bundle, &text(plan::TRANSPORT_FILE)?)?.chunks(KEYS_LINE_BYTES) {
                 writeln!(out, "{}{}", plan::KEYS_LINE, STANDARD.encode(line))?;
@@ -126,9 +129,21 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             installation,
         } => {
             let chosen = choose(repository, &spec, report).await?;
-            let options = restore_options(&spec, is_backup_named, run_id);
+            let mut options = restore_options(&spec, is_backup_named, run_id);
             let disabled = plan.without_jetstream.iter();
             refused.extend(disabled.map(|name| Missing::account(name, "JetStream is not enabled")));
+            let left_out = match spec.job.cluster_ref {
+                Some(_) => left_out(
+                    options.wanted.accounts_in(&chosen.manifest),
+                    &accounts,
+                    &refused,
+                ),
+                None => Vec::new(),
+            };
+            options.wanted.skipped_accounts = left_out
+                .iter()
+                .filter_map(|it| it.account.clone())
+                .collect();
             // A refused account matters only if the backup has streams for it.
             let mut restore = match Restore::prepare(repository, &chosen, &accounts, &options).await
             {
@@ -137,7 +152,12 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
                 }
                 prepared => prepared?,
             };
-            let (manifest, planned) = (&chosen.manifest, restore.plan().clone());
+            let manifest = &chosen.manifest;
+            let mut planned = restore.plan().clone();
+            if !left_out.is_empty() {
+                let loss = format!("it leaves out the streams of {}", listed(&left_out));
+                planned.losses.insert(0, loss);
+            }
             writeln!(
                 std::io::stdout(),
                 "{}",
@@ -174,6 +194,26 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
         }
     }
     Ok(())
+}
+
+/// The accounts of a Cluster's backup that cannot be restored, and that must not block the others. A refused account of
+/// the Cluster's own namespace is not among them, because the Restore's owner can correct that.
+fn left_out(
+    mut names: BTreeSet<String>,
+    accounts: &[Account],
+    refused: &[Missing],
+) -> Vec<Missing> {
+    names.retain(|name| accounts.iter().all(|it| it.name != *name));
+    let reasons = names.iter().filter_map(|name| {
+        match refused.iter().find(|it| it.account.as_ref() == Some(name)) {
+            Some(refusal) => name.contains('/').then(|| refusal.clone()),
+            None => Some(Missing::account(
+                name,
+                "this Cluster has no usable Account of that name",
+            )),
+        }
+    });
+    reasons.collect()
 }
 
 /// Takes a backup. An incomplete or unverified one is an error, so that the Job retries.
@@ -315,6 +355,7 @@ fn selection(spec: &RestoreSpec) -> Wanted {
     Wanted {
         account: spec.from_account.as_ref().or(account).cloned(),
         namespaces: spec.namespaces.clone(),
+        skipped_accounts: Vec::new(),
         streams: spec.job.streams.clone(),
         skipped_streams: spec.skip_streams.clone(),
     }

@@ -68,6 +68,7 @@ pub async fn run(options: Options) -> Result<()> {
     let wanted = Wanted {
         account: options.account.clone(),
         namespaces: Vec::new(),
+        skipped_accounts: Vec::new(),
         streams: options.stream.clone(),
         skipped_streams: options.skip.clone(),
     };

@@ -17,7 +17,7 @@ const EVENTS_MAX: u32 = 2000;
 
 /// The resources that belong to the Cluster, and the kinds that could not be listed.
 pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found>, Vec<String>) {
-    let lists = KINDS.into_iter().chain(["ScheduledBackup"]).map(|kind| async move {
+    let lists = KINDS.into_iter().chain(["ScheduledBackup", "Backup"]).map(|kind| async move {
         match in_time(kubernetes::list(client, kind, None)).await {
             Err(error) if matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == FORBIDDEN) => {
                 (kind, in_time(kubernetes::list(client, kind, Some(namespace))).await, false)
@@ -34,6 +34,7 @@ pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found
             Err(_) => denied.push(kind),
         }
     }
+    let resources = without_settled_backups(resources);
     unseen.extend(
         (!denied.is_empty())
             .then(|| format!("{} resources, which cannot be listed", denied.join(", "))),
@@ -46,6 +47,26 @@ pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found
         of_cluster(&resources, &format!("{namespace}/{cluster}")),
         unseen,
     )
+}
+
+/// Keeps a Backup only if it is the last of its series to end, has failed, and has no schedule that reports that.
+fn without_settled_backups(all: Vec<Found>) -> Vec<Found> {
+    let series = |it: &Found| {
+        let name = it.spec["series"].as_str().unwrap_or(&it.name);
+        (it.namespace.clone(), name.to_owned())
+    };
+    let (mut backups, mut others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|it| it.kind == "Backup");
+    backups.sort_by_cached_key(|it| it.status["completionTime"].as_str().map(str::to_owned));
+    let mut last = BTreeMap::from_iter(backups.into_iter().map(|it| (series(&it), it)));
+    for schedule in others.iter().filter(|it| it.kind == "ScheduledBackup") {
+        last.remove(&series(schedule));
+    }
+    others.extend(
+        last.into_values()
+            .filter(|it| it.status["phase"] == "Failed"),
+    );
+    others
 }
 
 /// The `namespace/name` of a resource's Cluster. `None` if its references lead to none.
@@ -98,4 +119,34 @@ pub async fn events(client: &Client, namespace: &str, cluster: &str) -> anyhow::
             .then(|| format!("{line}\n"))
     });
     Ok(lines.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_backup_counts_until_its_series_has_a_later_one() {
+        let all = [
+            ("Backup", "repeated", "a", "Completed", "2"),
+            ("Backup", "first", "a", "Failed", "1"),
+            ("Backup", "incomplete", "b", "Failed", "1"),
+            ("Backup", "hourly-1", "hourly", "Failed", "1"),
+            ("ScheduledBackup", "schedule", "hourly", "", ""),
+        ];
+        let all = all.map(|(kind, name, series, phase, time)| Found {
+            kind,
+            namespace: "host".to_owned(),
+            name: name.to_owned(),
+            spec: json!({"series": series}),
+            status: json!({"phase": phase, "completionTime": time}),
+            outdated: None,
+            unobserved_since: None,
+        });
+        let kept = without_settled_backups(all.into()).into_iter();
+        assert_eq!(
+            Vec::from_iter(kept.map(|it| it.name)),
+            ["schedule", "incomplete"]
+        );
+    }
 }

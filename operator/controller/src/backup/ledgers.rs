@@ -1,0 +1,61 @@
+//! The Secrets that the operator keeps in a namespace, and the ledgers among them. A ledger outlives its Account.
+
+use std::collections::BTreeMap;
+
+use api::ResourceId;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use reconcile::SavedLedger;
+
+use crate::context::{Context, MANAGER};
+use crate::secrets::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY};
+
+/// By name.
+pub type Secrets = BTreeMap<String, Secret>;
+
+pub struct Ledger<'a> {
+    /// The account's public key.
+    pub key: String,
+    pub secret: &'a Secret,
+}
+
+pub async fn managed_secrets(context: &Context, namespace: &str) -> kube::Result<Secrets> {
+    let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
+    let ours = ListParams::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
+    let ours = secrets.list(&ours).await?.into_iter();
+    Ok(ours.map(|secret| (secret.name_any(), secret)).collect())
+}
+
+/// The public key of the account, if this is the name of a ledger of the Cluster.
+pub fn key_in(secret: &str, cluster: &str) -> Option<String> {
+    let key = secret.strip_prefix(cluster)?.strip_prefix("-ledger-")?;
+    (!key.contains('-')).then(|| key.to_uppercase())
+}
+
+pub fn of<'a>(secrets: &'a Secrets, cluster: &'a str) -> impl Iterator<Item = Ledger<'a>> {
+    secrets.iter().filter_map(move |(name, secret)| {
+        let key = key_in(name, cluster)?;
+        Some(Ledger { key, secret })
+    })
+}
+
+/// An entry of a Secret, without the whitespace around it.
+pub fn entry<'a>(secret: &'a Secret, name: &str) -> Option<&'a [u8]> {
+    Some(secret.data.as_ref()?.get(name)?.0.trim_ascii())
+}
+
+impl Ledger<'_> {
+    pub fn content(&self) -> Option<SavedLedger> {
+        SavedLedger::decode(entry(self.secret, LEDGER_KEY)?).ok()
+    }
+
+    pub fn account(&self) -> Option<ResourceId> {
+        self.content()?.account()
+    }
+
+    /// The Cluster's copy of the account's seed. A seed that a user provided has none.
+    pub fn seed(&self) -> Option<String> {
+        Some(String::from_utf8_lossy(entry(self.secret, ACCOUNT_KEY)?).into_owned())
+    }
+}
