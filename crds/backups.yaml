@@ -372,6 +372,8 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              pendingKeys:
+                type: string
               phase:
                 default: Pending
                 enum:
@@ -384,6 +386,8 @@ spec:
               problem:
                 type: string
               safetyBackupId:
+                type: string
+              savedKeys:
                 type: string
               streams:
                 minimum: 0.0
@@ -833,7 +837,9 @@ spec:
                 format: date-time
                 type: string
               conditions:
-                description: 'Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`.'
+                description: |-
+                  Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`. A Cluster's latest Backup in a repository has
+                  `KeysSaved`, which is true while that holds the current credentials and revocations.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -888,6 +894,9 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              pendingKeys:
+                description: 'Backup only: the same of those that a Job is saving.'
+                type: string
               phase:
                 default: Pending
                 description: '`Pending`, `Running`, `AwaitingApproval`, `Completed` or `Failed`. The last two are final.'
@@ -903,6 +912,9 @@ spec:
                 type: string
               safetyBackupId:
                 description: 'Restore only: ID of the backup that holds the streams that it replaced.'
+                type: string
+              savedKeys:
+                description: 'Backup only: a hash of the credentials and revocations that it last saved.'
                 type: string
               streams:
                 description: Number of streams.

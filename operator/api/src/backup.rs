@@ -14,6 +14,9 @@ pub use job::{Azure, Gcs, JobPodTemplate, JobSettings, LocalRef, Repository, S3,
 /// On a Cluster with `bootstrap`, once that Restore has completed.
 pub const RESTORED_ANNOTATION: &str = "weir.dev/restored";
 
+/// The condition of the Backup that keeps the credentials and revocations in its repository up to date.
+pub const KEYS_SAVED: &str = "KeysSaved";
+
 const ONE_TARGET: &str = "has(self.clusterRef) != has(self.accountRef)";
 const CLUSTER_HAS_KEYS: &str = "!has(self.clusterRef) || has(self.passphraseSecretRef)";
 const TENANTS_NEED_CLUSTER: &str =
@@ -270,7 +273,8 @@ impl Phase {
 pub struct RunStatus {
     #[serde(default)]
     pub phase: Phase,
-    /// Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`.
+    /// Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`. A Cluster's latest Backup in a repository has
+    /// `KeysSaved`, which is true while that holds the current credentials and revocations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -314,6 +318,12 @@ pub struct RunStatus {
     /// Backup only: Accounts that `includeTenants` or the Cluster's `allowedNamespaces` leaves out, as `NAMESPACE/NAME`; at most 100.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub excluded_accounts: Vec<String>,
+    /// Backup only: a hash of the credentials and revocations that it last saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_keys: Option<String>,
+    /// Backup only: the same of those that a Job is saving.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_keys: Option<String>,
     /// Why the Job's pod does not start, or why its last attempt failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

@@ -395,6 +395,8 @@ reasons! {
             => "Correct the cause in the message, and create the resource again.";
         JobFailed: "Three attempts failed, or `timeout` passed."
             => "Correct the cause in the message, and create the resource again.";
+        KeysNotSaved: "Credentials were issued or revoked, and the repository does not have that yet."
+            => "Correct the cause in the message. The operator tries again." in "operate/backup-restore.md#revocations";
         KeysNotUsable: "The backup's keys cannot be used here."
             => "Restore a Cluster's backup into an empty namespace.";
         RequestRefused: "The API server refused the Job or its Secrets."

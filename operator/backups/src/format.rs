@@ -3,6 +3,7 @@
 //! ```text
 //! backups/ID.json   the manifest, written last: a backup without one does not exist
 //! data/ID/N         objects written by that backup, which later ones may refer to
+//! keys/ID.json      the latest keys of a source
 //! locks/ID          while a backup or restore runs
 //! ```
 //!

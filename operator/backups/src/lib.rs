@@ -9,7 +9,7 @@
 //!   `interruption` lets it put a deleted stream back before a signal ends the process.
 //! - [`prove`] restores a backup into a `scratch` broker and compares.
 //! - [`prune()`]: retention, and deletion of what no backup needs. `lock` keeps that away from running backups.
-//! - [`keys`]: encryption of the keys that a backup carries.
+//! - [`keys`]: encryption of the keys that a backup carries. `key_updates` holds later ones.
 //!
 //! Start at [`mod@format`].
 
@@ -25,6 +25,7 @@ mod history;
 mod import;
 mod incarnation;
 mod interruption;
+mod key_updates;
 pub mod keys;
 mod lock;
 mod order;
@@ -46,6 +47,7 @@ pub use cipher::PassphraseError;
 pub use client::Login;
 pub use create::{Request, create};
 pub use import::Import;
+pub use key_updates::KeyUpdate;
 pub use proof::prove;
 pub use prune::{Expiry, Pruned, Retention, prune};
 pub use repository::{Repository, verify};

@@ -51,6 +51,10 @@ impl Repository {
         self.cipher.is_some()
     }
 
+    pub(crate) fn cipher(&self) -> Option<&Cipher> {
+        self.cipher.as_deref()
+    }
+
     /// For a dry run: from now on the repository is only read, and whatever is written goes to this directory.
     pub fn divert_changes(&mut self, directory: &Path) -> Result<()> {
         Ok(self.store.divert_changes(directory)?)

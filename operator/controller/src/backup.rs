@@ -5,12 +5,13 @@
 //! a tenant gets neither the operator's network position nor its cloud identity.
 //!
 //! `taking`, `restoring` and `schedule` are the three controllers. `target` finds accounts and credentials, `coverage`
-//! decides which of them a backup holds, and `tenants` which come back. `keys` turns Secrets into a bundle and back, and
-//! `run` is the status that Backups and Restores share.
+//! decides which of them a backup holds, and `tenants` which come back. `keys` turns Secrets into a bundle and back,
+//! `key_updates` saves that between backups, and `run` is the status that Backups and Restores share.
 
 mod approval;
 mod coverage;
 mod job;
+mod key_updates;
 mod keys;
 mod ledgers;
 mod passphrase;
@@ -30,6 +31,7 @@ use api::{Backup, Restore, ScheduledBackup};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Secret;
 use kube::Resource;
 use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::{Controller, watcher};
@@ -51,8 +53,13 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
             schedule::export_metrics(schedules.store(), Arc::clone(context), stop.clone()).boxed(),
         );
         all.push(start(schedules, context, stop, schedule::reconcile));
+        let backups = controller::<Backup, Job>(&scope);
+        let known = backups.store();
+        let secrets = scope.api::<PartialObjectMeta<Secret>>();
         all.push(start(
-            controller::<Backup, Job>(&scope),
+            backups.watches(secrets, ours(), move |secret| {
+                key_updates::affected(&known.state(), &secret)
+            }),
             context,
             stop,
             taking::reconcile,
@@ -90,11 +97,14 @@ impl<K> Kind for K where
 {
 }
 
+fn ours() -> watcher::Config {
+    watcher::Config::default().labels(&format!("{MANAGED_BY}={MANAGER}"))
+}
+
 fn controller<K: Kind, Child: Kind>(scope: &Scope) -> Controller<DeserializeGuard<K>> {
-    let ours = watcher::Config::default().labels(&format!("{MANAGED_BY}={MANAGER}"));
     Controller::new(scope.api(), watcher::Config::default()).watches(
         scope.api::<PartialObjectMeta<Child>>(),
-        ours,
+        ours(),
         |child| owners::of(&child),
     )
 }

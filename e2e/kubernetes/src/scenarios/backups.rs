@@ -28,7 +28,8 @@ struct Lost {
     /// The stream's last sequence before that backup began.
     last_seq_before: u64,
     credentials: String,
-    revoked: String,
+    /// Credentials that were revoked before and after that backup.
+    revoked: [String; 2],
 }
 
 pub async fn namespace_lost(world: &mut World) -> anyhow::Result<Outcome> {
@@ -55,7 +56,7 @@ pub async fn namespace_lost(world: &mut World) -> anyhow::Result<Outcome> {
         .await?;
     Ok(Outcome::Passed(format!(
         "a Cluster in a new namespace has all {messages} messages of the last incremental backup and the ack floor, accepts \
-         the old credentials and refuses revoked ones; a restore from a volume waited for approval; a stream went into another \
+         the latest credentials and refuses those revoked before and after it; a restore from a volume waited for approval; a stream went into another \
          Account; a deleted Account came back with its key; a corrupt backup and another namespace's Account were refused"
     )))
 }
@@ -184,6 +185,8 @@ async fn back_up_under_load(origin: &Place<'_>) -> anyhow::Result<Lost> {
     .await;
     publishing.settle().await;
     let read = e2e::read_stream(&context, STREAM_NAME).await;
+    let revoked = [revoked, credentials];
+    let credentials = rotate_after_the_backup(origin, &session).await?;
     Ok(Lost {
         read,
         backup,
@@ -191,6 +194,37 @@ async fn back_up_under_load(origin: &Place<'_>) -> anyhow::Result<Lost> {
         credentials,
         revoked,
     })
+}
+
+/// Replaces the session's credentials as after a leak, and returns the new ones once the repository has that.
+async fn rotate_after_the_backup(place: &Place<'_>, session: &Session) -> anyhow::Result<String> {
+    let saved = async || {
+        let backups = place.objects(BACKUP).all().await?;
+        let latest = backups
+            .iter()
+            .map(|backup| &backup["status"])
+            .max_by_key(|status| status["backupId"].to_string());
+        let status = latest.context("there is no Backup")?;
+        let mut conditions = status["conditions"].as_array().into_iter().flatten();
+        ensure!(
+            conditions.any(|it| it["type"] == "KeysSaved" && it["status"] == "True"),
+            "{status}"
+        );
+        Ok(status["savedKeys"].clone())
+    };
+    let users = place.objects(USER);
+    users
+        .patch("clerk", json!({"spec": {"rotationOverlap": "0s"}}))
+        .await?;
+    let before = wait(SOON, "the keys are saved", saved).await;
+    place.kubectl("delete secret clerk").await?;
+    let rotated = wait(SOON, "the new keys are saved", async || {
+        ensure!(!session.is_accepted().await?, "the old credentials work");
+        let credentials = place.credentials("clerk").await?;
+        ensure!(saved().await? != before, "the keys are unchanged");
+        Ok(credentials)
+    });
+    Ok(rotated.await)
 }
 
 async fn boot_from_backup(place: &Place<'_>, lost: &Lost) -> anyhow::Result<(Session, usize)> {
@@ -221,11 +255,13 @@ async fn boot_from_backup(place: &Place<'_>, lost: &Lost) -> anyhow::Result<(Ses
         "the credentials were replaced"
     );
     let mut stale = place.session(RESTORED, &lost.credentials).await?;
-    stale.credentials.clone_from(&lost.revoked);
-    ensure!(
-        !stale.is_accepted().await?,
-        "revoked credentials are accepted again"
-    );
+    for revoked in &lost.revoked {
+        stale.credentials.clone_from(revoked);
+        ensure!(
+            !stale.is_accepted().await?,
+            "revoked credentials are accepted again"
+        );
+    }
 
     let context = jetstream::new(session.client.clone());
     let messages = e2e::read_stream(&context, STREAM_NAME).await.messages;

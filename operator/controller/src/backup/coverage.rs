@@ -17,6 +17,8 @@ use crate::context::Context;
 #[derive(Default)]
 pub struct Coverage {
     pub keys: Option<Bundle>,
+    /// For a Cluster, the [`ledgers::digest`] of these keys.
+    pub digest: Option<String>,
     /// These make the backup incomplete.
     pub missing: Vec<Missing>,
     /// The accounts that the Backup or the Cluster's `allowedNamespaces` leaves out.
@@ -38,6 +40,7 @@ pub async fn complete(
         coverage.keys = Some(keys::collect(context, target, &secrets, None).await?);
         return Ok(coverage);
     }
+    coverage.digest = Some(ledgers::digest(&secrets, &target.cluster.name));
     let (mut tenants, unparsable) = target.tenants(context).await?;
     tenants.retain(|account| account.public_key().is_some());
     let others = coverage.add_others(target, tenants, &unparsable, &secrets, settings);

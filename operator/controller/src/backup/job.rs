@@ -9,6 +9,7 @@ use data_encoding::HEXLOWER;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodSpec, Secret};
+use k8s_openapi::jiff::SignedDuration;
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, LogParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
@@ -26,11 +27,15 @@ const CONTAINER: &str = "backup";
 /// A label on Jobs and plan Secrets, with the UID of the Backup or Restore.
 const RUN_LABEL: &str = "weir.dev/run";
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(6 * 3600);
+/// A pod may need this long for its volume and image.
+pub const START_GRACE: SignedDuration = SignedDuration::from_mins(2);
 const RETRIES: u32 = 2;
 /// Long enough for a restore to put back a stream that it has deleted. Any other work stops immediately.
 const TERMINATION_GRACE_S: u32 = 600;
 /// How long a finished Job, and thus its log, is kept.
 const KEPT_S: u32 = 24 * 3600;
+/// The same for the frequent Jobs that save keys.
+const KEPT_BRIEFLY_S: u32 = 120;
 /// The size of one part of a plan. A Secret holds 1 MiB, and the first one also holds certificates.
 const PLAN_PART_BYTES: usize = 768 * 1024;
 const LOG_BYTES_MAX: i64 = 16 * 1024 * 1024;
@@ -159,10 +164,8 @@ impl<'a, K: Kind> Stage<'a, K> {
         check_references(self.context, self.owner, self.settings).await?;
         let bytes = serde_json::to_vec(plan).map_err(kube::Error::SerdeError)?;
         let parts = bytes.chunks(PLAN_PART_BYTES);
-        let has_scratch_broker =
-            matches!(&plan.work, Work::Backup { settings, .. } if settings.verify_restore);
         let job = self
-            .job(parts.len(), has_scratch_broker)
+            .job(parts.len(), &plan.work)
             .map_err(|message| Halt::failed(Reason::InvalidSpec, message))?;
         for (number, part) in parts.enumerate() {
             let files = std::mem::take(&mut files).into_iter();
@@ -243,7 +246,13 @@ impl<'a, K: Kind> Stage<'a, K> {
         })
     }
 
-    fn job(&self, plan_parts: usize, has_scratch_broker: bool) -> Result<Job, String> {
+    fn job(&self, plan_parts: usize, work: &Work) -> Result<Job, String> {
+        let has_scratch_broker =
+            matches!(work, Work::Backup { settings, .. } if settings.verify_restore);
+        let kept_s = match work {
+            Work::SaveKeys { .. } => KEPT_BRIEFLY_S,
+            _ => KEPT_S,
+        };
         let template = self.settings.pod_template.clone().unwrap_or_default();
         let mut pod: PodSpec = serde_json::from_value(self.pod(plan_parts, has_scratch_broker))
             .map_err(|error| error.to_string())?;
@@ -260,7 +269,7 @@ impl<'a, K: Kind> Stage<'a, K> {
             "spec": {
                 "backoffLimit": RETRIES,
                 "activeDeadlineSeconds": timeout(self.settings).as_secs(),
-                "ttlSecondsAfterFinished": KEPT_S,
+                "ttlSecondsAfterFinished": kept_s,
                 "podReplacementPolicy": "Failed",
                 "podFailurePolicy": {"rules": [{"action": "FailJob", "onExitCodes": final_exit}]},
                 "template": {"metadata": {"labels": labels, "annotations": template.annotations}, "spec": pod},

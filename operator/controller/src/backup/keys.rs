@@ -3,12 +3,15 @@
 //! A bundle has `index.json`, `secrets/NAME.json` and `resources/KIND-NAME.json`.
 //! The operator never applies the resources; users do.
 
+pub mod latest;
+
 use std::collections::BTreeMap;
 
-use api::backup::JobSettings;
+use api::backup::{JobSettings, RESTORED_ANNOTATION};
 use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Reason, Restore, Stream, User};
 use backups::keys::Bundle;
 use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, ResourceExt as _};
 use serde::{Deserialize, Serialize};
@@ -36,9 +39,13 @@ struct Index {
     namespace: String,
     /// The name and role of each Secret.
     secrets: Vec<(String, Role)>,
+    /// When the Secrets were read. Absent in backups of releases up to 0.4.0.
+    collected_ns: Option<i64>,
+    /// When the Cluster was created, if that was from a backup.
+    restored_ns: Option<i64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Role {
     ClusterKeys,
@@ -94,6 +101,9 @@ pub async fn collect(
 ) -> Result<Bundle, Halt> {
     let namespace = &target.namespace;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
+    let nanoseconds = |time: Timestamp| i64::try_from(time.as_nanosecond()).ok();
+    let collected_ns = nanoseconds(context.environment.now());
+    let mut restored_ns = None;
     let mut bundle = Bundle::new();
     let mut desired = Vec::new();
     for account in target.own_accounts() {
@@ -118,11 +128,7 @@ pub async fn collect(
         add_resource(&mut bundle, &json!(account));
     }
     for user in add_members::<User>(context, target, &mut bundle).await? {
-        let secret = user
-            .status
-            .as_ref()
-            .and_then(|status| status.credentials.clone());
-        if let Some(secret) = secret.filter(|secret| ours.contains_key(secret)) {
+        if let Some(secret) = secret_of(&user, ours) {
             let account = user.spec.account_ref.name.clone();
             desired.push((
                 secret,
@@ -145,6 +151,12 @@ pub async fn collect(
                 .await?
         );
         add_resource(&mut bundle, &cluster);
+        let is_restored = cluster["metadata"]["annotations"][RESTORED_ANNOTATION].is_string();
+        restored_ns = target
+            .cluster
+            .created
+            .filter(|_| is_restored)
+            .and_then(nanoseconds);
         desired.extend(of_cluster(&cluster, ours, others));
     }
     for (name, role) in &desired {
@@ -170,9 +182,27 @@ pub async fn collect(
     let index = Index {
         namespace: namespace.clone(),
         secrets: desired,
+        collected_ns,
+        restored_ns,
     };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)
+}
+
+/// The name of the Secret with a User's credentials.
+fn secret_of(user: &User, ours: &Secrets) -> Option<String> {
+    if let Some(reported) = user.status.as_ref().and_then(|it| it.credentials.clone()) {
+        return ours.contains_key(&reported).then_some(reported);
+    }
+    // The status of a new User is written after its Secret and its ledger.
+    let template = user.spec.secret_template.as_ref();
+    let name = template
+        .and_then(|it| it.name.clone())
+        .unwrap_or_else(|| user.name_any());
+    let mut owners = ours.get(&name)?.owner_references().iter();
+    owners
+        .any(|owner| Some(&owner.uid) == user.metadata.uid.as_ref())
+        .then_some(name)
 }
 
 /// The Secrets of a Cluster itself.
@@ -482,7 +512,12 @@ mod tests {
         let namespace = "host".to_owned();
         bundle.insert(
             INDEX.to_owned(),
-            json!(Index { namespace, secrets }).to_string(),
+            json!(Index {
+                namespace,
+                secrets,
+                ..Index::default()
+            })
+            .to_string(),
         );
         bundle
     }

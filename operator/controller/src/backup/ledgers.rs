@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use api::ResourceId;
+use data_encoding::HEXLOWER;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use reconcile::SavedLedger;
+use sha2::{Digest as _, Sha256};
 
 use crate::context::{Context, MANAGER};
+use crate::names;
 use crate::secrets::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY};
 
 /// By name.
@@ -38,6 +41,27 @@ pub fn of<'a>(secrets: &'a Secrets, cluster: &'a str) -> impl Iterator<Item = Le
         let key = key_in(name, cluster)?;
         Some(Ledger { key, secret })
     })
+}
+
+/// Changes when a Cluster's CA, its accounts' signing keys, its Users' keys or its revocations do.
+pub fn digest(secrets: &Secrets, cluster: &str) -> String {
+    let mut hash = Sha256::new();
+    let ca = secrets.get(&names::client_ca_secret(cluster));
+    hash.update(ca.and_then(|it| entry(it, "ca.crt")).unwrap_or_default());
+    for ledger in of(secrets, cluster) {
+        hash.update(&ledger.key);
+        hash.update(
+            ledger
+                .content()
+                .map(|it| it.credentials())
+                .unwrap_or_default(),
+        );
+        let copies = ledger.secret.data.iter().flatten();
+        for (_, copy) in copies.filter(|(name, _)| *name != LEDGER_KEY) {
+            hash.update(&copy.0);
+        }
+    }
+    HEXLOWER.encode(&hash.finalize()[..8])
 }
 
 /// An entry of a Secret, without the whitespace around it.

@@ -43,6 +43,18 @@ pub struct Plan {
     pub work: Work,
 }
 
+impl Plan {
+    pub fn without_brokers(settings: &api::backup::JobSettings, work: Work) -> Plan {
+        Plan {
+            repository: settings.repository.clone(),
+            server: String::new(),
+            accounts: Vec::new(),
+            without_jetstream: Vec::new(),
+            work,
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub enum Work {
     Backup {
@@ -54,6 +66,12 @@ pub enum Work {
         /// Accounts for which no credentials could be issued.
         #[serde(default)]
         unreachable: Vec<backups::format::Missing>,
+    },
+    SaveKeys {
+        /// The backup whose passphrase the keys must have.
+        backup_id: String,
+        source: String,
+        keys: backups::keys::Bundle,
     },
     /// In this variant and in `Restore`, the spec names the backup that an earlier Job chose, and `""` means
     /// the Restore's own namespace.
@@ -84,6 +102,9 @@ pub struct Report {
     pub is_incomplete: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_wrong_passphrase: bool,
+    /// The backup has also saved its keys as the latest ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_saved_keys: bool,
     /// Whether the backup could be restored, if that was tried.
     pub verified: Option<bool>,
     /// The annotation value that approves the plan in `note`. If it is set, this attempt restored nothing.

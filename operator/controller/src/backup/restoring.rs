@@ -99,13 +99,7 @@ async fn restore_keys(
     let stage = Stage::new(context, restore, settings, "keys");
     status.job = Some(stage.name.clone());
     let Some(report) = stage.outcome().await? else {
-        let plan = Plan {
-            repository: settings.repository.clone(),
-            server: String::new(),
-            accounts: Vec::new(),
-            without_jetstream: Vec::new(),
-            work: Work::FetchKeys(pinned(restore, status)),
-        };
+        let plan = Plan::without_brokers(settings, Work::FetchKeys(pinned(restore, status)));
         let transport = STANDARD.encode(rand::random::<[u8; 32]>());
         return Err(stage
             .start(&plan, Files::from([(plan::TRANSPORT_FILE, transport)]))

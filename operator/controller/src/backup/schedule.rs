@@ -16,9 +16,9 @@ use kube::runtime::events::EventType;
 use kube::runtime::reflector::Store;
 use kube::{Resource as _, ResourceExt as _};
 
-use super::job::child_name;
+use super::job::{START_GRACE, child_name};
 use super::run::{self, Halt, beside};
-use super::{approval, taking};
+use super::{approval, key_updates, taking};
 use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::explain::chain;
@@ -35,8 +35,6 @@ const RESYNC: Duration = Duration::from_secs(60);
 /// The resync interval while backups cannot start. It is short, because the Accounts and Secrets that they
 /// wait for are not watched.
 const BLOCKED_RESYNC: Duration = Duration::from_secs(5);
-/// A pod may need this long for its volume and image.
-const START_GRACE: SignedDuration = SignedDuration::from_mins(2);
 const METRICS_EVERY: Duration = Duration::from_secs(2);
 
 /// The value of the approval annotation that confirms an `includeTenants: false` which may be a former default.
@@ -160,10 +158,7 @@ fn decide(
         let names = backups::listed(&status.excluded_accounts);
         last_good += &format!(", and it leaves out the Accounts {names}");
     }
-    let blocked = obstacle.clone().or_else(|| {
-        let why = runs.iter().find_map(|run| why_stuck(run, now))?;
-        Some((Reason::BackupBlocked, why.to_owned()))
-    });
+    let blocked = obstacle.clone().or_else(|| obstacle_in(runs, now));
     let failed = runs
         .iter()
         .rfind(|run| run.phase.is_final())
@@ -277,6 +272,19 @@ fn verification_deadline(
         (None, None) => now,
     };
     after(due).and_then(after).map(Time)
+}
+
+/// Why a Backup is stuck, or why the repository lacks the latest revocations.
+fn obstacle_in(runs: &[RunStatus], now: Timestamp) -> Obstacle {
+    if let Some(why) = runs.iter().find_map(|run| why_stuck(run, now)) {
+        return Some((Reason::BackupBlocked, why.to_owned()));
+    }
+    let latest = runs.iter().rev().find_map(key_updates::condition)?;
+    let message = format!(
+        "a restore could revive revoked credentials: {}",
+        latest.message
+    );
+    (latest.reason == Reason::KeysNotSaved.as_str()).then_some((Reason::KeysNotSaved, message))
 }
 
 /// The status message of a Backup that cannot start, or whose pod does not start.
@@ -477,6 +485,16 @@ mod tests {
         stuck[0].problem = Some("unschedulable".to_owned());
         assert!(ready(&stuck, None, "01:01").starts_with("True"));
         assert!(ready(&stuck, None, "01:02").starts_with("False BackupBlocked"));
+
+        let mut done = [run(Phase::Completed, "01:00")];
+        for (reason, expected) in [
+            (Reason::Running, "True"),
+            (Reason::KeysNotSaved, "False KeysNotSaved"),
+        ] {
+            let state = ConditionState::new(api::backup::KEYS_SAVED, false, reason, "");
+            done[0].conditions = conditions::merge(&[], vec![state], None, at("01:00"));
+            assert!(ready(&done, None, "01:10").starts_with(expected));
+        }
     }
 
     #[test]

@@ -8,11 +8,11 @@ use kube::Resource as _;
 use kube::ResourceExt as _;
 use kube::runtime::events::EventType;
 
-use super::coverage;
 use super::job::{self, Stage};
 use super::plan::Work;
 use super::run::{self, Halt};
 use super::target::Target;
+use super::{coverage, key_updates};
 use crate::context::Context;
 use crate::workers::Action;
 
@@ -21,8 +21,7 @@ const EXCLUDED_ACCOUNTS_MAX: usize = 100;
 pub async fn reconcile(backup: Backup, context: Arc<Context>) -> kube::Result<Action> {
     let mut status = backup.status.clone().unwrap_or_default();
     if status.phase.is_final() {
-        job::delete_plans(&context, &backup).await?;
-        return Ok(Action::await_change());
+        return key_updates::reconcile(&backup, &context).await;
     }
     let age = backup
         .creation_timestamp()
@@ -48,6 +47,7 @@ async fn advance(
     status.job = Some(stage.name.clone());
     if let Some(report) = stage.outcome().await? {
         run::record(status, &report);
+        status.saved_keys = status.pending_keys.take().filter(|_| report.has_saved_keys);
         if report.retention_failed {
             let about = backup.object_ref(&());
             context
@@ -79,12 +79,13 @@ async fn advance(
     let namespace = backup.namespace().unwrap_or_default();
     let mut target = find_target(context, &namespace, &settings.job).await?;
     let coverage = coverage::complete(context, &mut target, settings).await?;
+    status.pending_keys = coverage.digest;
     status.excluded_accounts = coverage.excluded;
     status.excluded_accounts.truncate(EXCLUDED_ACCOUNTS_MAX);
     let work = Work::Backup {
         settings: Box::new(settings.clone()),
         series: settings.series.clone().unwrap_or_else(|| backup.name_any()),
-        source: format!("{namespace}/{}", target.uid),
+        source: target.source(),
         keys: coverage.keys,
         unreachable: coverage.missing,
     };

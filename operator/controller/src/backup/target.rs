@@ -73,7 +73,23 @@ fn issue(context: &Context, settings: &JobSettings, seed: &str) -> Option<String
 }
 
 impl Target {
+    /// Like [`Target::locate`], but the brokers must not be stopped.
     pub async fn find(
+        context: &Context,
+        namespace: &str,
+        settings: &JobSettings,
+    ) -> Result<Target, Halt> {
+        let target = Target::locate(context, namespace, settings).await?;
+        if target.cluster.is_hibernated {
+            return Err(Halt::pending(
+                Reason::ClusterNotReady,
+                format!("Cluster {} is hibernated", target.cluster.id()),
+            ));
+        }
+        Ok(target)
+    }
+
+    pub async fn locate(
         context: &Context,
         namespace: &str,
         settings: &JobSettings,
@@ -116,12 +132,6 @@ impl Target {
             );
             return Err(Halt::pending(Reason::ReferenceNotUsable, message));
         }
-        if cluster.is_hibernated {
-            return Err(Halt::pending(
-                Reason::ClusterNotReady,
-                format!("Cluster {} is hibernated", cluster.id()),
-            ));
-        }
         let uid = match (&settings.cluster_ref, accounts.first()) {
             (None, Some(account)) => account.uid(),
             _ => object.uid(),
@@ -161,6 +171,11 @@ impl Target {
                 && account.metadata.deletion_timestamp.is_none()
         });
         Ok((tenants, unparsable))
+    }
+
+    /// What distinguishes its backups from those of a later Cluster or Account of the same name.
+    pub fn source(&self) -> String {
+        format!("{}/{}", self.namespace, self.uid)
     }
 
     pub fn own_accounts(&self) -> impl Iterator<Item = &Account> {

@@ -9,14 +9,17 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api::backup::{BackupSettings, RestoreSpec};
 use backups::format::{Manifest, Missing, Selection};
 use backups::{
-    Account, Chosen, Existing, Expiry, Login, PassphraseError, Repository, Request, Restore,
-    RestoreOptions, Restored, Retention, ScratchOptions, Selector, Until, Wanted, keys, listed,
+    Account, Chosen, Existing, Expiry, KeyUpdate, Login, PassphraseError, Repository, Request,
+    Restore, RestoreOptions, Restored, Retention, ScratchOptions, Selector, Until, Wanted, keys,
+    listed,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::approval;
+use super::keys::latest;
 use super::plan::{self, Plan, Report, Work};
 
 /// A multiple of 3, so that the lines can be concatenated into one Base64 string.
@@ -57,6 +60,11 @@ async fn start(report: &mut Report) -> Result<()> {
         &location(&plan.repository),
         passphrase.transpose()?.as_deref(),
     )?;
+    if matches!(plan.work, Work::SaveKeys { .. }) {
+        // It is brief, and matters most if its namespace is being deleted.
+        let _ignored = signal(SignalKind::terminate())?;
+        return work(plan, &repository, report).await;
+    }
     repository.session(work(plan, &repository, report)).await
 }
 
@@ -82,6 +90,7 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             keys,
             mut unreachable,
         } => {
+            let update = keys.clone().and_then(|keys| key_update(&source, keys));
             let keys = keys.map(|bundle| keys::seal(&bundle, &text(plan::PASSPHRASE_FILE)?));
             unreachable.extend(refused);
             let request = Request {
@@ -98,28 +107,29 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
                 full: settings.full,
                 keys: keys.transpose()?,
             };
-            back_up(repository, &accounts, request, &settings, report).await?;
-        }
-        Work::FetchKeys(spec) => {
-            let manifest = choose(repository, &spec, report).await?.manifest;
-            ensure!(
-                manifest.keys.is_some(),
-                "backup {} has no keys; to restore its streams, set skipKeys",
-                manifest.id
-            );
-            // Verify first, so that no Cluster starts from a backup whose messages are corrupt.
-            backups::verify(repository, &manifest).await?;
-            let mut bundle = keys::open(
-                &repository.keys(&manifest).await?,
-                &text(plan::PASSPHRASE_FILE)?,
-            )?;
-            let accounts = serde_json::to_string(&selection(&spec).accounts_in(&manifest))?;
-            bundle.insert(plan::ACCOUNTS_FILE.to_owned(), accounts);
-            let mut out = std::io::stdout().lock();
-            for line in keys::seal(&bundle, &text(plan::TRANSPORT_FILE)?)?.chunks(KEYS_LINE_BYTES) {
-                writeln!(out, "{}{}", plan::KEYS_LINE, STANDARD.encode(line))?;
+            let manifest = backups::create(repository, &accounts, request).await?;
+            if let Some(update) = update {
+                // After a failure, the operator starts a Job that tries again and reports the cause.
+                report.has_saved_keys = repository.save_keys(&update).await.is_ok();
             }
+            finish_backup(repository, &manifest, &settings, report).await?;
         }
+        Work::SaveKeys {
+            backup_id,
+            source,
+            keys,
+        } => {
+            // Keys under another passphrase than their backup's would never be restored.
+            if repository.ids().await?.contains(&backup_id) {
+                let manifest = repository.manifest(&backup_id).await?;
+                if !manifest.is_encrypted {
+                    keys_of(repository, &manifest).await?;
+                }
+            }
+            let update = key_update(&source, keys).context("the plan has no keys of a Cluster")?;
+            repository.save_keys(&update).await?;
+        }
+        Work::FetchKeys(spec) => fetch_keys(repository, &spec, report).await?,
         Work::Restore {
             spec,
             is_backup_named,
@@ -216,16 +226,62 @@ fn left_out(
     reasons.collect()
 }
 
-/// Takes a backup. An incomplete or unverified one is an error, so that the Job retries.
-async fn back_up(
+fn key_update(source: &str, keys: keys::Bundle) -> Option<KeyUpdate> {
+    Some(KeyUpdate {
+        source: source.to_owned(),
+        collected_ns: latest::collected_ns(&keys)?,
+        keys,
+    })
+}
+
+async fn keys_of(repository: &Repository, manifest: &Manifest) -> Result<keys::Bundle> {
+    ensure!(
+        manifest.keys.is_some(),
+        "backup {} has no keys; to restore its streams, set skipKeys",
+        manifest.id
+    );
+    keys::open(
+        &repository.keys(manifest).await?,
+        &text(plan::PASSPHRASE_FILE)?,
+    )
+}
+
+/// Writes the keys to restore into the log, encrypted.
+async fn fetch_keys(
     repository: &Repository,
-    accounts: &[Account],
-    request: Request,
+    spec: &RestoreSpec,
+    report: &mut Report,
+) -> Result<()> {
+    let manifest = choose(repository, spec, report).await?.manifest;
+    let bundle = keys_of(repository, &manifest).await?;
+    // Verify now, so that no Cluster starts from a backup whose messages are corrupt.
+    backups::verify(repository, &manifest).await?;
+    let updates = Vec::from_iter(
+        repository
+            .key_updates()
+            .await?
+            .into_iter()
+            .map(|it| it.keys),
+    );
+    let mut bundle =
+        latest::apply(bundle, manifest.started_ns, &updates).map_err(anyhow::Error::msg)?;
+    let accounts = serde_json::to_string(&selection(spec).accounts_in(&manifest))?;
+    bundle.insert(plan::ACCOUNTS_FILE.to_owned(), accounts);
+    let mut out = std::io::stdout().lock();
+    for line in keys::seal(&bundle, &text(plan::TRANSPORT_FILE)?)?.chunks(KEYS_LINE_BYTES) {
+        writeln!(out, "{}{}", plan::KEYS_LINE, STANDARD.encode(line))?;
+    }
+    Ok(())
+}
+
+/// Verifies a new backup and applies retention. An incomplete or unverified one is an error, so that the Job retries.
+async fn finish_backup(
+    repository: &Repository,
+    manifest: &Manifest,
     settings: &BackupSettings,
     report: &mut Report,
 ) -> Result<()> {
-    let manifest = backups::create(repository, accounts, request).await?;
-    identify(report, &manifest);
+    identify(report, manifest);
     report.streams = Some(manifest.streams.len() as u64);
     report.messages = Some(manifest.messages());
     report.written_bytes = Some(manifest.written_bytes);
@@ -235,11 +291,11 @@ async fn back_up(
             arguments: Vec::new(),
             directory: plan::SCRATCH_PATH.into(),
         };
-        let proof = backups::prove(repository, &manifest, &scratch).await;
+        let proof = backups::prove(repository, manifest, &scratch).await;
         report.verified = Some(proof.is_ok());
         proof?;
     }
-    expire(repository, &manifest, settings, report).await;
+    expire(repository, manifest, settings, report).await;
     if !manifest.missing.is_empty() {
         report.is_incomplete = true;
         let (id, missing) = (&manifest.id, listed(&manifest.missing));

@@ -36,6 +36,12 @@ impl RevocationList {
         *entry = (entry.0.max(until_s), later_end(entry.1, end_s));
     }
 
+    pub(super) fn merge(&mut self, other: &RevocationList) {
+        for (key, (until_s, end_s)) in &other.0 {
+            self.revoke(key, *until_s, *end_s);
+        }
+    }
+
     pub(super) fn revoke_every_key(&mut self, until_s: i64) {
         self.revoke(EVERY_KEY, until_s, None);
     }

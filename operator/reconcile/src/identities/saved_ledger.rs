@@ -18,4 +18,43 @@ impl SavedLedger {
     pub fn account(&self) -> Option<ResourceId> {
         self.0.account()
     }
+
+    pub fn encode(&self) -> String {
+        self.0.encode()
+    }
+
+    /// A text that changes when a User gets a key or one is revoked, but not when a token is renewed.
+    pub fn credentials(&self) -> String {
+        let users = self.0.users();
+        let grants = users.iter().flat_map(|user| self.0.grants(user));
+        let keys = Vec::from_iter(grants.map(|grant| &grant.key));
+        serde_json::json!([keys, self.0.revocations]).to_string()
+    }
+
+    pub fn add_revocations(&mut self, other: &SavedLedger) {
+        self.0.revocations.merge(&other.0.revocations);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_renewal_changes_no_credentials() {
+        let credentials = |key: &str, issued_s: i64, revocations: Value| {
+            let holder = json!({"grants": [{"key": key, "iat": issued_s, "perm": ""}]});
+            let ledger =
+                json!({"version": 1, "holders": {"a/web": holder}, "revocations": revocations});
+            SavedLedger::decode(ledger.to_string().as_bytes())
+                .expect("a ledger")
+                .credentials()
+        };
+        let before = credentials("UA", 1, json!({}));
+        assert_eq!(credentials("UA", 2, json!({})), before);
+        assert_ne!(credentials("UB", 1, json!({})), before);
+        assert_ne!(credentials("UA", 2, json!({"UA": [1, null]})), before);
+    }
 }

@@ -1,0 +1,234 @@
+//! Saves a Cluster's keys whenever credentials are issued or revoked, so that a restore revives none and loses none.
+//!
+//! The latest finished Backup of each Cluster and repository does that, with a short Job. A revocation never waits for it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::backup::{JobSettings, KEYS_SAVED, RunStatus};
+use api::{Backup, Reason};
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::core::{DeserializeGuard, PartialObjectMeta};
+use kube::runtime::events::EventType;
+use kube::runtime::reflector::ObjectRef;
+use kube::{Resource as _, ResourceExt as _};
+use serde_json::json;
+
+use super::job::{self, Files, START_GRACE, Stage};
+use super::plan::{Plan, Work};
+use super::run::{self, Halt};
+use super::target::{Target, list};
+use super::{coverage, ledgers};
+use crate::conditions::{self, ConditionState};
+use crate::context::Context;
+use crate::names;
+use crate::workers::Action;
+
+/// The interval of checks beside the watch on the ledgers.
+const RESYNC: Duration = Duration::from_secs(60);
+const JOB_TIMEOUT: api::Duration = api::Duration::from_secs(600);
+
+/// The Backups that must save a Secret that has changed.
+pub fn affected(
+    known: &[Arc<DeserializeGuard<Backup>>],
+    secret: &PartialObjectMeta<Secret>,
+) -> Vec<ObjectRef<DeserializeGuard<Backup>>> {
+    let name = secret.name_any();
+    let is_own = |cluster: &str| {
+        ledgers::key_in(&name, cluster).is_some() || name == names::client_ca_secret(cluster)
+    };
+    let backups = known.iter().filter_map(|it| it.0.as_ref().ok());
+    let backups = Vec::from_iter(backups.filter(|it| {
+        let cluster = it.spec.backup.job.cluster_ref.as_ref();
+        it.metadata.namespace == secret.metadata.namespace
+            && cluster.is_some_and(|it| is_own(&it.name))
+    }));
+    let latest = backups
+        .iter()
+        .filter(|it| is_latest(it, backups.iter().copied()));
+    let namespace = secret.namespace().unwrap_or_default();
+    latest
+        .map(|it| ObjectRef::new(&it.name_any()).within(&namespace))
+        .collect()
+}
+
+/// The ID of the backup, if this is a finished Backup of a Cluster that has written one.
+fn written(backup: &Backup) -> Option<&String> {
+    backup.spec.backup.job.cluster_ref.as_ref()?;
+    let status = backup.status.as_ref().filter(|it| it.phase.is_final())?;
+    status.backup_id.as_ref()
+}
+
+/// Whether no other Backup of the namespace has written a later backup of the same Cluster, repository and passphrase. Pure.
+fn is_latest<'a>(backup: &Backup, mut all: impl Iterator<Item = &'a Backup>) -> bool {
+    let own = &backup.spec.backup.job;
+    written(backup).is_some()
+        && !all.any(|other| {
+            let job = &other.spec.backup.job;
+            written(other) > written(backup)
+                && job.cluster_ref == own.cluster_ref
+                && job.repository == own.repository
+                && job.passphrase_secret_ref == own.passphrase_secret_ref
+        })
+}
+
+/// Reconciles a finished Backup.
+pub async fn reconcile(backup: &Backup, context: &Context) -> kube::Result<Action> {
+    let mut status = backup.status.clone().unwrap_or_default();
+    let outcome = advance(backup, context, &mut status).await;
+    if status.pending_keys.is_none() {
+        job::delete_plans(context, backup).await?;
+    }
+    let now = run::now(context);
+    let before = condition(&status).cloned();
+    let is_late = before.as_ref().is_some_and(|it| {
+        it.status == "False" && now.duration_since(it.last_transition_time.0) >= START_GRACE
+    });
+    let state = match outcome {
+        Ok(false) => None,
+        Ok(true) => Some((
+            Reason::Completed,
+            "the repository has the current credentials and revocations".to_owned(),
+        )),
+        Err(Halt::Running {
+            problem: Some(why), ..
+        }) if is_late => Some((Reason::KeysNotSaved, why)),
+        Err(Halt::Running { job, .. }) => Some((
+            Reason::Running,
+            format!("Job {job} is saving changed credentials"),
+        )),
+        Err(Halt::At(_, _, why)) => Some((Reason::KeysNotSaved, why)),
+        Err(Halt::Kubernetes(error)) => return Err(error),
+    };
+    let states = state.iter().map(|(reason, message)| {
+        ConditionState::new(KEYS_SAVED, *reason == Reason::Completed, *reason, message)
+    });
+    let new = conditions::merge(
+        before.as_slice(),
+        states.collect(),
+        backup.metadata.generation,
+        now,
+    );
+    status.conditions.retain(|it| it.type_ != KEYS_SAVED);
+    status.conditions.extend(new);
+    if backup.status.as_ref() != Some(&status)
+        && run::write_status(context, backup, &status).await?
+        && let Some((reason @ Reason::KeysNotSaved, why)) = &state
+        && before.is_none_or(|it| it.reason != reason.as_str())
+    {
+        context
+            .event(&backup.object_ref(&()), EventType::Warning, *reason, why)
+            .await;
+    }
+    Ok(state.map_or(Action::await_change(), |_| Action::requeue(RESYNC)))
+}
+
+pub fn condition(status: &RunStatus) -> Option<&Condition> {
+    status.conditions.iter().find(|it| it.type_ == KEYS_SAVED)
+}
+
+/// Returns whether this Backup saves the keys, once it has nothing left to do.
+async fn advance(backup: &Backup, context: &Context, status: &mut RunStatus) -> Result<bool, Halt> {
+    let Some(backup_id) = written(backup) else {
+        status.pending_keys = None;
+        return Ok(false);
+    };
+    let settings = &JobSettings {
+        timeout: Some(JOB_TIMEOUT),
+        ..backup.spec.backup.job.clone()
+    };
+    let stage = |status: &RunStatus| {
+        let purpose = json!([status.saved_keys, status.pending_keys]).to_string();
+        Stage::new(context, backup, settings, &purpose)
+    };
+    if status.pending_keys.is_some() {
+        // A failed Job is an error until Kubernetes deletes it, which spaces the attempts.
+        if stage(status).outcome().await?.is_some() {
+            status.saved_keys.clone_from(&status.pending_keys);
+        }
+        job::delete_plans(context, backup).await?;
+        status.pending_keys = None;
+    }
+    let namespace = backup.namespace().unwrap_or_default();
+    if !is_latest(backup, list::<Backup>(context, &namespace).await?.iter()) {
+        return Ok(false);
+    }
+    let cluster = settings.cluster_ref.as_ref().map_or("", |it| &it.name);
+    let digest = ledgers::digest(
+        &ledgers::managed_secrets(context, &namespace).await?,
+        cluster,
+    );
+    if status.saved_keys.as_ref() == Some(&digest) {
+        return Ok(true);
+    }
+    let mut target = match Target::locate(context, &namespace, settings).await {
+        Ok(target) if !target.cluster.is_deleted && target.cluster.awaited_restore.is_none() => {
+            target
+        }
+        Err(Halt::Kubernetes(error)) => return Err(Halt::Kubernetes(error)),
+        // The repository must keep the keys of a Cluster that is going away, or that has not got its own back yet.
+        _ => return Ok(false),
+    };
+    let keys = coverage::complete(context, &mut target, &backup.spec.backup)
+        .await?
+        .keys;
+    status.pending_keys = Some(digest);
+    let stage = stage(status);
+    // The Job exists already if the last status could not be written.
+    if stage.outcome().await?.is_some() {
+        status.saved_keys = status.pending_keys.take();
+        return Ok(true);
+    }
+    let plan = Plan::without_brokers(
+        settings,
+        Work::SaveKeys {
+            backup_id: backup_id.clone(),
+            source: target.source(),
+            keys: keys.unwrap_or_default(),
+        },
+    );
+    Err(stage.start(&plan, Files::new()).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::from_value;
+
+    use super::*;
+
+    #[test]
+    fn the_latest_backup_in_each_repository_follows_the_ledgers_of_its_cluster() {
+        let backups = [
+            ("earlier", "host", "one", "Completed", Some("1")),
+            ("incomplete", "host", "one", "Failed", Some("2")),
+            ("failed", "host", "one", "Failed", None),
+            ("running", "host", "one", "Running", Some("3")),
+            ("elsewhere", "host", "two", "Completed", Some("1")),
+            ("foreign", "other", "one", "Completed", Some("4")),
+        ];
+        let backups = backups.map(|(name, namespace, bucket, phase, id)| {
+            let backup = json!({
+                "metadata": {"name": name, "namespace": namespace},
+                "spec": {"clusterRef": {"name": "main"}, "repository": {"s3": {"bucket": bucket}}},
+                "status": {"phase": phase, "backupId": id},
+            });
+            Arc::new(DeserializeGuard(Ok(from_value(backup).unwrap())))
+        });
+        let affected = |name: &str| {
+            let secret =
+                from_value(json!({"metadata": {"name": name, "namespace": "host"}})).unwrap();
+            Vec::from_iter(affected(&backups, &secret).into_iter().map(|it| it.name))
+        };
+        for secret in ["main-ledger-abc", "main-managed-client-ca"] {
+            assert_eq!(affected(secret), ["incomplete", "elsewhere"]);
+        }
+        for secret in [
+            "main-config",
+            "other-ledger-abc",
+            "main-ledger-x-ledger-abc",
+        ] {
+            assert!(affected(secret).is_empty(), "{secret}");
+        }
+    }
+}
