@@ -11,7 +11,7 @@ use crate::cipher::{SALT_BYTES, check_length, derive};
 
 const PLAIN_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// In Base64, this fits into one file of a container's log, through which a Restore returns the keys.
-const SEALED_BYTES_MAX: usize = 6 * 1024 * 1024;
+pub const SEALED_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// Contents by relative path.
 pub type Bundle = BTreeMap<String, String>;

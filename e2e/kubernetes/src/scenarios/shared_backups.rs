@@ -74,9 +74,7 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
     restore(&host, &tenant, &status["backupId"]).await?;
     tenant.objects(STREAM).touch("s").await?;
     tenant.objects(STREAM).ready(LATER, "s").await;
-    let session = host
-        .session("main", &tenant.credentials("app").await?)
-        .await?;
+    let session = host.session("main", &credentials).await?;
     let read = e2e::read_stream(&jetstream::new(session.client), "S").await;
     ensure!(
         read.messages.len() == 10,
@@ -87,12 +85,12 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
         .await?;
     Ok(Outcome::Passed(
         "a tenant with restrictive permissions and no free connection is backed up, rewound to a time after the backup, and \
-         restored with its key into a new Cluster; a successor's empty backup and a wrong passphrase are refused"
+         restored with its key and credentials into a new Cluster; a successor's empty backup and a wrong passphrase are refused"
             .to_owned(),
     ))
 }
 
-/// One Restore brings back the Cluster and its tenant, whose Account and key are lost too.
+/// One Restore brings back the Cluster and its tenant, whose keys and credentials are lost too.
 async fn restore(host: &Place<'_>, tenant: &Place<'_>, id: &Value) -> anyhow::Result<()> {
     let key = async || {
         anyhow::Ok(tenant.objects(ACCOUNT).get("app").await?["status"]["publicKey"].take())
@@ -111,9 +109,16 @@ async fn restore(host: &Place<'_>, tenant: &Place<'_>, id: &Value) -> anyhow::Re
         .await;
     ensure!(waiting.contains(&format!("{TENANT}/app")), "{waiting}");
 
+    let users = tenant.objects(USER);
+    let user = users.get("app").await?["spec"].take();
+    users.delete("app").await?;
+    users.gone("app").await;
     tenant.objects(ACCOUNT).delete("app").await?;
     tenant.objects(ACCOUNT).gone("app").await;
-    tenant.kubectl("delete secret app-account").await?;
+    tenant
+        .kubectl("delete secret app app-account --ignore-not-found")
+        .await?;
+    users.create("app", user).await?;
     join(tenant, host).await?;
     let status = host.finished(RESTORE, "cluster", "Completed").await?;
     ensure!(status["messages"] == 10, "{status}");

@@ -23,6 +23,8 @@ pub struct Coverage {
     pub missing: Vec<Missing>,
     /// The accounts that the Backup or the Cluster's `allowedNamespaces` leaves out.
     pub excluded: Vec<String>,
+    /// The Users of tenants whose credentials exceed the size limit of the keys.
+    pub unsaved_users: Vec<String>,
 }
 
 /// Adds the other accounts of a Cluster to a target that has those of its namespace, and collects the keys.
@@ -47,7 +49,11 @@ pub async fn complete(
     coverage
         .missing
         .extend(target.set_aside_keyless(context, &settings.job).await?);
-    coverage.keys = Some(keys::collect(context, target, &secrets, Some(&others)).await?);
+    let mut bundle = keys::collect(context, target, &secrets, Some(&others)).await?;
+    if settings.includes_tenants() {
+        coverage.unsaved_users = keys::tenant_users::collect(context, target, &mut bundle).await?;
+    }
+    coverage.keys = Some(bundle);
     Ok(coverage)
 }
 

@@ -4,6 +4,7 @@
 //! The operator never applies the resources; users do.
 
 pub mod latest;
+pub mod tenant_users;
 
 use std::collections::BTreeMap;
 
@@ -68,6 +69,11 @@ enum Role {
         account: String,
         user: String,
     },
+    /// The credentials of a User, if it or its Account is in another namespace.
+    TenantUser {
+        account: String,
+        user: String,
+    },
 }
 
 impl Role {
@@ -75,6 +81,7 @@ impl Role {
         match self {
             Role::AccountSeed { account, .. }
             | Role::SeedCopy { account }
+            | Role::TenantUser { account, .. }
             | Role::AccountState { account }
             | Role::Credentials { account, .. } => Some(account),
             _ => None,
@@ -195,14 +202,18 @@ fn secret_of(user: &User, ours: &Secrets) -> Option<String> {
         return ours.contains_key(&reported).then_some(reported);
     }
     // The status of a new User is written after its Secret and its ledger.
-    let template = user.spec.secret_template.as_ref();
-    let name = template
-        .and_then(|it| it.name.clone())
-        .unwrap_or_else(|| user.name_any());
+    let name = secret_name(user);
     let mut owners = ours.get(&name)?.owner_references().iter();
     owners
         .any(|owner| Some(&owner.uid) == user.metadata.uid.as_ref())
         .then_some(name)
+}
+
+fn secret_name(user: &User) -> String {
+    let template = user.spec.secret_template.as_ref();
+    template
+        .and_then(|it| it.name.clone())
+        .unwrap_or_else(|| user.name_any())
 }
 
 /// The Secrets of a Cluster itself.
@@ -365,34 +376,56 @@ pub async fn restore(context: &Context, restore: &Restore, bundle: &Bundle) -> R
             return Err(Halt::pending(Reason::ResourcesMissing, message));
         }
     }
-    let mut copies = BTreeMap::new();
-    let mut created = Vec::new();
-    for (mut secret, role) in desired {
-        secret.metadata.namespace = Some(namespace.clone());
-        match role {
-            Role::SeedCopy { account } => copies.extend([(account, secret)]),
-            Role::ClientCa if !starts_cluster => {}
-            _ => created.push(secret),
-        }
-    }
-    if starts_cluster {
-        let with_streams = parse(bundle, ACCOUNTS_FILE).unwrap_or_default();
-        created.splice(
-            ..0,
-            tenants::seeds(context, restore, with_streams, copies).await?,
-        );
-    }
+    let created = arrange(context, restore, bundle, desired, starts_cluster).await?;
     for secret in created {
-        let secrets = Api::<Secret>::namespaced(
-            context.client.clone(),
-            &secret.namespace().unwrap_or_default(),
-        );
+        let place = secret.namespace().unwrap_or_default();
+        let is_needed = place == *namespace || tenants::is_selected(restore, &format!("{place}/"));
+        let secrets = Api::<Secret>::namespaced(context.client.clone(), &place);
         match secrets.create(&PostParams::default(), &secret).await {
-            Err(kube::Error::Api(status)) if status.code == 409 => {}
+            // A namespace that refuses Secrets need not block the others.
+            Err(kube::Error::Api(status)) if status.code == 409 || !is_needed => {}
             created => drop(created?),
         }
     }
     Ok(())
+}
+
+/// Gives the Secrets their namespaces. The CA and the Secrets of tenants come back only with the Cluster's keys.
+async fn arrange(
+    context: &Context,
+    restore: &Restore,
+    bundle: &Bundle,
+    desired: Vec<(Secret, Role)>,
+    starts_cluster: bool,
+) -> Result<Vec<Secret>, Halt> {
+    let mut copies = BTreeMap::new();
+    let mut saved = Vec::new();
+    let mut own = Vec::new();
+    for (mut secret, role) in desired {
+        secret.metadata.namespace = restore.namespace();
+        match role {
+            Role::SeedCopy { account } => copies.extend([(account, secret)]),
+            Role::TenantUser { account, user } => saved.push(tenant_users::Saved {
+                account,
+                user,
+                secret,
+            }),
+            Role::ClientCa if !starts_cluster => {}
+            _ => own.push(secret),
+        }
+    }
+    let awaited: Vec<String> = parse(bundle, ACCOUNTS_FILE).unwrap_or_default();
+    let has_tenants =
+        !copies.is_empty() || !saved.is_empty() || awaited.iter().any(|it| it.contains('/'));
+    if !starts_cluster || !has_tenants {
+        return Ok(own);
+    }
+    let accounts = tenants::accounts(context, restore).await?;
+    let mut all = tenants::place(restore, &accounts, awaited, copies)?;
+    let users = tenant_users::all(context).await?;
+    all.extend(tenant_users::place(restore, &accounts, &users, saved)?);
+    all.extend(own);
+    Ok(all)
 }
 
 /// The Secrets that the restore target needs, renamed for that target.
@@ -408,7 +441,9 @@ fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Ro
         .map(|reference| &*reference.name);
     let mut secrets = Vec::new();
     for (name, mut role) in index.secrets {
-        if account.is_some() && role.account() != account {
+        if account.is_some()
+            && (role.account() != account || matches!(role, Role::TenantUser { .. }))
+        {
             continue;
         }
         let mut secret: Secret = parse(bundle, &secret_path(&name))?;

@@ -66,6 +66,8 @@ pub enum Work {
         /// Accounts for which no credentials could be issued.
         #[serde(default)]
         unreachable: Vec<backups::format::Missing>,
+        /// The start of the report's note.
+        note: String,
     },
     SaveKeys {
         /// The backup whose passphrase the keys must have.

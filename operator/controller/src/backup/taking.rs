@@ -82,12 +82,21 @@ async fn advance(
     status.pending_keys = coverage.digest;
     status.excluded_accounts = coverage.excluded;
     status.excluded_accounts.truncate(EXCLUDED_ACCOUNTS_MAX);
+    let note = match coverage.unsaved_users.len() {
+        0 if coverage.keys.is_some() => String::new(),
+        0 => "it is not encrypted, because it has no passphraseSecretRef; ".to_owned(),
+        count => format!(
+            "the keys are too large to hold the credentials of {count} Users, which get new ones if their namespaces are lost: {}; ",
+            backups::listed(&coverage.unsaved_users)
+        ),
+    };
     let work = Work::Backup {
         settings: Box::new(settings.clone()),
         series: settings.series.clone().unwrap_or_else(|| backup.name_any()),
         source: target.source(),
         keys: coverage.keys,
         unreachable: coverage.missing,
+        note,
     };
     let (plan, files) = target.plan(context, &settings.job, work).await?;
     Err(stage.start(&plan, files).await)

@@ -66,6 +66,14 @@ fn may_have_jetstream(account: &Account) -> bool {
         || spec.management_policy != ManagementPolicy::Full
 }
 
+/// The name of a resource in the backups of the namespace `own`.
+pub fn label(own: &str, namespace: &str, name: &str) -> String {
+    match namespace == own {
+        true => name.to_owned(),
+        false => format!("{namespace}/{name}"),
+    }
+}
+
 /// Credentials for a Job, unless the seed is invalid.
 fn issue(context: &Context, settings: &JobSettings, seed: &str) -> Option<String> {
     let lifetime = timeout(settings) + CREDS_MARGIN;
@@ -192,10 +200,7 @@ impl Target {
     }
 
     pub fn label(&self, namespace: &str, name: &str) -> String {
-        match namespace == self.namespace {
-            true => name.to_owned(),
-            false => format!("{namespace}/{name}"),
-        }
+        label(&self.namespace, namespace, name)
     }
 
     /// Removes and returns the accounts whose seed is unusable, so that they do not block the others.

@@ -20,41 +20,35 @@ const SKIP_MISSING_ACCOUNTS: &str = "skip-missing-accounts";
 /// How long a Restore waits for a tenant's Account to become ready. No tenant can delay the others beyond it.
 const READY_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
-/// Waits for the Accounts that have streams in the backup, and returns the Secrets that give them their former keys.
-/// `copies` has those keys by the accounts' names in the backup.
-pub async fn seeds(
+/// The Accounts on a Restore's Cluster, by their names in backups.
+pub async fn accounts(
     context: &Context,
     restore: &Restore,
-    with_streams: Vec<String>,
-    copies: BTreeMap<String, Secret>,
-) -> Result<Vec<Secret>, Halt> {
-    if copies.is_empty() && !with_streams.iter().any(|name| name.contains('/')) {
-        return Ok(Vec::new());
-    }
+) -> Result<BTreeMap<String, Account>, Halt> {
     let namespace = restore.namespace().unwrap_or_default();
     let target = Target::find(context, &namespace, &restore.spec.job).await?;
     let (tenants, _) = target.tenants(context).await?;
-    let accounts = target.accounts.iter().chain(&tenants);
-    let accounts = accounts.map(|it| (target.name_of(it), it)).collect();
-    place(restore, &accounts, with_streams, copies)
+    let accounts = target.accounts.iter().cloned().chain(tenants);
+    Ok(accounts.map(|it| (target.name_of(&it), it)).collect())
 }
 
-/// A key goes only to an Account that names this Cluster and has neither a key nor a `keySecretRef`. Pure.
-fn place(
+/// Whether a Restore covers the namespace of the resource with this name in backups.
+pub fn is_selected(restore: &Restore, name: &str) -> bool {
+    let own = restore.metadata.namespace.as_deref().unwrap_or_default();
+    let namespace = name.split_once('/').map_or(own, |(namespace, _)| namespace);
+    let selected = &restore.spec.namespaces;
+    selected.is_empty() || selected.iter().any(|it| it == namespace)
+}
+
+/// Waits for the `awaited` Accounts, and returns the Secrets that give Accounts their former keys, which are in `copies`.
+/// A key goes only to an Account that has neither a key nor a `keySecretRef`. Pure.
+pub fn place(
     restore: &Restore,
-    accounts: &BTreeMap<String, &Account>,
+    accounts: &BTreeMap<String, Account>,
     mut awaited: Vec<String>,
     copies: BTreeMap<String, Secret>,
 ) -> Result<Vec<Secret>, Halt> {
-    let own = restore.namespace().unwrap_or_default();
-    let selected = &restore.spec.namespaces;
-    awaited.retain(|name| {
-        let namespace = name
-            .split_once('/')
-            .map_or(&*own, |(namespace, _)| namespace);
-        !accounts.contains_key(name)
-            && (selected.is_empty() || selected.iter().any(|it| it == namespace))
-    });
+    awaited.retain(|name| !accounts.contains_key(name) && is_selected(restore, name));
     if !awaited.is_empty() && !approval::is_given(restore, SKIP_MISSING_ACCOUNTS) {
         let message = format!(
             "the backup has streams of Accounts that do not exist or name another Cluster: {}; apply them. To go on without \
@@ -64,7 +58,7 @@ fn place(
         return Err(Halt::pending(Reason::ResourcesMissing, message));
     }
     let placed = copies.into_iter().filter_map(|(name, mut secret)| {
-        let account = *accounts.get(&name)?;
+        let account = accounts.get(&name)?;
         secret.metadata.namespace = account.namespace();
         secret.metadata.name = Some(seed_place(account).0);
         (account.spec.key_secret_ref.is_none() && account.public_key().is_none()).then_some(secret)
@@ -110,7 +104,7 @@ mod tests {
             account("provider", &provided, &Value::Null),
         ];
         let name = |it: &Account| format!("{}/app", it.namespace().unwrap());
-        let accounts = accounts.iter().map(|it| (name(it), it)).collect();
+        let accounts = accounts.into_iter().map(|it| (name(&it), it)).collect();
         let names = ["new/app", "survivor/app", "provider/app", "gone/app"].map(str::to_owned);
         let copies = names.clone().map(|name| (name, Secret::default()));
         let secrets = place(

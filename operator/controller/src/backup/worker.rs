@@ -89,7 +89,9 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             source,
             keys,
             mut unreachable,
+            note,
         } => {
+            report.note = note;
             let update = keys.clone().and_then(|keys| key_update(&source, keys));
             let keys = keys.map(|bundle| keys::seal(&bundle, &text(plan::PASSPHRASE_FILE)?));
             unreachable.extend(refused);
@@ -376,7 +378,7 @@ async fn expire(
     };
     let pruned = backups::prune(repository, &expiry).await;
     report.retention_failed = pruned.is_err();
-    report.note = pruned.map_or_else(
+    report.note += &pruned.map_or_else(
         |error| format!("retention failed: {error:#}"),
         |pruned| pruned.to_string(),
     );

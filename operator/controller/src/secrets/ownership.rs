@@ -16,7 +16,7 @@ pub(super) const TOKEN_KEY: &str = "account.jwt";
 pub const LEDGER_KEY: &str = "ledger.json";
 
 /// Whether an entry belongs to a Cluster or an Account.
-pub(super) fn is_key_entry(name: &str) -> bool {
+pub fn is_key_entry(name: &str) -> bool {
     [
         OPERATOR_KEY,
         SYSTEM_KEY,

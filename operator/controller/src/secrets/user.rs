@@ -24,8 +24,8 @@ use crate::context::MANAGER;
 use crate::difference::{APPLIED_ANNOTATION, hash, needs_update};
 use crate::explain::chain;
 
-const CREDS_KEY: &str = "user.creds";
-const TOKEN_KEY: &str = "user.jwt";
+pub const CREDS_KEY: &str = "user.creds";
+pub const TOKEN_KEY: &str = "user.jwt";
 const URL_KEY: &str = "url";
 const CA_KEY: &str = "ca.crt";
 const USERNAME_KEY: &str = "username";
