@@ -16,6 +16,7 @@ mod imported;
 mod imported_backup;
 mod install;
 mod isolation;
+mod last_applied;
 mod links;
 mod losses;
 mod monitoring;
@@ -223,6 +224,9 @@ const ALL: &[Scenario] = &[
     shown("GitOps", |world| Box::pin(gitops::conditions(world))),
     shown("maintenance window", |world| {
         Box::pin(switches::maintenance_window(world))
+    }),
+    shown("last applied spec", |world| {
+        Box::pin(last_applied::refused_and_postponed(world))
     }),
     shown("pause", |world| Box::pin(switches::paused(world))),
     shown("hibernation", |world| Box::pin(switches::hibernated(world))),

@@ -11,6 +11,7 @@ mod settings;
 mod status;
 mod tls;
 mod token_login;
+mod transitions;
 mod zones;
 
 use kube::{CustomResource, KubeSchema};
@@ -75,15 +76,32 @@ pub const REBALANCE_ANNOTATION: &str = "weir.dev/rebalance";
         "metadata.name is used in pod and DNS names: use at most 36 lowercase letters, digits and dashes, \
          starting with a letter"
     ),
-    validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)").message(
-        "storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down"
-    ),
-    validation = Rule::new(pods::SAME_CLASS).message(
+    validation = transitions::rule(transitions::SAME_SIZE).message(transitions::NO_SHRINKING),
+    validation = transitions::rule(transitions::SAME_SIZE_OF_POOLS).message(transitions::NO_SHRINKING),
+    validation = transitions::rule(transitions::SAME_CLASS).message(
         "storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down"
     ),
-    validation = Rule::new(pods::SAME_CLASS_OF_POOLS).message(
+    validation = transitions::rule(transitions::SAME_CLASS_OF_POOLS).message(
         "a pool's storage.className is immutable once a volume is bound; add a pool with the new class and scale the \
          old one down"
+    ),
+    validation = transitions::rule(transitions::SAME_VOLUMES).message(
+        "existing volumes cannot change storage class or shrink, including when a pool's storage is added or \
+         removed; add a new pool and scale this one down"
+    ),
+    validation = transitions::rule(transitions::POOLS_STAY).message(
+        "a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone"
+    ),
+    validation = transitions::rule("!has(oldSelf.spec.jetstream.encryption) || has(self.spec.jetstream.encryption)").message(
+        "jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new \
+         Cluster"
+    ),
+    validation = transitions::rule("!has(self.spec.bootstrap) || has(oldSelf.spec.bootstrap)").message(
+        "bootstrap cannot be added to an existing Cluster; a Restore works without it"
+    ),
+    validation = transitions::rule("!has(self.spec.keysFrom) || has(oldSelf.spec.keysFrom)").message(
+        "keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or \
+         have the other Cluster take the keys of this one"
     ),
     validation = Rule::new("!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)").message(
         "gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name"
@@ -117,27 +135,9 @@ pub const REBALANCE_ANNOTATION: &str = "weir.dev/rebalance";
         json_path = ".metadata.creationTimestamp"
     )
 )]
-#[x_kube(validation = Rule::new("oldSelf.pools.all(old, old.replicas == 0 || self.pools.exists(new, new.name == old.name))").message(
-    "a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone"
-))]
-#[x_kube(validation = Rule::new(pods::SAME_VOLUMES).message(
-    "existing volumes cannot change storage class or shrink, including when a pool's storage is added or \
-     removed; add a new pool and scale this one down"
-))]
-#[x_kube(validation = Rule::new("!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)").message(
-    "jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new \
-     Cluster"
-))]
 #[x_kube(validation = Rule::new("self.replicas > 0 || size(self.pools) > 0").message(
     "a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set \
      hibernated: true"
-))]
-#[x_kube(validation = Rule::new("!has(self.bootstrap) || has(oldSelf.bootstrap)").message(
-    "bootstrap cannot be added to an existing Cluster; a Restore works without it"
-))]
-#[x_kube(validation = Rule::new("!has(self.keysFrom) || has(oldSelf.keysFrom)").message(
-    "keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or \
-     have the other Cluster take the keys of this one"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {
@@ -302,8 +302,8 @@ pub struct Update {
     /// A rolling update that makes no progress for this long is reported as `Stalled`. It resumes automatically once
     /// the cause is resolved.
     pub progress_deadline: Duration,
-    /// Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads and
-    /// restarts of brokers that are already down do not wait for a window.
+    /// Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads, and
+    /// the correction of a broker that cannot run, do not wait for a window.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub maintenance_windows: Vec<MaintenanceWindow>,

@@ -138,7 +138,7 @@ reasons! {
         Respreading: "A broker is restarted to move to a free node.";
         Restarting: "A rolling update is under way.";
         RestartingServer: "A broker is being restarted.";
-        RestartRequired: "Only credentials reload until brokers restart.";
+        RestartRequired: "Brokers have the current credentials, and other changes wait for their restart.";
         Rotating: "The route certificate or its CA is being replaced.";
         Standby: "Another instance of the Bridge holds the lease."
             => "If it lasts, check that no second bridge of this name uses the account.";

@@ -5,7 +5,8 @@
 //! 1. `dereference` reads the objects that the Cluster refers to and owns.
 //! 2. `validate` builds the complete desired state; it is pure. Certificates from cert-manager (`issue`) are requested and
 //!    awaited here, and `client_ca` issues the managed ones.
-//! 3. `observe` reads the brokers' reports, from which `floor` decides whether they are recent enough to be updated.
+//! 3. `observe` reads the brokers' reports, from which `floor` decides whether they are recent enough to be updated, and `hold`
+//!    what waits for a restart. If the spec waits or is refused, `attempt` repeats these steps with the last applied one.
 //! 4. `scale`, `route_tls` and `build` decide the number of servers, how they authenticate each other, and all objects; no I/O.
 //! 5. `apply` writes those objects to the Kubernetes API.
 //! 6. `fleet`, `config_sync`, `roll` and `volumes` decide the next actions for running servers; they are pure. `act` executes
@@ -16,6 +17,7 @@ mod account_names;
 mod act;
 pub(crate) mod apply;
 mod archive_keys;
+mod attempt;
 mod authority;
 mod availability;
 mod bootstrap;
@@ -24,14 +26,18 @@ mod catching_up;
 pub(crate) mod certificates;
 mod claim_settings;
 mod client_ca;
+mod config_files;
 mod config_sync;
+mod correction;
 mod dereference;
 mod diagnosis;
 mod drains;
 mod fleet;
 mod floor;
 mod guard;
+mod hold;
 mod issue;
+mod last_applied;
 mod links;
 mod logins;
 mod maintenance;
@@ -41,6 +47,7 @@ mod observe;
 mod overrides;
 mod rebalance;
 mod recovery;
+mod refusal;
 mod roll;
 mod route_tls;
 mod scale;
@@ -86,14 +93,17 @@ use crate::workers::Action;
 use crate::{conditions, difference, names};
 
 use act::Actions;
+use apply::Mode;
+use attempt::Attempt;
+use build::Objects;
 use catching_up::CatchingUp;
-use certificates::Listener;
 use config_sync::Sync;
 use dereference::Found;
 use drains::Evictable;
 use fleet::{PodState, Server};
-use floor::Verdict;
+use last_applied::LastApplied;
 use observe::Observed;
+use refusal::Refusal;
 use roll::{Decision, Rules};
 use scale::Plan;
 use status::Situation;
@@ -110,6 +120,8 @@ const SETTLED: Duration = Duration::from_secs(30);
 pub enum Error {
     #[error(transparent)]
     Dereference(#[from] dereference::Error),
+    #[error(transparent)]
+    Invalid(#[from] validate::Invalid),
     #[error("issuing the route certificate")]
     RouteCertificate(#[from] rcgen::Error),
     #[error("issuing the certificate of the client listeners")]
@@ -197,17 +209,26 @@ async fn reconcile(
     cluster: Arc<DeserializeGuard<Cluster>>,
     context: Arc<Context>,
 ) -> Result<Action, Error> {
-    let cluster = match &cluster.0 {
-        Ok(cluster) => cluster,
+    let salvaged;
+    let (cluster, refusal) = match &cluster.0 {
+        Ok(cluster) => (cluster, None),
         Err(invalid) => {
-            let reported = unparsable::report::<Cluster>(&context, invalid, guard::FINALIZER).await;
-            return reported
-                .map(|()| Action::await_change())
-                .map_err(Error::Unparsable);
+            salvaged = attempt::salvage(invalid, &context).await?;
+            let Some((cluster, refusal)) = &salvaged else {
+                let reported = unparsable::report::<Cluster>(&context, invalid, guard::FINALIZER);
+                reported.await.map_err(Error::Unparsable)?;
+                return Ok(Action::await_change());
+            };
+            (cluster, Some(refusal.clone()))
         }
     };
     let now = conditions::whole_seconds(context.environment.now());
-    let outcome = reconcile_cluster(cluster, &context, now).await;
+    let attempt = Attempt {
+        cluster,
+        context: &context,
+        now,
+    };
+    let outcome = reconcile_cluster(&attempt, refusal).await;
     if let Err(error) = &outcome {
         let error = chain(error);
         let failing = match guard::explain_termination(cluster, &error) {
@@ -215,125 +236,41 @@ async fn reconcile(
             None => status::failing(cluster, &error, now),
         };
         // Ignore a failure to report, since the API server may be the cause. The original error is logged.
-        report(cluster, &context, failing).await.ok();
+        if attempt.report_observed(failing.clone()).await.is_err() {
+            report(cluster, &context, failing).await.ok();
+        }
     }
     outcome
 }
 
 async fn reconcile_cluster(
-    cluster: &Cluster,
-    context: &Context,
-    now: Timestamp,
+    attempt: &Attempt<'_>,
+    refusal: Option<Refusal>,
 ) -> Result<Action, Error> {
+    let &Attempt {
+        cluster,
+        context,
+        now,
+    } = attempt;
     let stays = guard::guard(cluster, context).await;
     if !stays.map_err(Error::Guard)? {
         // Kubernetes garbage-collects the objects that the Cluster owns.
         return Ok(Action::await_change());
     }
-    if cluster.spec.paused {
-        let paused = status::paused(cluster, now);
-        report(cluster, context, paused).await?;
-        return Ok(Action::await_change());
-    }
-    let awaited = bootstrap::await_keys(cluster, context, now).await;
-    if let Some(status) = awaited.map_err(Error::Bootstrap)? {
-        report(cluster, context, status).await?;
+    let waiting = match cluster.spec.paused {
+        true => Some(status::paused(cluster, now)),
+        false => bootstrap::await_keys(cluster, context, now)
+            .await
+            .map_err(Error::Bootstrap)?,
+    };
+    if let Some(status) = waiting {
+        attempt.report_observed(status).await?;
         return Ok(Action::requeue(SETTLED));
     }
-    let found = match dereference::dereference(cluster, context).await {
-        Err(error @ dereference::Error::KeysLost(_)) => {
-            return await_user_action(cluster, context, Reason::KeysLost, &error, now).await;
-        }
-        Err(error @ dereference::Error::NoKeysToCopy(_)) => {
-            return await_user_action(cluster, context, Reason::SecretNotFound, &error, now).await;
-        }
-        Err(error @ dereference::Error::KeysDiffer(_)) => {
-            return await_user_action(cluster, context, Reason::KeysDiffer, &error, now).await;
-        }
-        outcome => outcome?,
-    };
-    let valid = validate::validate(cluster, &found, &context.broker_image);
-    let valid = valid.map(|it| it.with_initial_defaults(cluster, &context.job_image));
-    let mut valid = match valid.and_then(overrides::checked) {
-        Ok(valid) => valid,
-        Err(invalid) => {
-            report(cluster, context, status::invalid(cluster, &invalid, now)).await?;
-            return Ok(Action::requeue(SETTLED));
-        }
-    };
-    let observed = observe::observe(&found.pods, &valid.spec).await;
-    match floor::check(cluster, &valid.image, &found, &observed) {
-        Verdict::Proceed => {}
-        Verdict::KeepImage { image, message } => {
-            valid.image = image;
-            valid.postponed_update = Some(message);
-        }
-        Verdict::Refuse { message } => {
-            report(cluster, context, status::too_old(cluster, &message, now)).await?;
-            return Ok(Action::requeue(SETTLED));
-        }
-    }
-    valid.passes_volume_id = build::passes_volume_id(&valid.image, &found, &observed);
-    client_ca::issue(cluster, &found, &mut valid, now).map_err(Error::ClientCertificate)?;
-    if let Some(kept) = found.kept_tls.get(&Listener::Client) {
-        let is_loaded = client_ca::is_loaded(cluster, Listener::Client, kept);
-        valid.certificates.keep_fallback(kept, is_loaded);
-    }
-    if let Some(action) = await_certificates(cluster, context, &found, &valid, now).await? {
-        return Ok(action);
-    }
-    let pass = Pass {
-        cluster,
-        context,
-        found,
-        valid,
-        now,
-    };
-    pass.run(observed).await
+    attempt.run(refusal).await
 }
 
-/// Requests certificates from cert-manager. Returns a requeue action until every listener has a certificate.
-async fn await_certificates(
-    cluster: &Cluster,
-    context: &Context,
-    found: &Found,
-    valid: &ValidCluster,
-    now: Timestamp,
-) -> Result<Option<Action>, Error> {
-    let desired = build::issued(valid);
-    match apply::issue(&context.client, valid, &found.issuance, desired).await {
-        Err(error @ apply::Error::Taken { .. }) => {
-            let reported = await_user_action(cluster, context, Reason::NameTaken, &error, now);
-            return reported.await.map(Some);
-        }
-        outcome => outcome?,
-    }
-    let Some(awaited) = &valid.certificates.awaited else {
-        return Ok(None);
-    };
-    let (reason, message) = (awaited.reason(), awaited.to_string());
-    let (status, wait) = match awaited.is_transient() {
-        true => (status::waiting(cluster, reason, &message, now), WORKING),
-        false => (status::stalled(cluster, reason, &message, now), SETTLED),
-    };
-    report(cluster, context, status).await?;
-    Ok(Some(Action::requeue(wait)))
-}
-
-/// Reports the Cluster as stalled. Nothing is changed until a user resolves the error.
-async fn await_user_action(
-    cluster: &Cluster,
-    context: &Context,
-    reason: Reason,
-    error: &impl ToString,
-    now: Timestamp,
-) -> Result<Action, Error> {
-    let stalled = status::stalled(cluster, reason, &error.to_string(), now);
-    report(cluster, context, stalled).await?;
-    Ok(Action::requeue(SETTLED))
-}
-
-/// One reconciliation of a Cluster whose spec is valid.
+/// One reconciliation of a Cluster, with its newest or its last applied spec.
 struct Pass<'a> {
     cluster: &'a Cluster,
     context: &'a Context,
@@ -369,22 +306,7 @@ impl Pass<'_> {
         if self.is_without_quorum(&observed) {
             built.objects.serve_from_unready_brokers();
         }
-        let client = &self.context.client;
-        let was_settled = status::is_settled(self.cluster);
-        let applied = match apply::apply(client, valid, built.objects, was_settled).await {
-            Ok(applied) => applied,
-            Err(error @ apply::Error::Taken { .. }) => {
-                return await_user_action(
-                    self.cluster,
-                    self.context,
-                    Reason::NameTaken,
-                    &error,
-                    self.now,
-                )
-                .await;
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let applied = self.apply(built.objects).await?;
         let mut servers = match valid.spec.hibernated {
             true => Vec::new(),
             false => fleet::assess(
@@ -446,7 +368,8 @@ impl Pass<'_> {
         let is_rebalancing = rebalance.as_ref().is_some_and(|progress| !progress.done);
         status.rebalance = rebalance.or(status.rebalance);
         let is_idle = valid.spec.hibernated || matches!(roll, Decision::Later { .. });
-        let is_settled = is_ready(&status) && evictable != Evictable::NoBroker && !is_rebalancing;
+        let is_settled =
+            self.is_ready(&status) && evictable != Evictable::NoBroker && !is_rebalancing;
         let is_linked = status.links.iter().all(|link| link.reason.is_none());
         let wait = match is_idle || is_settled {
             true if config_sync::turn(&servers, self.now).is_some() => WORKING,
@@ -457,6 +380,40 @@ impl Pass<'_> {
         };
         report(self.cluster, self.context, status).await?;
         Ok(Action::requeue(wait))
+    }
+
+    /// Applies the objects. A new spec is first tried in a dry run, so that one which Kubernetes refuses changes nothing.
+    async fn apply(&self, objects: Objects) -> Result<apply::Applied, Error> {
+        let client = &self.context.client;
+        let valid = &self.valid;
+        let record = &valid.hold.record;
+        let is_new = *record != LastApplied::read(self.found.config.as_ref())
+            || record.as_ref().map(|it| it.generation) != self.cluster.metadata.generation;
+        if is_new && valid.hold.refusal.is_none() {
+            apply::apply(client, valid, objects.clone(), Mode::DryRun).await?;
+        }
+        let certificates = build::issued(valid);
+        let leftover = match valid.hold.is_earlier_spec() {
+            // The newest spec may need them.
+            true => Vec::new(),
+            false => self.found.issuance.leftover(&certificates),
+        };
+        apply::issue(client, valid, &self.found.issuance, certificates, &leftover).await?;
+        let mode = match status::is_settled(self.cluster) && !is_new {
+            true => Mode::Repair,
+            false => Mode::Change,
+        };
+        Ok(apply::apply(client, valid, objects, mode).await?)
+    }
+
+    /// Whether the Cluster is ready, or would be if its newest spec were not refused.
+    fn is_ready(&self, status: &ClusterStatus) -> bool {
+        let refusal = self.valid.hold.refusal.as_ref();
+        let mut conditions = status.conditions.iter();
+        let ready = conditions.find(|it| it.type_ == api::status::READY);
+        ready.is_some_and(|it| {
+            it.status == "True" || refusal.is_some_and(|refusal| it.reason == refusal.reason)
+        })
     }
 
     /// Whether a cluster that once had a quorum has none. An election with ready brokers does not count.
@@ -509,12 +466,16 @@ impl Pass<'_> {
                 Sync::UpdateFiles => {
                     actions.update_files(server, hash, self.now).await?;
                 }
-                Sync::Reload { id } => {
-                    if !actions.reload(server, &id, hash).await? {
+                Sync::Reload => {
+                    if !actions.reload(server, hash).await? {
                         unreloaded.insert(server.name.clone());
                     }
                 }
                 Sync::Restart => {
+                    // The restart may be days away, and the broker may only have been unreachable.
+                    if self.valid.postpones_restarts(self.now) {
+                        actions.request_reload(server).await.ok();
+                    }
                     unreloaded.insert(server.name.clone());
                 }
             }
@@ -534,6 +495,12 @@ impl Pass<'_> {
             require_quorum: update.require_quorum,
         };
         let decision = roll::decide(servers, unreloaded, rules);
+        if decision == Decision::Done
+            && let Some(server) = servers.iter().find(|it| it.is_postponed)
+        {
+            let server = server.name.clone();
+            return Ok(Decision::Later { server });
+        }
         let Decision::Restart { server } = &decision else {
             return Ok(decision);
         };
@@ -545,11 +512,6 @@ impl Pass<'_> {
         };
         let is_time = maintenance::is_open(&self.valid.windows, self.now);
         if let Some(first) = roll::postponed(server, &plan.next, is_time) {
-            if matches!(first, Decision::Later { .. })
-                && let Some(stale) = config_sync::retry(servers, self.now)
-            {
-                actions.retry_reload(stale).await;
-            }
             return Ok(first);
         }
         if actions.restart(server).await? {
@@ -562,16 +524,11 @@ impl Pass<'_> {
     }
 }
 
-fn is_ready(status: &ClusterStatus) -> bool {
-    let mut conditions = status.conditions.iter();
-    conditions.any(|condition| condition.type_ == api::status::READY && condition.status == "True")
-}
-
 /// Servers that wait for a restart.
 fn waiting(servers: &[Server], unreloaded: &BTreeSet<String>) -> Vec<String> {
-    let waiting = servers
-        .iter()
-        .filter(|server| server.outdated || unreloaded.contains(&server.name));
+    let waiting = servers.iter().filter(|server| {
+        server.outdated || server.is_postponed || unreloaded.contains(&server.name)
+    });
     waiting.map(|server| server.name.clone()).collect()
 }
 

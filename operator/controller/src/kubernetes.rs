@@ -16,6 +16,9 @@ use crate::context::Context;
 use crate::metrics::Metrics;
 use crate::options::{Cli, Command};
 
+/// An object that contains this text is refused as invalid.
+pub const INVALID: &str = "not valid in Kubernetes";
+
 /// Stores objects by their API path.
 #[derive(Clone, Default)]
 pub struct Kubernetes(Arc<Mutex<State>>);
@@ -111,8 +114,18 @@ impl Kubernetes {
             let status = json!({"status": "Failure", "code": 403, "details": {"causes": causes}});
             return respond(StatusCode::FORBIDDEN, &status);
         }
+        if !path.contains("/weir.dev/") && body.to_string().contains(INVALID) {
+            return failure(StatusCode::UNPROCESSABLE_ENTITY, "Invalid");
+        }
+        if parts.uri.query().is_some_and(|it| it.contains("dryRun")) {
+            return respond(StatusCode::OK, &body);
+        }
         if parts.method != Method::GET {
             state.writes.push(format!("{} {path}", parts.method));
+        }
+        if let Some(pod) = path.strip_suffix("/eviction") {
+            state.objects.remove(pod);
+            return respond(StatusCode::CREATED, &body);
         }
         let (path, part) = match path.strip_suffix("/status") {
             Some(whole) => (whole.to_owned(), "status"),

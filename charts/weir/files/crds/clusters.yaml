@@ -1770,9 +1770,6 @@ spec:
                           pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                           type: string
                       type: object
-                      x-kubernetes-validations:
-                      - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
-                        rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
                     tags:
                       items:
                         maxLength: 128
@@ -2043,22 +2040,15 @@ spec:
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: 'a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone'
-              rule: oldSelf.pools.all(old, old.replicas == 0 || self.pools.exists(new, new.name == old.name))
-            - message: existing volumes cannot change storage class or shrink, including when a pool's storage is added or removed; add a new pool and scale this one down
-              rule: 'oldSelf.pools.all(old, self.pools.all(new, new.name != old.name || has(new.storage) == has(old.storage) || ((has(new.storage) ? (has(new.storage.className) ? new.storage.className : '''') : (has(self.storage.className) ? self.storage.className : '''')) == (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '''') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '''')) && quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))'
-            - message: jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new Cluster
-              rule: '!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)'
             - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
-            - message: bootstrap cannot be added to an existing Cluster; a Restore works without it
-              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
-            - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
-              rule: '!has(self.keysFrom) || has(oldSelf.keysFrom)'
           status:
             default:
               observedGeneration: -1
             properties:
+              appliedGeneration:
+                format: int64
+                type: integer
               certificates:
                 items:
                   properties:
@@ -2124,6 +2114,8 @@ spec:
                   clientNodePort:
                     format: int32
                     type: integer
+                  clientVerify:
+                    type: boolean
                   gateway:
                     type: string
                   gatewayExternal:
@@ -2501,11 +2493,23 @@ spec:
         - message: 'metadata.name is used in pod and DNS names: use at most 36 lowercase letters, digits and dashes, starting with a letter'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36
         - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
-          rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0))
+        - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || quantity(new.storage.size).compareTo(quantity(old.storage.size)) >= 0)))
         - message: storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
-          rule: '(has(self.spec.storage.className) ? self.spec.storage.className : '''') == (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && ''default'' in self.status.unboundPools)'
+          rule: '(has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || ((has(self.spec.storage.className) ? self.spec.storage.className : '''') == (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && ''default'' in self.status.unboundPools))'
         - message: a pool's storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
-          rule: 'oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || (has(new.storage.className) ? new.storage.className : '''') == (has(old.storage.className) ? old.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools)))'
+          rule: '(has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || (has(new.storage.className) ? new.storage.className : '''') == (has(old.storage.className) ? old.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools))))'
+        - message: existing volumes cannot change storage class or shrink, including when a pool's storage is added or removed; add a new pool and scale this one down
+          rule: '(has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || has(new.storage) == has(old.storage) || ((has(new.storage) ? (has(new.storage.className) ? new.storage.className : '''') : (has(self.spec.storage.className) ? self.spec.storage.className : '''')) == (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '''') : (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''')) && quantity(has(new.storage) ? new.storage.size : self.spec.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.spec.storage.size)) >= 0))))'
+        - message: 'a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone'
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, old.replicas == 0 || self.spec.pools.exists(new, new.name == old.name)))
+        - message: jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new Cluster
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (!has(oldSelf.spec.jetstream.encryption) || has(self.spec.jetstream.encryption))
+        - message: bootstrap cannot be added to an existing Cluster; a Restore works without it
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (!has(self.spec.bootstrap) || has(oldSelf.spec.bootstrap))
+        - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (!has(self.spec.keysFrom) || has(oldSelf.spec.keysFrom))
         - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
           rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true
@@ -4895,9 +4899,6 @@ spec:
                           pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                           type: string
                       type: object
-                      x-kubernetes-validations:
-                      - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
-                        rule: quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0
                     tags:
                       description: Server tags of the pool's brokers, in addition to `serverTags`.
                       items:
@@ -5184,8 +5185,8 @@ spec:
                 properties:
                   maintenanceWindows:
                     description: |-
-                      Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads and
-                      restarts of brokers that are already down do not wait for a window.
+                      Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads, and
+                      the correction of a broker that cannot run, do not wait for a window.
                     items:
                       description: A recurring maintenance window.
                       properties:
@@ -5256,23 +5257,17 @@ spec:
                 type: object
             type: object
             x-kubernetes-validations:
-            - message: 'a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone'
-              rule: oldSelf.pools.all(old, old.replicas == 0 || self.pools.exists(new, new.name == old.name))
-            - message: existing volumes cannot change storage class or shrink, including when a pool's storage is added or removed; add a new pool and scale this one down
-              rule: 'oldSelf.pools.all(old, self.pools.all(new, new.name != old.name || has(new.storage) == has(old.storage) || ((has(new.storage) ? (has(new.storage.className) ? new.storage.className : '''') : (has(self.storage.className) ? self.storage.className : '''')) == (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '''') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '''')) && quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))'
-            - message: jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new Cluster
-              rule: '!has(oldSelf.jetstream.encryption) || has(self.jetstream.encryption)'
             - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
-            - message: bootstrap cannot be added to an existing Cluster; a Restore works without it
-              rule: '!has(self.bootstrap) || has(oldSelf.bootstrap)'
-            - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
-              rule: '!has(self.keysFrom) || has(oldSelf.keysFrom)'
           status:
             default:
               observedGeneration: -1
             description: Observed state of the cluster.
             properties:
+              appliedGeneration:
+                description: The last generation that was applied completely, or 0. It lags while a spec is refused or postponed.
+                format: int64
+                type: integer
               certificates:
                 description: TLS certificates in use.
                 items:
@@ -5364,6 +5359,9 @@ spec:
                     description: Node port of the client listener, if it is exposed.
                     format: int32
                     type: integer
+                  clientVerify:
+                    description: Whether clients must present a certificate.
+                    type: boolean
                   gateway:
                     description: Gateway URL inside Kubernetes, if the listener is enabled.
                     type: string
@@ -5430,7 +5428,7 @@ spec:
                 x-kubernetes-list-type: atomic
               image:
                 default: ''
-                description: Desired broker image.
+                description: The image of new broker pods.
                 type: string
               links:
                 description: State of each leafnode remote and gateway.
@@ -5863,11 +5861,23 @@ spec:
         - message: 'metadata.name is used in pod and DNS names: use at most 36 lowercase letters, digits and dashes, starting with a letter'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && size(self.metadata.name) <= 36
         - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
-          rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0)
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(self.status) && has(self.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(self.status.volumeSize)) >= 0))
+        - message: storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || quantity(new.storage.size).compareTo(quantity(old.storage.size)) >= 0)))
         - message: storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
-          rule: '(has(self.spec.storage.className) ? self.spec.storage.className : '''') == (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && ''default'' in self.status.unboundPools)'
+          rule: '(has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || ((has(self.spec.storage.className) ? self.spec.storage.className : '''') == (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && ''default'' in self.status.unboundPools))'
         - message: a pool's storage.className is immutable once a volume is bound; add a pool with the new class and scale the old one down
-          rule: 'oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || (has(new.storage.className) ? new.storage.className : '''') == (has(old.storage.className) ? old.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools)))'
+          rule: '(has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || !has(new.storage) || !has(old.storage) || (has(new.storage.className) ? new.storage.className : '''') == (has(old.storage.className) ? old.storage.className : '''') || (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools))))'
+        - message: existing volumes cannot change storage class or shrink, including when a pool's storage is added or removed; add a new pool and scale this one down
+          rule: '(has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, self.spec.pools.all(new, new.name != old.name || has(new.storage) == has(old.storage) || ((has(new.storage) ? (has(new.storage.className) ? new.storage.className : '''') : (has(self.spec.storage.className) ? self.spec.storage.className : '''')) == (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '''') : (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '''')) && quantity(has(new.storage) ? new.storage.size : self.spec.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.spec.storage.size)) >= 0))))'
+        - message: 'a pool must be empty before it is removed: set its replicas to 0 and wait until its pods are gone'
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (oldSelf.spec.pools.all(old, old.replicas == 0 || self.spec.pools.exists(new, new.name == old.name)))
+        - message: jetstream.encryption cannot be removed once set; to decrypt, restore a backup of the streams into a new Cluster
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (!has(oldSelf.spec.jetstream.encryption) || has(self.spec.jetstream.encryption))
+        - message: bootstrap cannot be added to an existing Cluster; a Restore works without it
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (!has(self.spec.bootstrap) || has(oldSelf.spec.bootstrap))
+        - message: keysFrom cannot be added to an existing Cluster, whose accounts depend on its keys; create a new Cluster, or have the other Cluster take the keys of this one
+          rule: (has(self.status) && has(self.status.appliedGeneration) && has(self.status.observedGeneration) && self.status.appliedGeneration != self.status.observedGeneration) || (!has(self.spec.keysFrom) || has(oldSelf.spec.keysFrom))
         - message: 'gateway.remotes must not name this Cluster: each cluster of a super-cluster needs a unique name'
           rule: '!has(self.spec.gateway) || !has(self.spec.gateway.remotes) || self.spec.gateway.remotes.all(remote, remote.name != self.metadata.name)'
     served: true

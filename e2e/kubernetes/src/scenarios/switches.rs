@@ -47,7 +47,7 @@ pub async fn maintenance_window(world: &mut World) -> anyhow::Result<Outcome> {
 }
 
 /// One that begins then.
-fn window(start: Timestamp) -> Value {
+pub fn window(start: Timestamp) -> Value {
     let start = start.strftime("%H:%M").to_string();
     json!({"start": start, "duration": "1h"})
 }

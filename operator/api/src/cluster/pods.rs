@@ -14,24 +14,6 @@ use crate::{Quantity, quantity};
 
 const DEFAULT_VOLUME: Quantity = Quantity::from_bytes(10 << 30);
 
-/// A rule for pools that begin or end to have `storage` of their own. Rules at `storage` itself see the other changes.
-pub(super) const SAME_VOLUMES: &str = "oldSelf.pools.all(old, self.pools.all(new, \
-     new.name != old.name || has(new.storage) == has(old.storage) || (\
-     (has(new.storage) ? (has(new.storage.className) ? new.storage.className : '') : (has(self.storage.className) ? self.storage.className : '')) == \
-     (has(old.storage) ? (has(old.storage.className) ? old.storage.className : '') : (has(oldSelf.storage.className) ? oldSelf.storage.className : '')) && \
-     quantity(has(new.storage) ? new.storage.size : self.storage.size).compareTo(quantity(has(old.storage) ? old.storage.size : oldSelf.storage.size)) >= 0)))";
-
-/// `storage.className` changes only while the default pool has no volume.
-pub(super) const SAME_CLASS: &str = "(has(self.spec.storage.className) ? self.spec.storage.className : '') == \
-     (has(oldSelf.spec.storage.className) ? oldSelf.spec.storage.className : '') || \
-     (has(self.status) && has(self.status.unboundPools) && 'default' in self.status.unboundPools)";
-
-/// The same for pools with `storage` of their own.
-pub(super) const SAME_CLASS_OF_POOLS: &str = "oldSelf.spec.pools.all(old, self.spec.pools.all(new, \
-     new.name != old.name || !has(new.storage) || !has(old.storage) || \
-     (has(new.storage.className) ? new.storage.className : '') == (has(old.storage.className) ? old.storage.className : '') || \
-     (has(self.status) && has(self.status.unboundPools) && new.name in self.status.unboundPools)))";
-
 /// A pool of brokers with its own settings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.name != 'default'").message(
@@ -67,9 +49,6 @@ pub struct Pool {
     pub resources: Option<Resources>,
     /// Persistent volume of each broker in the pool. Default: `spec.storage`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[x_kube(validation = Rule::new("quantity(self.size).compareTo(quantity(oldSelf.size)) >= 0").message(
-        "storage.size cannot be decreased; add a pool with smaller volumes and scale the old one down"
-    ))]
     pub storage: Option<Storage>,
 }
 

@@ -35,6 +35,9 @@ pub struct ClusterStatus {
     /// The `metadata.generation` that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
+    /// The last generation that was applied completely, or 0. It lags while a spec is refused or postponed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub applied_generation: Option<i64>,
     /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
     /// `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated` and,
     /// with leafnode remotes or gateways, `LinksConnected`.
@@ -49,7 +52,7 @@ pub struct ClusterStatus {
     pub servers: String,
     /// Label selector of the default pool's pods, for the scale subresource.
     pub selector: String,
-    /// Desired broker image.
+    /// The image of new broker pods.
     pub image: String,
     /// The broker that is the JetStream meta leader.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -159,6 +162,9 @@ pub struct Member {
 pub struct Endpoints {
     /// URL for clients inside Kubernetes.
     pub client: String,
+    /// Whether clients must present a certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_verify: Option<bool>,
     /// URLs for clients outside Kubernetes, once the load balancer has addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub client_external: Vec<String>,

@@ -174,8 +174,8 @@ impl<'a> Actions<'a> {
     }
 
     /// Requests a configuration reload. Returns false if the server refuses it and needs a restart.
-    pub async fn reload(&self, server: &Server, id: &str, hash: &str) -> Result<bool, Error> {
-        match self.request_reload(id).await {
+    pub async fn reload(&self, server: &Server, hash: &str) -> Result<bool, Error> {
+        match self.request_reload(server).await {
             Ok(()) => Ok(true),
             Err(error @ RequestError::Refused { .. }) => {
                 let refused = json!({ names::CONFIG_REFUSED_ANNOTATION: hash });
@@ -195,23 +195,18 @@ impl<'a> Actions<'a> {
         }
     }
 
-    /// Repeats a reload request whose failure is already known. The server's next report shows whether it succeeded.
-    pub async fn retry_reload(&self, server: &Server) {
-        if let Some(id) = &server.id {
-            self.request_reload(id).await.ok();
-        }
-    }
-
-    async fn request_reload(&self, id: &str) -> Result<(), RequestError> {
-        let subject = format!("$SYS.REQ.SERVER.{id}.RELOAD");
-        let body = match self
-            .valid
-            .postpones_restarts(self.context.environment.now())
-        {
+    /// Requests a reload from a server that responds. Its next report shows the outcome.
+    pub async fn request_reload(&self, server: &Server) -> Result<(), RequestError> {
+        let Some(id) = &server.id else {
+            return Ok(());
+        };
+        // A broker of 0.4.0 that has left a part of its file unloaded refuses any other reload until it restarts.
+        let body = match server.has_unloaded_options {
             true => json!({ "weir_partial": true }),
             false => Value::Null,
         };
-        self.request(&subject, &body).await
+        self.request(&format!("$SYS.REQ.SERVER.{id}.RELOAD"), &body)
+            .await
     }
 
     /// Advances scaling by one step. If the brokers refuse an evacuation, that is recorded in the plan.

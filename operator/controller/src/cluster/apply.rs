@@ -47,17 +47,27 @@ pub enum Error {
     Taken { kind: String, name: String },
 }
 
-/// Applies the cert-manager Certificates, and deletes those that are no longer needed.
-/// This comes first, because a cluster cannot be built until its certificates exist.
+/// What applying objects means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// The API server checks the objects, and changes nothing.
+    DryRun,
+    Change,
+    /// All objects were already applied for the current spec, so a missing one was deleted.
+    Repair,
+}
+
+/// Applies the desired cert-manager Certificates, and deletes the `leftover` ones.
 pub async fn issue(
     client: &Client,
     cluster: &ValidCluster,
     issuance: &Issuance,
     desired: Vec<Certificate>,
+    leftover: &[String],
 ) -> Result<(), Error> {
-    let mut to = Target::new(client, cluster, false);
-    for name in issuance.leftover(&desired) {
-        to.remove::<Certificate>(&name).await?;
+    let mut to = Target::new(client, cluster, Mode::Change);
+    for name in leftover {
+        to.remove::<Certificate>(name).await?;
     }
     if let Issuance::Served(_) = issuance {
         for certificate in desired {
@@ -68,12 +78,11 @@ pub async fn issue(
 }
 
 /// Applies all objects. StatefulSets come last, so that pods never start without the configuration and Secrets that they mount.
-/// `is_settled` means that all objects were already applied for the current spec.
 pub async fn apply(
     client: &Client,
     cluster: &ValidCluster,
     objects: Objects,
-    is_settled: bool,
+    mode: Mode,
 ) -> Result<Applied, Error> {
     // The pattern has no `..`, so that a new field fails to compile until it is applied here.
     let Objects {
@@ -92,7 +101,7 @@ pub async fn apply(
         network_policy,
         stateful_sets,
     } = objects;
-    let mut to = Target::new(client, cluster, is_settled);
+    let mut to = Target::new(client, cluster, mode);
     if let Some(account) = service_account {
         to.ensure::<ServiceAccount>(account).await?;
     }
@@ -102,7 +111,7 @@ pub async fn apply(
         to.remove::<Secret>(&name).await?;
     }
     for ca in route_ca.into_iter().chain(client_ca) {
-        Target::new(client, cluster, false).ensure(ca).await?;
+        Target::new(client, cluster, mode).ensure(ca).await?;
     }
     // Apply the certificates before the configuration, whose hash signals to servers that they have changed.
     match certificates {
@@ -152,16 +161,16 @@ pub async fn apply(
 struct Target<'a> {
     client: &'a Client,
     cluster: &'a ValidCluster,
-    is_settled: bool,
+    mode: Mode,
     repaired: Vec<String>,
 }
 
 impl<'a> Target<'a> {
-    fn new(client: &'a Client, cluster: &'a ValidCluster, is_settled: bool) -> Target<'a> {
+    fn new(client: &'a Client, cluster: &'a ValidCluster, mode: Mode) -> Target<'a> {
         Target {
             client,
             cluster,
-            is_settled,
+            mode,
             repaired: Vec::new(),
         }
     }
@@ -193,14 +202,19 @@ impl<'a> Target<'a> {
                 Some("changed")
             }
             Some(_) => None,
-            None => self.is_settled.then_some("deleted"),
+            None => (self.mode == Mode::Repair).then_some("deleted"),
         };
-        let params = PatchParams::apply(MANAGER).force();
+        let dry_run = self.mode == Mode::DryRun;
+        let params = PatchParams {
+            dry_run,
+            ..PatchParams::apply(MANAGER).force()
+        };
         let held = match api.patch(&name, &params, &Patch::Apply(&desired)).await {
             // Server-side apply keeps list items that others added, such as a port, and they may conflict with the desired ones.
             // A merge patch replaces whole lists.
             Err(kube::Error::Api(status)) if status.is_invalid() && found.is_some() => {
                 let params = PatchParams {
+                    dry_run,
                     field_manager: Some(MANAGER.to_owned()),
                     ..PatchParams::default()
                 };
@@ -242,7 +256,7 @@ impl<'a> Target<'a> {
         let Some(found) = api.get_opt(name).await.map_err(failed)? else {
             return Ok(());
         };
-        if !self.owns(&found) {
+        if !self.owns(&found) || self.mode == Mode::DryRun {
             return Ok(());
         }
         match api.delete(name, &DeleteParams::default()).await {

@@ -24,9 +24,9 @@ use super::route_tls::RouteTls;
 use super::validate::{ValidCluster, ValidPool};
 use crate::names;
 
-pub use config::sample as sample_config;
+pub use config::{draft as draft_config, sample as sample_config};
 pub use issued::{certificates as issued, hosts};
-pub use stateful_set::check_extensions;
+pub use stateful_set::{check_extensions, template};
 pub use volume_id::is_passed as passes_volume_id;
 
 /// All objects of a cluster. An object that is `None` must not exist.
@@ -71,6 +71,7 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
     let budget = &cluster.spec.pod_disruption_budget;
     let policy = &cluster.spec.network_policy;
     let client_ca = cluster.certificates.client_ca.as_ref();
+    let served = &*cluster.served();
     Built {
         objects: Objects {
             service_account: service_account::service_account(cluster),
@@ -81,18 +82,18 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
                 .map(|ca| config::managed_ca(cluster, ca)),
             client_ca: client_ca.map(|ca| config::client_ca(cluster, ca)),
             certificates: config::certificates(cluster),
-            client_service: services::client(cluster),
-            websocket_service: services::websocket(cluster),
-            mqtt_service: services::mqtt(cluster),
-            leafnode_service: services::leafnode(cluster),
-            gateway_service: services::gateway(cluster),
+            client_service: services::client(served),
+            websocket_service: services::websocket(served),
+            mqtt_service: services::mqtt(served),
+            leafnode_service: services::leafnode(served),
+            gateway_service: services::gateway(served),
             servers_service: services::servers(cluster),
             disruption_budget: budget
                 .enabled
                 .then(|| disruption_budget::disruption_budget(cluster)),
             network_policy: policy
                 .enabled
-                .then(|| network_policy::network_policy(cluster)),
+                .then(|| network_policy::network_policy(served)),
             stateful_sets: stateful_sets.collect(),
         },
         config_hashes: config

@@ -68,6 +68,8 @@ pub struct Certificates {
     used: BTreeMap<Listener, TlsSecret>,
     /// The client listener's certificate while brokers still present it, although the spec has turned TLS off.
     outgoing: Option<TlsSecret>,
+    /// The certificates that pods still mount, although the spec no longer has them.
+    mounted: BTreeMap<Listener, TlsSecret>,
     /// Why a listener keeps its current certificate instead of the desired one.
     pub problem: Option<Invalid>,
     /// Why cert-manager has not issued a listener's first certificate. Servers cannot start until it has.
@@ -255,6 +257,11 @@ impl Listener {
         self.of_clients(spec).is_some_and(|tls| tls.managed)
     }
 
+    /// Whether the listener's certificate comes from a Secret or an issuer whose `ca.crt` is not meant to admit clients.
+    pub fn has_unverified_source(self, spec: &ClusterSpec) -> bool {
+        self.desired("", spec).is_some_and(|it| !it.verifies)
+    }
+
     /// The listener's desired certificate. `None` unless it comes from a Secret or an issuer.
     fn desired(self, cluster: &str, spec: &ClusterSpec) -> Option<DesiredCertificate> {
         let verifies = match self.of_clients(spec) {
@@ -331,6 +338,23 @@ impl Certificates {
         }
     }
 
+    /// Uses the mounted certificate instead of the desired one.
+    pub fn keep(&mut self, listener: Listener, kept: &TlsSecret) {
+        if let Some(used) = self.used.get_mut(&listener) {
+            *used = TlsSecret {
+                name: used.name.clone(),
+                ..kept.clone()
+            };
+        }
+    }
+
+    /// Keeps a certificate that a pod mounts, even if the listener no longer uses it.
+    pub fn keep_mounted(&mut self, listener: Listener, kept: &TlsSecret) {
+        if !self.used.contains_key(&listener) {
+            self.mounted.insert(listener, kept.clone());
+        }
+    }
+
     /// Keeps the client certificate that brokers still use, because the request to load one of another CA must reach them.
     /// `kept` is the one that they mount, and `is_loaded` means that all of them have loaded it.
     pub fn keep_fallback(&mut self, kept: &TlsSecret, is_loaded: bool) {
@@ -352,7 +376,8 @@ impl Certificates {
     /// The entries of the Secret that servers mount; none if nothing is encrypted.
     pub fn data(&self) -> BTreeMap<String, ByteString> {
         let outgoing = self.outgoing.iter().map(|it| (&Listener::Client, it));
-        let entries = outgoing.chain(&self.used).flat_map(|(listener, secret)| {
+        let all = outgoing.chain(&self.mounted).chain(&self.used);
+        let entries = all.flat_map(|(listener, secret)| {
             let fallback = secret.fallback.iter().flat_map(|it| it.texts());
             let fallback = FALLBACK_ENTRIES
                 .map(str::to_owned)

@@ -124,8 +124,9 @@ pub fn is_loaded(cluster: &Cluster, listener: Listener, kept: &TlsSecret) -> boo
     cluster.status.as_ref().is_some_and(|status| {
         let (mut conditions, mut used) = (status.conditions.iter(), status.certificates.iter());
         conditions.any(|it| {
-            it.type_ == CONFIG_APPLIED
-                && (it.status == "True" || it.reason == Reason::RestartRequired.as_str())
+            // With any other reason, the brokers have loaded their files and only the newest spec is not applied.
+            let is_loading = it.reason == Reason::Reloading || it.reason == Reason::ReloadRefused;
+            it.type_ == CONFIG_APPLIED && it.status != "Unknown" && !is_loading
         }) && used.any(|it| it.listener == listener.name() && it.revision == Some(kept.revision()))
     })
 }

@@ -2,7 +2,7 @@
 //!
 //! The kubelet refreshes a pod's files from the Secret at its next sync, and an annotation triggers that sync at once. The server
 //! then gets reload requests until it reports the new configuration's hash. If it refuses, or the deadline passes, it is
-//! restarted. While restarts must wait, it is asked to load at least certificates and credentials.
+//! restarted.
 //!
 //! Ready servers are updated one at a time, so that a harmful configuration does not spread beyond the first.
 
@@ -20,10 +20,7 @@ pub enum Sync {
     Nothing,
     /// Make the kubelet refresh the pod's files.
     UpdateFiles,
-    /// Request a reload from the server with this ID.
-    Reload {
-        id: String,
-    },
+    Reload,
     Restart,
 }
 
@@ -36,23 +33,11 @@ pub fn steps(servers: &[Server], all_at_once: bool, now: Timestamp) -> Vec<(&Ser
             Sync::Nothing => false,
             Sync::Restart => true,
             // An unready server has no clients and may need the new configuration, so it does not wait for its turn.
-            Sync::UpdateFiles | Sync::Reload { .. } => {
+            Sync::UpdateFiles | Sync::Reload => {
                 all_at_once || server.pod != PodState::Ready || turn == Some(server.name.as_str())
             }
         })
         .collect()
-}
-
-/// The server to send another reload request while restarts wait for a maintenance window. It may have been unreachable
-/// until the deadline, or have refused files that the kubelet had yet to replace.
-pub fn retry(servers: &[Server], now: Timestamp) -> Option<&Server> {
-    if servers.iter().any(is_unhealthy) || turn(servers, now).is_some() {
-        return None;
-    }
-    let waiting = servers
-        .iter()
-        .filter(|it| sync(it, now) == Sync::Restart && !it.config.is_reloaded());
-    waiting.max_by(|a, b| order(a).cmp(&order(b)))
 }
 
 /// The ready server to update next. `None` while a server that has the new configuration is unhealthy.
@@ -62,7 +47,7 @@ pub fn turn(servers: &[Server], now: Timestamp) -> Option<&Server> {
     }
     let stale = servers.iter().filter(|server| {
         let step = sync(server, now);
-        server.pod == PodState::Ready && matches!(step, Sync::UpdateFiles | Sync::Reload { .. })
+        server.pod == PodState::Ready && matches!(step, Sync::UpdateFiles | Sync::Reload)
     });
     let is_begun = |server: &Server| server.config != ConfigState::Stale { requested_at: None };
     stale.max_by(|a, b| (is_begun(a), order(a)).cmp(&(is_begun(b), order(b))))
@@ -75,7 +60,7 @@ fn is_unhealthy(server: &Server) -> bool {
         .as_ref()
         .is_some_and(|stop_safety| !stop_safety.current);
     match server.config {
-        ConfigState::Current | ConfigState::Partial => server.pod != PodState::Ready || is_behind,
+        ConfigState::Current => server.pod != PodState::Ready || is_behind,
         ConfigState::Unknown => server.was_offered && server.pod != PodState::Ready,
         ConfigState::Stale { .. } | ConfigState::Refused => false,
     }
@@ -93,13 +78,13 @@ fn sync(server: &Server, now: Timestamp) -> Sync {
             },
             _,
         ) if now.duration_since(*since) > DEADLINE => Sync::Restart,
-        (ConfigState::Refused | ConfigState::Partial, _) => Sync::Restart,
+        (ConfigState::Refused, _) => Sync::Restart,
         (
             ConfigState::Stale {
                 requested_at: Some(_),
             },
-            Some(id),
-        ) => Sync::Reload { id: id.clone() },
+            Some(_),
+        ) => Sync::Reload,
         _ => Sync::Nothing,
     }
 }
@@ -125,37 +110,15 @@ mod tests {
         assert_eq!(sync(&server(ConfigState::Unknown), now), Sync::Nothing);
         assert_eq!(sync(&stale(None), now), Sync::UpdateFiles);
         let recently = stale(Some(now - SignedDuration::from_secs(60)));
-        assert_eq!(sync(&recently, now), Sync::Reload { id: "N1".into() });
+        assert_eq!(sync(&recently, now), Sync::Reload);
         let long_ago = stale(Some(now - SignedDuration::from_secs(181)));
         assert_eq!(sync(&long_ago, now), Sync::Restart);
         assert_eq!(sync(&server(ConfigState::Refused), now), Sync::Restart);
-        assert_eq!(sync(&server(ConfigState::Partial), now), Sync::Restart);
         let stopping = Server {
             pod: PodState::Stopping,
             ..stale(None)
         };
         assert_eq!(sync(&stopping, now), Sync::Nothing);
-    }
-
-    #[test]
-    fn a_failed_reload_is_retried_unless_another_server_is_reloading_or_unhealthy() {
-        let now = Timestamp::from_second(1000).expect("a time");
-        let stale = |age_s| ConfigState::Stale {
-            requested_at: Some(now - SignedDuration::from_secs(age_s)),
-        };
-        for failed in [ConfigState::Refused, stale(181)] {
-            for (config, pod, is_retried) in [
-                (ConfigState::Current, PodState::Ready, true),
-                (ConfigState::Current, PodState::Starting, false),
-                (ConfigState::Partial, PodState::Ready, true),
-                (ConfigState::Partial, PodState::Starting, false),
-                (stale(1), PodState::Ready, false),
-            ] {
-                let mut servers = [server(failed.clone()), server(config)];
-                servers[1].pod = pod;
-                assert_eq!(retry(&servers, now), is_retried.then_some(&servers[0]));
-            }
-        }
     }
 
     #[test]

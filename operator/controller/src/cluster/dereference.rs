@@ -88,7 +88,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     let client = &context.client;
     let name = cluster.name_any();
     let namespace = cluster.namespace().unwrap_or_default();
-    let labelled = ListParams::default().labels(&format!("{}={name}", names::CLUSTER_LABEL));
+    let labelled = labelled(cluster);
     let stateful_sets = by_name(list(client, &namespace, &labelled, "StatefulSets").await?);
     let claims = by_name(list(client, &namespace, &labelled, "PersistentVolumeClaims").await?);
     let store = Secrets::new(client.clone(), &namespace, &name);
@@ -131,6 +131,18 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         roots,
         bootstrap,
     })
+}
+
+/// The pods of a Cluster, by name.
+pub async fn pods(cluster: &Cluster, client: &Client) -> Result<BTreeMap<String, Pod>, Error> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    Ok(by_name(
+        list(client, &namespace, &labelled(cluster), "Pods").await?,
+    ))
+}
+
+fn labelled(cluster: &Cluster) -> ListParams {
+    ListParams::default().labels(&format!("{}={}", names::CLUSTER_LABEL, cluster.name_any()))
 }
 
 /// The names of the Secrets that a Cluster depends on: those that its spec names, and its own.
@@ -338,7 +350,7 @@ async fn secret(client: &Client, namespace: &str, name: &str) -> Result<Option<S
     })
 }
 
-async fn owned_secret(
+pub async fn owned_secret(
     cluster: &Cluster,
     client: &Client,
     name: &str,

@@ -31,7 +31,13 @@ pub struct Server {
     pub uid: Option<String>,
     /// The pod does not match the StatefulSet's current revision, or its restart was requested.
     pub outdated: bool,
+    /// A change to it waits for a maintenance window. A restart before that does not apply it.
+    pub is_postponed: bool,
     pub config: ConfigState,
+    /// Its file has the current credentials, but other changes reach it only with a restart.
+    pub keeps_config: bool,
+    /// The broker is one of 0.4.0 that has loaded only the credentials in its file.
+    pub has_unloaded_options: bool,
     /// The pod was annotated to load the desired configuration.
     pub was_offered: bool,
     pub stop_safety: Option<StopSafety>,
@@ -56,28 +62,19 @@ pub enum PodState {
     Ready,
 }
 
-/// Whether a server runs with its desired configuration.
+/// Whether a server has loaded the current version of its file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ConfigState {
     /// The server did not report its configuration.
     #[default]
     Unknown,
     Current,
-    /// The server has loaded certificates and credentials. The other changes wait for a restart.
-    Partial,
     Stale {
         /// When the update to the desired configuration was requested.
         requested_at: Option<Timestamp>,
     },
     /// The server refused to reload, so it needs a restart.
     Refused,
-}
-
-impl ConfigState {
-    /// Whether the server has the current certificates and credentials.
-    pub fn is_reloaded(&self) -> bool {
-        matches!(self, ConfigState::Current | ConfigState::Partial)
-    }
 }
 
 impl Server {
@@ -110,12 +107,9 @@ pub fn assess(
                 .find(|set| set.name_any() == pool.stateful_set);
             let report = observed.servers.get(&name);
             let hash = config_hashes.get(&name);
-            let loaded = match report.is_some_and(|report| report.needs_restart) {
-                true => ConfigState::Partial,
-                false => ConfigState::Current,
-            };
+            let has_unloaded_options = report.is_some_and(|it| it.has_unloaded_options);
             let config = match (report.and_then(|report| report.config.as_ref()), hash) {
-                (Some(config), Some(hash)) if config == hash => loaded,
+                (Some(config), Some(hash)) if config == hash => ConfigState::Current,
                 (Some(_), Some(hash)) if pod.is_some_and(|pod| has_refused(pod, hash)) => {
                     ConfigState::Refused
                 }
@@ -130,8 +124,12 @@ pub fn assess(
                 pod: pod.map_or(PodState::Missing, state),
                 trouble: trouble(found, &name),
                 uid: pod.and_then(|pod| pod.metadata.uid.clone()),
-                outdated: pod.zip(set).is_some_and(|(pod, set)| is_outdated(pod, set)),
+                outdated: pod.zip(set).is_some_and(|(pod, set)| is_outdated(pod, set))
+                    || has_unloaded_options,
+                is_postponed: cluster.hold.postpones(&pool.name),
                 config,
+                keeps_config: cluster.hold.keeps_config(&name) || has_unloaded_options,
+                has_unloaded_options,
                 was_offered: pod
                     .zip(hash)
                     .is_some_and(|(pod, hash)| requested_at(pod, hash).is_some()),

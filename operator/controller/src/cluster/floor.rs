@@ -141,7 +141,7 @@ fn earlier_refusal(cluster: &Cluster) -> Option<&str> {
     (upgrading.reason == Reason::BrokersTooOld).then_some(upgrading.message.as_str())
 }
 
-fn image_of(pod: &PodSpec) -> Option<&str> {
+pub fn image_of(pod: &PodSpec) -> Option<&str> {
     let mut containers = pod.containers.iter();
     let broker = containers.find(|container| container.name == names::CONTAINER)?;
     broker.image.as_deref()

@@ -112,12 +112,16 @@ async fn label_shared_keys(cluster: &Cluster, context: &Context) -> kube::Result
 
 /// The message to report if an error shows that the namespace of a protected Cluster is being deleted.
 pub fn explain_termination(cluster: &Cluster, error: &str) -> Option<&'static str> {
-    let is_held =
-        cluster.spec.deletion_protection && error.contains("because it is being terminated");
+    let is_held = cluster.spec.deletion_protection && is_terminating(error);
     is_held.then_some(
         "the namespace is being deleted, and deletionProtection holds the volumes and their keys; turning it off deletes \
          them, so first rescue them as in docs/on-call/disaster-recovery.md#a-protected-namespace-was-deleted",
     )
+}
+
+/// Whether an error shows that the namespace is being deleted.
+pub fn is_terminating(error: &str) -> bool {
+    error.contains("because it is being terminated")
 }
 
 async fn patch_labels<K>(api: &Api<K>, name: &str, labels: &serde_json::Value) -> kube::Result<()>

@@ -9,7 +9,6 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
 use serde::Deserialize;
-use settings::reload::RESTART_METADATA;
 
 use super::certificates::Listener;
 use super::floor::Levels;
@@ -43,8 +42,8 @@ pub struct ServerReport {
     pub levels: Option<Levels>,
     /// The hash of the configuration that it has loaded.
     pub config: Option<String>,
-    /// It has loaded only the certificates and credentials of that configuration.
-    pub needs_restart: bool,
+    /// It has loaded only the certificates and credentials of that configuration, as brokers of 0.4.0 can.
+    pub has_unloaded_options: bool,
     /// The revision of the route certificates that it has loaded.
     pub route_tls: Option<String>,
     /// The expiry times of the certificates that its listeners present.
@@ -168,7 +167,7 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
                     id: varz.server_id,
                     levels,
                     config: varz.metadata.remove(names::CONFIG_METADATA),
-                    needs_restart: varz.metadata.contains_key(RESTART_METADATA),
+                    has_unloaded_options: varz.metadata.contains_key("weir_restart_required"),
                     route_tls: varz.metadata.remove(names::ROUTE_TLS_METADATA),
                     stored_bytes: varz.jetstream.stats.map(|stats| stats.storage),
                     token_issuers: varz.token_issuers,

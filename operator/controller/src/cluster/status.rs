@@ -2,6 +2,7 @@
 
 mod condition_states;
 mod endpoints;
+mod health;
 mod members;
 
 use api::Reason;
@@ -15,18 +16,21 @@ use kube::{Resource, ResourceExt};
 use super::apply::Applied;
 use super::catching_up::CatchingUp;
 use super::certificates::{Listener, TlsSecret};
-use super::fleet::{PodState, Server};
+use super::fleet::{ConfigState, PodState, Server};
 use super::links::state;
 use super::observe::Observed;
 use super::recovery::streams;
+use super::refusal::Refusal;
 use super::roll::Decision;
 use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
-use super::validate::{Invalid, ValidCluster};
+use super::validate::ValidCluster;
 use super::zones;
 use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::names;
+
+pub use health::with_health;
 
 /// The inputs from which the status is computed.
 pub struct Situation<'a> {
@@ -102,18 +106,22 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     if let Some(offer) = &stream_recovery {
         streams::correct(offer, &mut states);
     }
+    if let Some(refusal) = &valid.hold.refusal {
+        refusal.correct(&mut states);
+    }
     states.push(zones::condition(reports));
     states.extend(super::logins::condition(valid));
     let responding = situation.servers.iter().filter_map(|server| {
         Some(super::token_login::Broker {
             name: &server.name,
-            is_current: server.config.is_reloaded(),
+            is_current: server.config == ConfigState::Current,
             issuers: &situation.observed.servers.get(&server.name)?.token_issuers,
         })
     });
     states.extend(valid.token_login.condition(responding));
     ClusterStatus {
         observed_generation: cluster.metadata.generation,
+        applied_generation: valid.hold.record.as_ref().map(|it| it.generation),
         conditions: conditions::merge(&before.conditions, states, cluster.metadata.generation, now),
         replicas: count(situation.servers.iter().filter(own).count()),
         ready_replicas: count(ready),
@@ -128,7 +136,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         zone_dependent_streams: zones::dependent_streams(reports),
         members: members::members(&before.members, situation),
         endpoints: Some(endpoints::endpoints(
-            valid,
+            &valid.served(),
             situation.applied,
             situation.observed,
         )),
@@ -157,14 +165,24 @@ pub fn stalled(cluster: &Cluster, reason: Reason, message: &str, now: Timestamp)
     status
 }
 
-/// The status of a Cluster with an invalid spec. Nothing is changed until the spec is corrected.
-pub fn invalid(cluster: &Cluster, invalid: &Invalid, now: Timestamp) -> ClusterStatus {
-    let (reason, message) = (invalid.reason(), invalid.to_string());
-    let mut status = stalled(cluster, reason, &message, now);
-    if let Invalid::Settings(_) | Invalid::Config(_) = invalid {
-        let state = ConditionState::new(api::cluster::CONFIG_APPLIED, false, reason, message);
-        keep_others(&mut status, vec![state], cluster, now);
-    }
+/// The status of a Cluster whose spec is refused, and that has no last applied spec to run instead.
+pub fn refused(cluster: &Cluster, refusal: &Refusal, now: Timestamp) -> ClusterStatus {
+    let reason = refusal.reason;
+    let message = refusal.message.as_str();
+    let mut status = match refusal.is_transient {
+        true => waiting(cluster, reason, message, now),
+        false => stalled(cluster, reason, message, now),
+    };
+    let config = ConditionState {
+        type_: api::cluster::CONFIG_APPLIED,
+        // It is not known what running brokers have loaded.
+        holds: status.members.is_empty().then_some(false),
+        reason,
+        message: message.to_owned(),
+    };
+    let ready = ConditionState::new(api::status::READY, false, reason, message);
+    keep_others(&mut status, vec![ready, config], cluster, now);
+    status.applied_generation.get_or_insert(0);
     status
 }
 
@@ -437,17 +455,16 @@ mod tests {
     #[test]
     fn a_configuration_that_is_refused_is_not_applied() {
         let cluster = Cluster::new("shop", Default::default());
-        let of = |invalid: Invalid| {
-            let status = super::invalid(&cluster, &invalid, Timestamp::UNIX_EPOCH);
-            let held = status.conditions.into_iter();
-            held.map(|condition| (condition.type_, condition.status))
-                .collect::<Vec<_>>()
+        let refusal = Refusal::lasting(Reason::InvalidConfig, "unknown field".to_owned());
+        let status = refused(&cluster, &refusal, Timestamp::UNIX_EPOCH);
+        let has = |type_: &str, holds: &str| {
+            status
+                .conditions
+                .iter()
+                .any(|it| it.type_ == type_ && it.status == holds)
         };
-        let refused = of(Invalid::Config("unknown field".to_owned()));
-        let has = |type_: &str, status: &str| (type_.to_owned(), status.to_owned());
-        assert!(refused.contains(&has(api::cluster::CONFIG_APPLIED, "False")));
-        assert!(refused.contains(&has(api::status::STALLED, "True")));
-        assert_eq!(of(Invalid::TooMany(65)).len(), 3);
+        assert!(has(api::cluster::CONFIG_APPLIED, "False") && has(api::status::STALLED, "True"));
+        assert_eq!(status.applied_generation, Some(0));
     }
 
     #[test]

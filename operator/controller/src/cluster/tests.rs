@@ -1,5 +1,7 @@
 //! Reconciles the Cluster of an earlier release against an in-memory API server. Its broker does not respond.
 
+mod model;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -20,9 +22,10 @@ const KEY_STATEMENTS: [&str; 5] = [
 ];
 
 fn start_broker(kubernetes: &Kubernetes) {
+    let broker = json!({"name": "broker", "volumeMounts": [{"name": "client-tls", "mountPath": names::CLIENT_TLS_PATH}]});
     let pod = json!({
         "metadata": {"name": "main-0", "namespace": "shop", "labels": names::labels("main")},
-        "spec": {"nodeName": "n1", "containers": []},
+        "spec": {"nodeName": "n1", "containers": [broker]},
         "status": {"conditions": [{"type": "Ready", "status": "True"}]},
     });
     kubernetes.put(POD, pod);
@@ -38,9 +41,12 @@ fn edit(kubernetes: &Kubernetes, path: &str, change: impl FnOnce(&mut Value)) {
 async fn pass(kubernetes: &Kubernetes, context: &Context) -> Value {
     let cluster = serde_json::from_value(kubernetes.get(CLUSTER).unwrap()).unwrap();
     let now = context.environment.now();
-    Box::pin(reconcile_cluster(&cluster, context, now))
-        .await
-        .unwrap();
+    let attempt = Attempt {
+        cluster: &cluster,
+        context,
+        now,
+    };
+    Box::pin(reconcile_cluster(&attempt, None)).await.unwrap();
     let status = kubernetes.get(CLUSTER).unwrap()["status"].take();
     let mut conditions = status["conditions"].as_array().unwrap().iter();
     conditions
@@ -60,6 +66,7 @@ fn applied(kubernetes: &Kubernetes) -> (Value, Value) {
 async fn released_keys_and_certificates_are_adopted_unchanged() {
     let keys = |kubernetes: &Kubernetes| {
         let mut entries = entries(kubernetes);
+        entries.remove("main-config/applied.json");
         let config = entries.get_mut("main-config/main-0.conf").unwrap();
         let lines = config.lines().map(str::trim);
         let lines = lines.filter(|line| KEY_STATEMENTS.iter().any(|start| line.starts_with(start)));

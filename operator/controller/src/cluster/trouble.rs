@@ -11,6 +11,8 @@ const MAX_REASON_CHARACTERS: usize = 512;
 /// The prefix that the kubelet puts before the original error during an image pull backoff.
 const LAST_ATTEMPT: &str = "ErrImagePull: ";
 const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// After this many restarts, a backoff shows that the broker cannot run, and not that it crashed twice.
+const CRASH_LOOP_RESTARTS: i32 = 3;
 /// How long an autoscaler may take to replace a node.
 const NEW_NODE_GRACE: SignedDuration = SignedDuration::from_mins(5);
 
@@ -190,6 +192,15 @@ impl Trouble {
             _ => None,
         }
     }
+}
+
+/// Whether a pod's broker has crashed repeatedly, and waits for its next start.
+pub fn keeps_crashing(pod: &Pod) -> bool {
+    broker(pod).is_some_and(|broker| {
+        let waiting = broker.state.as_ref().and_then(|it| it.waiting.as_ref());
+        broker.restart_count >= CRASH_LOOP_RESTARTS
+            && waiting.is_some_and(|it| it.reason.as_deref() == Some(CRASH_LOOP))
+    })
 }
 
 fn broker(pod: &Pod) -> Option<&ContainerStatus> {

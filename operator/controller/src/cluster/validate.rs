@@ -16,11 +16,12 @@ use reconcile::Bootstrap;
 use super::archive_keys::ArchiveKeys;
 use super::certificates::{self, Certificates, Listener, Sources};
 use super::dereference::Found;
+use super::hold::Hold;
 use super::links::{self, Login, Remote};
 use super::maintenance::Window;
 use super::storage_keys::StorageKeys;
 use super::trouble::Trouble;
-use super::{build, claim_settings, memory_limit, volumes};
+use super::{build, claim_settings, last_applied, memory_limit, volumes};
 use crate::names;
 use crate::pod::{Extensions, PodDefaults};
 
@@ -36,6 +37,8 @@ pub struct ValidCluster {
     pub image: String,
     /// Why `image` is still that of the running brokers, and not the desired one.
     pub postponed_update: Option<String>,
+    /// What stays as it was last applied.
+    pub hold: Hold,
     /// The pods mount the UID of their volume claim.
     pub passes_volume_id: bool,
     /// The installation's pod settings, with the pull Secrets that this Cluster's pods get.
@@ -218,6 +221,7 @@ pub fn validate(
             .clone()
             .unwrap_or_else(|| default_image.to_owned()),
         postponed_update: None,
+        hold: Hold::default(),
         passes_volume_id: true,
         leftover: leftover(&pools, found)?,
         pools,
@@ -246,6 +250,7 @@ pub fn validate(
     }
     build::check_extensions(&valid).map_err(Invalid::Field)?;
     claim_settings::check(&valid.pools, found).map_err(Invalid::Field)?;
+    last_applied::check(&valid, found)?;
     Ok(valid)
 }
 
@@ -528,9 +533,9 @@ impl ValidCluster {
 
     /// The URL of a listener that does not use WebSocket.
     pub fn url(&self, listener: Listener, host: &str, port: i32) -> String {
-        let scheme = match self.certificates.of(listener) {
-            Some(_) => "tls",
-            None => "nats",
+        let scheme = match listener.has_tls(&self.spec) {
+            true => "tls",
+            false => "nats",
         };
         format!("{scheme}://{host}:{port}")
     }
@@ -549,9 +554,9 @@ impl ValidCluster {
 
     /// The WebSocket URL for a given host.
     pub fn websocket_url_at(&self, host: &str) -> String {
-        let scheme = match self.certificates.of(Listener::WebSocket) {
-            Some(_) => "wss",
-            None => "ws",
+        let scheme = match Listener::WebSocket.has_tls(&self.spec) {
+            true => "wss",
+            false => "ws",
         };
         format!("{scheme}://{host}:{}", names::WEBSOCKET_PORT)
     }

@@ -30,7 +30,8 @@ pub struct ClusterView {
     /// The revisions of the certificates whose CAs are copied into Users' Secrets.
     pub certificate_revisions: Vec<String>,
     pub brokers: Brokers,
-    mqtt: Option<MqttListener>,
+    /// The MQTT URL that brokers serve now.
+    mqtt_url: Option<String>,
     /// The replica count of the accounts' MQTT streams, if the Cluster stores such streams.
     pub mqtt_replicas: Option<u16>,
     pub is_hibernated: bool,
@@ -72,11 +73,21 @@ impl ClusterView {
         let brokers: u64 = pools.filter_map(|pool| pool["replicas"].as_u64()).sum();
         let brokers = u16::try_from(brokers).unwrap_or(u16::MAX);
         let domain = spec["jetstream"]["domain"].as_str();
+        let namespace = object.metadata.namespace.clone().unwrap_or_default();
+        let name = object.metadata.name.clone().unwrap_or_default();
+        let served = &object.data["status"]["endpoints"];
+        let host = format!("{}.{namespace}.svc", names::mqtt_service(&name));
+        let mqtt_url = match served_url(object) {
+            Some(_) => served["mqtt"].as_str().map(str::to_owned),
+            None => mqtt.as_ref().map(|mqtt| names::mqtt_url(mqtt, &host)),
+        };
         ClusterView {
-            namespace: object.metadata.namespace.clone().unwrap_or_default(),
-            name: object.metadata.name.clone().unwrap_or_default(),
+            namespace,
+            name,
             encrypts: served_url(object).map_or(tls.is_object(), |url| url.starts_with("tls:")),
-            verifies: tls["verify"] == true,
+            verifies: served["clientVerify"]
+                .as_bool()
+                .unwrap_or(tls["verify"] == true),
             certificate_revisions: certificate_revisions(object),
             brokers: Brokers {
                 count: brokers,
@@ -88,7 +99,7 @@ impl ClusterView {
             mqtt_replicas: mqtt
                 .as_ref()
                 .and_then(|mqtt| mqtt.local_replicas(brokers, domain)),
-            mqtt,
+            mqtt_url,
             awaited_restore: awaited_restore(object),
             is_hibernated: spec["hibernated"] == true,
             shares_accounts: spec["gateway"].is_object() || spec["keysFrom"].is_object(),
@@ -149,12 +160,13 @@ impl ClusterView {
 
     /// The MQTT URL inside Kubernetes, if that listener is enabled.
     pub fn mqtt_url(&self) -> Option<String> {
-        let host = format!("{}.{}.svc", names::mqtt_service(&self.name), self.namespace);
-        Some(names::mqtt_url(self.mqtt.as_ref()?, &host))
+        self.mqtt_url.clone()
     }
 
     pub fn encrypts_mqtt(&self) -> bool {
-        self.mqtt.as_ref().is_some_and(|mqtt| mqtt.tls.is_some())
+        self.mqtt_url
+            .as_ref()
+            .is_some_and(|url| url.starts_with("mqtts:"))
     }
 
     /// The client URL inside Kubernetes, which points to the brokers' Service.
@@ -210,7 +222,7 @@ pub fn interest(object: &ClusterObject) -> Value {
         "generation": object.metadata.generation,
         "deleted": object.metadata.deletion_timestamp.is_some(),
         "ready": status,
-        "url": served_url(object),
+        "endpoints": object.data["status"]["endpoints"],
         "approvals": approvals(object),
         "restore": awaited_restore(object),
         "certificates": certificate_revisions(object),

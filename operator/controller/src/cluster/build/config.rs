@@ -3,6 +3,7 @@
 //! Each server has its own complete file. A hash of the file and of the certificates that it names is in the server's metadata,
 //! so a running server reports which configuration it has loaded.
 
+mod kept;
 mod links;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::super::authority::Authority;
 use super::super::certificates::Listener;
+use super::super::last_applied::LastApplied;
 use super::super::overrides::Overrides;
 use super::super::route_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 use super::super::validate::{ValidCluster, ValidPool};
@@ -25,8 +27,11 @@ use crate::names;
 const HASH_BYTES: usize = 8;
 
 /// One server's configuration.
+#[derive(Default)]
 pub struct Config {
-    pub text: String,
+    /// The text of each of its files, by name.
+    pub files: BTreeMap<String, String>,
+    /// The hash in the file that its pod reads.
     pub hash: String,
 }
 
@@ -53,30 +58,40 @@ pub fn render(
     servers
         .iter()
         .map(|(pool, server)| {
-            let mut text = String::new();
+            let mut desired = String::new();
             // Writing to a `String` cannot fail.
-            write(&mut text, cluster, pool, server, &routes, &pins).ok();
-            let hash = hash(&format!("{text}{revision}"), cluster);
-            let key = names::CONFIG_METADATA;
-            writeln!(
-                text,
-                "server_metadata {{ {key}: {}{revision} }}",
-                quoted(&hash)
-            )
-            .ok();
-            (server.clone(), Config { text, hash })
+            write(&mut desired, cluster, pool, server, &routes, &pins).ok();
+            let files = &cluster.hold.files;
+            let own = files.slot_of(server);
+            let mut config = Config::default();
+            for slot in files.slots(server) {
+                let stored = files.kept(server, slot);
+                let text = stored.map_or_else(|| desired.clone(), |it| kept::refresh(it, &desired));
+                let hash = hash(&format!("{text}{revision}"), cluster);
+                let metadata = format!("{}: {}{revision}", names::CONFIG_METADATA, quoted(&hash));
+                let text = format!("{text}server_metadata {{ {metadata} }}\n");
+                config.files.insert(slot.file(server), text);
+                if slot == own {
+                    config.hash = hash;
+                }
+            }
+            (server.clone(), config)
         })
         .collect()
 }
 
-/// The configuration of one server, without routes to the others.
+/// The draft configuration of the first server.
 pub fn sample(cluster: &ValidCluster) -> String {
+    let pool = cluster.pools.first();
+    let text = pool.map(|pool| draft(cluster, pool, &names::server(&pool.stateful_set, 0)));
+    text.unwrap_or_default()
+}
+
+/// The configuration of one server, without routes to the others.
+pub fn draft(cluster: &ValidCluster, pool: &ValidPool, server: &str) -> String {
     let mut text = String::new();
-    if let Some(pool) = cluster.pools.first() {
-        let server = names::server(&pool.stateful_set, 0);
-        let any_pin = "0".repeat(64);
-        write(&mut text, cluster, pool, &server, &[], &[&any_pin]).ok();
-    }
+    let any_pin = "0".repeat(64);
+    write(&mut text, cluster, pool, server, &[], &[&any_pin]).ok();
     text
 }
 
@@ -117,10 +132,9 @@ pub fn secret(
     let remotes = cluster.remotes.iter().flat_map(|remote| &remote.resolved);
     files.extend(remotes.flat_map(|remote| remote.files()));
     files.extend(cluster.token_login.file());
-    files.extend(configs.iter().map(|(server, config)| {
-        let text = config.text.clone().into_bytes();
-        (names::config_file(server), ByteString(text))
-    }));
+    files.extend(cluster.hold.record.as_ref().and_then(LastApplied::file));
+    let texts = configs.values().flat_map(|config| config.files.clone());
+    files.extend(texts.map(|(name, text)| (name, ByteString(text.into_bytes()))));
     opaque(cluster, &names::config_secret(&cluster.name), files)
 }
 

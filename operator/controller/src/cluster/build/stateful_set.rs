@@ -58,10 +58,10 @@ pub fn stateful_set(cluster: &ValidCluster, pool: &ValidPool, servers: u16) -> S
             }),
             persistent_volume_claim_retention_policy: Some(retention()),
             selector: LabelSelector {
-                match_labels: Some(labels.clone()),
+                match_labels: Some(labels),
                 ..LabelSelector::default()
             },
-            template: template(cluster, pool, labels),
+            template: template(cluster, pool),
             volume_claim_templates: Some(vec![claim(cluster, pool)]),
             ..StatefulSetSpec::default()
         }),
@@ -99,14 +99,14 @@ fn claim(cluster: &ValidCluster, pool: &ValidPool) -> PersistentVolumeClaim {
     }
 }
 
-fn template(
-    cluster: &ValidCluster,
-    pool: &ValidPool,
-    labels: BTreeMap<String, String>,
-) -> PodTemplateSpec {
+/// The pod template of a pool: the last applied one while that must stay.
+pub fn template(cluster: &ValidCluster, pool: &ValidPool) -> PodTemplateSpec {
+    if let Some(applied) = cluster.hold.templates.get(&pool.name) {
+        return applied.clone();
+    }
     let more = cluster.spec.pod_template.clone().unwrap_or_default();
     let mut all_labels = more.labels;
-    all_labels.extend(labels);
+    all_labels.extend(names::pool_selector(&cluster.name, &pool.name));
     let mut annotations = more.annotations;
     if !more.service_account_annotations.is_empty() {
         let identity = hash(&more.service_account_annotations);
@@ -168,7 +168,7 @@ fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
 }
 
 fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {
-    let config = format!("{}/$(POD_NAME).conf", names::CONFIG_PATH);
+    let config = cluster.hold.files.slot.argument();
     Container {
         name: names::CONTAINER.to_owned(),
         image: Some(cluster.image.clone()),

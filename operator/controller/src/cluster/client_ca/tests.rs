@@ -69,14 +69,13 @@ impl Model {
         self.switch_time = times.get(&Listener::Client).copied();
         let client = self.found.kept_tls[&Listener::Client].clone();
         client.check(false).unwrap();
-        let applied = if self.do_brokers_load {
-            "True"
-        } else {
-            "False"
+        let (applied, reason) = match self.do_brokers_load {
+            true => ("True", "Applied"),
+            false => ("False", "Reloading"),
         };
         let status = json!({
             "conditions": [{
-                "type": CONFIG_APPLIED, "status": applied, "reason": "Any", "message": "",
+                "type": CONFIG_APPLIED, "status": applied, "reason": reason, "message": "",
                 "lastTransitionTime": "2030-01-01T00:00:00Z",
             }],
             "certificates": [{"listener": "client", "revision": client.revision()}],

@@ -35,6 +35,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         mqtt_waits_by_default: false,
         image: String::new(),
         postponed_update: None,
+        hold: Default::default(),
         passes_volume_id: true,
         pools: vec![pool],
         bootstrap: reconcile::Bootstrap {

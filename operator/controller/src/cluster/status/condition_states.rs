@@ -13,6 +13,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use super::super::certificates::{Listener, TlsSecret};
 use super::super::drains::Evictable;
 use super::super::fleet::{self, ConfigState, PodState, Server};
+use super::super::observe::Observed;
 use super::super::roll::{self, Decision};
 use super::super::scale::Next;
 use super::super::trouble::Trouble;
@@ -32,7 +33,7 @@ pub fn all(
     update: Option<&UpdateStatus>,
     now: Timestamp,
 ) -> Vec<ConditionState> {
-    let quorum = quorum(situation);
+    let quorum = quorum(situation.observed);
     let upgrading = upgrading(situation);
     let resizing = resizing(situation);
     let config = config(situation);
@@ -51,9 +52,13 @@ pub fn all(
         ready,
         reconciling,
         stalled,
-        available(situation, &quorum),
+        match situation.valid.spec.hibernated {
+            true => ConditionState::new(AVAILABLE, false, Reason::Hibernated, HIBERNATED),
+            false => available(situation.servers, &quorum),
+        },
         quorum,
-        catching_up(situation, now).unwrap_or_else(|| with_drains(situation, safe(situation))),
+        catching_up(situation, now)
+            .unwrap_or_else(|| with_drains(situation, safe(situation.servers, situation.observed))),
         upgrading,
         resizing,
         config,
@@ -204,8 +209,8 @@ fn kept_certificate(
     Some(ConditionState::new(type_, holds, problem.reason(), message))
 }
 
-fn quorum(situation: &Situation<'_>) -> ConditionState {
-    if situation.observed.servers.is_empty() {
+pub fn quorum(observed: &Observed) -> ConditionState {
+    if observed.servers.is_empty() {
         return ConditionState {
             type_: QUORUM_HEALTHY,
             holds: None,
@@ -213,12 +218,12 @@ fn quorum(situation: &Situation<'_>) -> ConditionState {
             message: "no broker responds on its monitoring port".to_owned(),
         };
     }
-    match &situation.observed.meta_leader {
+    match &observed.meta_leader {
         Some(leader) => {
             let message = format!("broker {leader} is the meta leader");
             ConditionState::new(QUORUM_HEALTHY, true, Reason::Leader, message)
         }
-        None if let Some(store) = stores::returning(&situation.observed.quorum) => {
+        None if let Some(store) = stores::returning(&observed.quorum) => {
             store.condition(QUORUM_HEALTHY, false)
         }
         None => {
@@ -231,11 +236,7 @@ fn quorum(situation: &Situation<'_>) -> ConditionState {
 }
 
 /// The `Available` condition: whether clients can use the cluster, even while a server is down.
-fn available(situation: &Situation<'_>, quorum: &ConditionState) -> ConditionState {
-    if situation.valid.spec.hibernated {
-        return ConditionState::new(AVAILABLE, false, Reason::Hibernated, HIBERNATED);
-    }
-    let servers = situation.servers;
+pub fn available(servers: &[Server], quorum: &ConditionState) -> ConditionState {
     let ready = servers
         .iter()
         .filter(|server| server.pod == PodState::Ready);
@@ -303,11 +304,11 @@ fn with_drains(situation: &Situation<'_>, mut safe: ConditionState) -> Condition
     safe
 }
 
-fn safe(situation: &Situation<'_>) -> ConditionState {
-    if let Some(store) = stores::returning(&situation.observed.quorum) {
+pub fn safe(servers: &[Server], observed: &Observed) -> ConditionState {
+    if let Some(store) = stores::returning(&observed.quorum) {
         return store.condition(SAFE_TO_RESTART, false);
     }
-    for server in situation.servers {
+    for server in servers {
         let Some(stop_safety) = &server.stop_safety else {
             let message = format!(
                 "the safe-to-stop check (/safez) returned no result for broker {}",
@@ -499,11 +500,7 @@ fn config(situation: &Situation<'_>) -> ConditionState {
                 server.name
             ),
         },
-        None if situation
-            .servers
-            .iter()
-            .any(|it| it.config == ConfigState::Partial) =>
-        {
+        None if situation.servers.iter().any(|it| it.keeps_config) => {
             let message =
                 "brokers have loaded certificates and logins; other changes wait for a restart";
             ConditionState::new(CONFIG_APPLIED, false, Reason::RestartRequired, message)

@@ -41,6 +41,15 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied, observed: &Observed) -
         .map(|url| format!("{url}/mqtt"));
     Endpoints {
         client: client_url(valid, observed),
+        client_verify: Some(
+            valid
+                .spec
+                .listeners
+                .client
+                .tls
+                .as_ref()
+                .is_some_and(|it| it.verify),
+        ),
         client_external: external(Some(clients), |host| valid.client_url_at(host)),
         client_node_port: node_port(Some(clients), names::CLIENT_PORT),
         websocket,

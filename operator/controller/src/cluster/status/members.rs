@@ -46,7 +46,9 @@ fn member(former: Option<&Member>, situation: &Situation<'_>, server: &Server) -
             let former = former.and_then(|former| former.storage_used);
             Quantity::from_bytes(BYTES.follow(former.map(Quantity::bytes), bytes))
         }),
-        up_to_date: !server.outdated && server.config == ConfigState::Current,
+        up_to_date: server.config == ConfigState::Current
+            && !(server.outdated || server.is_postponed || server.keeps_config)
+            && valid.hold.refusal.is_none(),
         evacuating: server
             .stop_safety
             .as_ref()

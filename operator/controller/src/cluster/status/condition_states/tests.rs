@@ -556,17 +556,17 @@ fn a_full_volume_is_reported_with_its_remedy() {
 }
 
 #[test]
-fn a_partial_reload_is_reported_once_every_broker_has_reloaded() {
+fn a_kept_configuration_is_reported_once_every_broker_has_reloaded() {
     for (other, expected) in [
         (ConfigState::Current, (NO, "RestartRequired")),
-        (ConfigState::Partial, (NO, "RestartRequired")),
         (ConfigState::Stale { requested_at: None }, (NO, "Reloading")),
         (ConfigState::Refused, (NO, "ReloadRefused")),
         (ConfigState::Unknown, (None, "NoAnswer")),
     ] {
         let mut world = World::new();
         world.awaits_window();
-        world.servers[0].config = ConfigState::Partial;
+        world.servers[0].config = ConfigState::Current;
+        world.servers[0].keeps_config = true;
         world.servers[1].config = other;
         assert_eq!(world.condition(CONFIG_APPLIED), expected);
         assert_eq!(world.condition(READY).0, Some(expected.0.is_some()));
