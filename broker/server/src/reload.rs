@@ -3,7 +3,7 @@
 //! Everything that can fail is done first; only then does the server change, so that a reload that
 //! fails changes nothing. JetStream alone may stay off although it should be on; the next reload tries it again.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use anyhow::bail;
 use engine::Engine;
@@ -18,7 +18,7 @@ use rustls::ServerConfig;
 use settings::flags::Flags;
 use settings::options::Port;
 use settings::reload::{Part, Plan};
-use settings::{Options, Source, unserved};
+use settings::{Options, unserved};
 use sockets::{
     ClusterOptions, GatewayOptions, Hub, LeafOptions, MqttOptions, RouteUrl, TlsOptions,
     WebSocketOptions,
@@ -136,49 +136,20 @@ impl Reloader {
     }
 
     /// Reads and applies the configuration. Logs the outcome, and also returns the error for the requester.
-    /// With `allows_partial`, a reload that fails is repeated for certificates and credentials alone.
-    pub fn reload(&self, allows_partial: bool) -> Result<(), String> {
-        let mut outcome = self.try_reload(false);
-        if allows_partial && let Err(error) = &outcome {
-            tracing::warn!("Reloading only certificates and credentials: {error:#}");
-            outcome = (self.try_reload(true)).map_err(|it| it.context(format!("{error:#}")));
-        }
-        outcome.map_err(|error| {
+    pub fn reload(&self) -> Result<(), String> {
+        self.try_reload().map_err(|error| {
             let reason = format!("{error:#}");
             tracing::error!("Failed to reload server configuration: {reason}");
             reason
         })
     }
 
-    fn read_credentials(&self, running: &Options) -> anyhow::Result<Options> {
-        // The certificates of new listeners may not be mounted yet. `prepare` reads those that are needed now.
-        let read_file = &|path: &Path| match path.extension().and_then(|it| it.to_str()) {
-            Some("crt" | "key") if !path.exists() => Ok(String::new()),
-            _ => std::fs::read_to_string(path),
-        };
-        let new = with_source(|source| {
-            let source = Source {
-                read_file,
-                environment: source.environment,
-            };
-            Options::from_flags_and_file(&self.flags, &source)
-        })?;
-        let Some(part) = running.with_credentials_of(&new) else {
-            bail!("changes to TLS options, remotes or the anonymous login need a complete reload");
-        };
-        part.validate()?;
-        Ok(part)
-    }
-
-    fn try_reload(&self, is_partial: bool) -> anyhow::Result<()> {
+    fn try_reload(&self) -> anyhow::Result<()> {
         let mut configured = self.configured.lock();
         if configured.config_file.is_none() {
             bail!("can only reload config when a file is provided using -c or --config");
         }
-        let mut new = match is_partial {
-            true => self.read_credentials(&configured)?,
-            false => with_source(|source| Options::from_flags_and_file(&self.flags, source))?,
-        };
+        let mut new = with_source(|source| Options::from_flags_and_file(&self.flags, source))?;
         crate::old_store::refuse_pin(&new)?;
         let plan = configured.reload_into(&new)?;
         let before = self.bound.apply(configured.clone());

@@ -252,7 +252,7 @@ fn services(options: &Options, reloader: &Arc<Reloader>) -> SystemServices {
         ClaimsService::start(trust.resolver.clone(), hub, sources, &system_account);
     }
     let reload = reloader.clone();
-    let reload = Box::new(move |allows_partial| reload.reload(allows_partial));
+    let reload = Box::new(move || reload.reload());
     let services = system::start(sources.clone(), hub, &system_account, reload);
     services.publish_ocsp_rejections(&trust.ocsp_registry);
     // A client whose login fetched its account may request its user info at once.
@@ -313,7 +313,7 @@ async fn handle_signals(
                 let reloading = reloader.clone();
                 // Reloading reads files, so it blocks. It logs its own outcome.
                 let reloaded = tokio::task::spawn_blocking(move || {
-                    reloading.reload(false).ok();
+                    reloading.reload().ok();
                     reloading.current_options()
                 });
                 // The reload may have turned JetStream on, which brings a system account.

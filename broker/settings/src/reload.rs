@@ -9,10 +9,7 @@ mod show;
 
 use std::collections::BTreeSet;
 
-use crate::options::{JetStream, LoginProof, Options};
-
-/// The key in a server's metadata that is present while a partial reload has left changes for a restart.
-pub const RESTART_METADATA: &str = "weir_restart_required";
+use crate::options::{JetStream, Options};
 
 /// A part of a server that takes in changes as one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,45 +82,6 @@ impl Options {
             ));
         }
         Ok(changes::between(self, new))
-    }
-
-    /// Returns these options with the credentials and metadata of `new`, and with [`RESTART_METADATA`] if more differs.
-    ///
-    /// No other option is taken, because it may be safe only together with one that needs a restart. Renewed certificates
-    /// need no option: every reload reads their files.
-    ///
-    /// Returns `None` if the credentials may not suit the running options. For example, a new anonymous login may rely on
-    /// client certificates, and a new CA on `verify` being off.
-    pub fn with_credentials_of(&self, new: &Options) -> Option<Options> {
-        let mut part = Options {
-            config_digest: new.config_digest.clone(),
-            server_metadata: new.server_metadata.clone(),
-            logins: new.logins.clone(),
-            token_issuers: new.token_issuers.clone(),
-            ..self.clone()
-        };
-        if let (Some(tls), Some(new)) = (&mut part.cluster.tls, &new.cluster.tls) {
-            tls.pinned_certs.clone_from(&new.pinned_certs);
-        }
-        part.leafnodes.take_credentials(&new.leafnodes)?;
-        let listeners = [
-            (&self.tls, &new.tls),
-            (&self.websocket.tls, &new.websocket.tls),
-            (&self.mqtt.tls, &new.mqtt.tls),
-            (&self.leafnodes.tls, &new.leafnodes.tls),
-            (&self.gateway.tls, &new.gateway.tls),
-        ];
-        let changes_tls = part.cluster.tls != new.cluster.tls
-            || (listeners.iter()).any(|(old, new)| old.is_some() && old != new);
-        let mut added = new.logins.iter().filter(|it| !self.logins.contains(it));
-        if changes_tls || added.any(|it| it.proof == LoginProof::Anonymous) {
-            return None;
-        }
-        if part != *new {
-            part.server_metadata
-                .insert(RESTART_METADATA.into(), "true".into());
-        }
-        Some(part)
     }
 
     /// Takes over every option that a running server can change, and no other.

@@ -4,7 +4,6 @@ mod callout_chain;
 pub mod credentials;
 mod diagnostics;
 mod newer_options;
-mod partial_reload;
 mod proxy;
 
 use std::time::Duration;

@@ -164,14 +164,7 @@ fn statistics(sources: &Sources, server: &ServerInfo, name: &str, body: &[u8]) -
 
 fn execute(shared: &Shared, server: &ServerInfo, command: Command, body: &[u8]) -> Vec<u8> {
     let outcome = match command {
-        Command::Reload => {
-            #[derive(Default, serde::Deserialize)]
-            struct Reload {
-                weir_partial: bool,
-            }
-            let body: Reload = super::request::options(body).unwrap_or_default();
-            (shared.reload)(body.weir_partial).map_err(|reason| (INTERNAL_ERROR, reason))
-        }
+        Command::Reload => (shared.reload)().map_err(|reason| (INTERNAL_ERROR, reason)),
         Command::LameDuck => target_cid(body).and_then(|cid| {
             let result = shared.hub.clients.notify_lame_duck(cid);
             result.map_err(|error| (INTERNAL_ERROR, error.to_string()))

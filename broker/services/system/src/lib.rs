@@ -65,8 +65,8 @@ struct Shared {
     subscriptions: Mutex<Vec<SubscriptionId>>,
 }
 
-/// See [`start`]. The argument says whether the request allows a partial reload.
-pub type Reload = Box<dyn Fn(bool) -> Result<(), String> + Send + Sync>;
+/// See [`start`].
+pub type Reload = Box<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// A queued request.
 struct Request {

@@ -87,7 +87,7 @@ impl Fixture {
             sources,
             &hub,
             SYSTEM,
-            Box::new(|_| Err("no file".to_owned())),
+            Box::new(|| Err("no file".to_owned())),
         );
         let (sender, responses) = mpsc::unbounded_channel();
         let handler = move |delivery: &Delivery<'_>| {

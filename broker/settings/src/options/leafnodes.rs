@@ -49,29 +49,6 @@ impl Leafnodes {
         self.remotes.iter().filter(|remote| !remote.disabled)
     }
 
-    /// Replaces each remote whose credentials are gone from `new` with one that differs in nothing else.
-    /// Returns `None` if there is none: other credentials may be safe only with other settings, such as `deny_exports`.
-    pub(crate) fn take_credentials(&mut self, new: &Leafnodes) -> Option<()> {
-        let has_login = |all: &[LeafRemote], remote: &LeafRemote| {
-            (all.iter()).any(|it| it.is_same_link(remote) && it.tls == remote.tls)
-        };
-        let settings = |remote: &LeafRemote| LeafRemote {
-            urls: remote.urls.iter().map(|url| redacted_url(url)).collect(),
-            credentials: None,
-            tls: None,
-            ..remote.clone()
-        };
-        let mut added = new.remotes.clone();
-        added.retain(|it| !has_login(&self.remotes, it));
-        for old in &mut self.remotes {
-            if !has_login(&new.remotes, old) {
-                let at = added.iter().position(|it| settings(it) == settings(old))?;
-                *old = added.remove(at);
-            }
-        }
-        Some(())
-    }
-
     /// How long a leafnode has to authenticate.
     pub fn authentication_timeout(&self) -> Duration {
         super::authentication_timeout(self.authorization.timeout, self.tls.as_ref())
