@@ -12,7 +12,7 @@ use super::fleet::{ConfigState, PodState, Server};
 use super::scale::{Next, Plan};
 use super::spread::{self, ATTEMPT_ANNOTATION, Attempt};
 use super::trouble::Trouble;
-use super::{Error, Pass, diagnosis, maintenance, rebalance};
+use super::{Error, Pass, diagnosis, maintenance, rebalance, volumes};
 use crate::explain::chain;
 use crate::names;
 
@@ -26,6 +26,12 @@ impl Pass<'_> {
     ) -> Result<Option<RebalanceStatus>, Error> {
         self.diagnose(actions, servers).await?;
         self.mark_requested(servers);
+        for server in servers.iter_mut() {
+            let claim = self.found.claims.get(&names::claim(&server.name));
+            let both = claim.zip(self.found.pods.get(&server.name));
+            server.outdated |=
+                both.is_some_and(|(claim, pod)| volumes::needs_restart(claim, pod, self.now));
+        }
         let mut pending = rebalance::pending(self.cluster);
         if is_quiet(servers, plan) {
             let request = pending.as_ref().map(|pending| pending.request.as_str());

@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use api::cluster::Retention;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimCondition, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::build::Sizes;
 use super::validate::ValidCluster;
 use crate::names;
+
+/// How long the kubelet gets to grow a file system in use. It tries at a pod's next sync, within about 90 s.
+const ONLINE_RESIZE_MAX: SignedDuration = SignedDuration::from_mins(2);
 
 /// The changes to make to PVCs.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -98,10 +102,30 @@ pub fn changes(
             .zip(has)
             .is_some_and(|(requested_bytes, has)| requested_bytes > has)
         {
-            changes.growing.push(name.clone());
+            changes.growing.push(match pending_resize(claim) {
+                Some(_) => {
+                    format!("{name} (its file system may need a restart of broker {server})")
+                }
+                None => name.clone(),
+            });
         }
     }
     changes
+}
+
+/// Whether a pod must restart, because its storage driver grows a file system only when it is mounted. A pod that was created
+/// since the resize became pending does not restart again.
+pub fn needs_restart(claim: &PersistentVolumeClaim, pod: &Pod, now: Timestamp) -> bool {
+    let since = pending_resize(claim).and_then(|it| it.last_transition_time.as_ref());
+    let times = since.zip(pod.metadata.creation_timestamp.as_ref());
+    times.is_some_and(|(since, created)| {
+        created.0 < since.0 && now.duration_since(since.0) >= ONLINE_RESIZE_MAX
+    })
+}
+
+fn pending_resize(claim: &PersistentVolumeClaim) -> Option<&PersistentVolumeClaimCondition> {
+    let mut conditions = claim.status.as_ref()?.conditions.iter().flatten();
+    conditions.find(|it| it.type_ == "FileSystemResizePending" && it.status == "True")
 }
 
 /// The owner references with the Cluster added or removed, according to `is_bound`. `None` if they are already correct.
@@ -156,6 +180,30 @@ mod tests {
         assert_eq!(least(3, 20), gigabytes(10));
         assert_eq!(least(1, 20), gigabytes(20));
         assert_eq!(least(3, 5), gigabytes(5));
+    }
+
+    #[test]
+    fn a_resize_that_stays_pending_restarts_its_pod_once() {
+        let at = |second| Timestamp::from_second(second).expect("a time");
+        for (status, created_s, now_s, expected) in [
+            ("True", 0, 1119, false),
+            ("True", 0, 1120, true),
+            ("True", 1130, 9000, false),
+            ("False", 0, 9000, false),
+        ] {
+            let pending = serde_json::json!({
+                "type": "FileSystemResizePending", "status": status, "lastTransitionTime": at(1000).to_string(),
+            });
+            let claim =
+                serde_json::from_value(serde_json::json!({"status": {"conditions": [pending]}}));
+            let created = at(created_s).to_string();
+            let pod = serde_json::from_value(
+                serde_json::json!({"metadata": {"creationTimestamp": created}}),
+            );
+            let is_needed =
+                needs_restart(&claim.expect("a claim"), &pod.expect("a pod"), at(now_s));
+            assert_eq!(is_needed, expected, "{status}, {created_s}, {now_s}");
+        }
     }
 
     #[test]
