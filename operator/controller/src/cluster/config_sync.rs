@@ -60,6 +60,8 @@ fn is_unhealthy(server: &Server) -> bool {
         .as_ref()
         .is_some_and(|stop_safety| !stop_safety.current);
     match server.config {
+        // Otherwise one broken broker would keep a withdrawn login valid on all the others.
+        _ if server.was_unready => false,
         ConfigState::Current => server.pod != PodState::Ready || is_behind,
         ConfigState::Unknown => server.was_offered && server.pod != PodState::Ready,
         ConfigState::Stale { .. } | ConfigState::Refused => false,
@@ -142,6 +144,9 @@ mod tests {
         // The others keep their configuration until the first server is seen to be healthy.
         servers[1].pod = PodState::Starting;
         assert_eq!(requested_at(&servers), [""; 0]);
+        servers[1].was_unready = true;
+        assert_eq!(requested_at(&servers), ["shop-2"]);
+        servers[1].was_unready = false;
         servers[1].pod = PodState::Down;
         servers[1].config = ConfigState::Unknown;
         assert_eq!(requested_at(&servers), ["shop-2"]);

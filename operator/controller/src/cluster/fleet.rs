@@ -40,6 +40,8 @@ pub struct Server {
     pub has_unloaded_options: bool,
     /// The pod was annotated to load the desired configuration.
     pub was_offered: bool,
+    /// The pod has not been ready since before that, so the configuration is not the cause.
+    pub was_unready: bool,
     pub stop_safety: Option<StopSafety>,
     /// The broker's verdict on its store.
     pub store: Option<StoreVerdict>,
@@ -133,6 +135,9 @@ pub fn assess(
                 was_offered: pod
                     .zip(hash)
                     .is_some_and(|(pod, hash)| requested_at(pod, hash).is_some()),
+                was_unready: pod
+                    .zip(hash)
+                    .is_some_and(|(pod, hash)| was_unready(pod, hash)),
                 stop_safety: observed.stop_safety.get(&name).cloned(),
                 store: observed.quorum.get(&name).and_then(|it| it.store.clone()),
                 started: pod.and_then(started),
@@ -224,6 +229,15 @@ fn has_refused(pod: &Pod, hash: &str) -> bool {
     refused.is_some_and(|refused| refused == hash)
 }
 
+fn was_unready(pod: &Pod, hash: &str) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|it| &it.conditions).flatten();
+    let unready = conditions.find(|it| it.type_ == "Ready" && it.status != "True");
+    let since = unready.and_then(|it| it.last_transition_time.as_ref());
+    since
+        .zip(requested_at(pod, hash))
+        .is_some_and(|(since, offered)| since.0 < offered)
+}
+
 /// When the pod was annotated to load the configuration with this hash.
 fn requested_at(pod: &Pod, hash: &str) -> Option<Timestamp> {
     let annotations = pod.annotations();
@@ -254,6 +268,21 @@ mod tests {
             .down_nodes
             .extend(is_node_down.then(|| "n1".to_owned()));
         trouble(&found, "shop-0").map_or_else(String::new, |it| it.to_string())
+    }
+
+    #[test]
+    fn a_pod_was_unready_only_if_that_began_before_the_offer() {
+        for (status, second, expected) in
+            [("False", 1, true), ("False", 3, false), ("True", 1, false)]
+        {
+            let annotations = json!({names::CONFIG_ANNOTATION: "a", names::CONFIG_SINCE_ANNOTATION: "2030-01-01T00:00:02Z"});
+            let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": format!("2030-01-01T00:00:0{second}Z")});
+            let pod = json!({"metadata": {"annotations": annotations}, "status": {"conditions": [ready]}});
+            assert_eq!(
+                was_unready(&serde_json::from_value(pod).unwrap(), "a"),
+                expected
+            );
+        }
     }
 
     #[test]
