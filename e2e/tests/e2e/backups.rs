@@ -421,8 +421,8 @@ async fn a_corrupt_or_incomplete_backup_is_refused_by_name() {
         ),
         (
             &manifest,
-            edited("\"version\":1", "\"version\":3"),
-            "format version 3",
+            edited("\"version\":1", "\"version\":9"),
+            "format version 9",
         ),
         (&manifest, None, "incomplete"),
     ] {
