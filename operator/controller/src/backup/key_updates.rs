@@ -85,6 +85,9 @@ pub async fn reconcile(backup: &Backup, context: &Context) -> kube::Result<Actio
     let is_late = before.as_ref().is_some_and(|it| {
         it.status == "False" && now.duration_since(it.last_transition_time.0) >= START_GRACE
     });
+    let failure = before
+        .as_ref()
+        .filter(|it| it.reason == Reason::KeysNotSaved.as_str());
     let state = match outcome {
         Ok(false) => None,
         Ok(true) => Some((
@@ -94,6 +97,10 @@ pub async fn reconcile(backup: &Backup, context: &Context) -> kube::Result<Actio
         Err(Halt::Running {
             problem: Some(why), ..
         }) if is_late => Some((Reason::KeysNotSaved, why)),
+        // A failure is reported until another attempt has succeeded.
+        Err(Halt::Running { .. }) if let Some(failure) = failure => {
+            Some((Reason::KeysNotSaved, failure.message.clone()))
+        }
         Err(Halt::Running { job, .. }) => Some((
             Reason::Running,
             format!("Job {job} is saving changed credentials"),
@@ -115,7 +122,7 @@ pub async fn reconcile(backup: &Backup, context: &Context) -> kube::Result<Actio
     if backup.status.as_ref() != Some(&status)
         && run::write_status(context, backup, &status).await?
         && let Some((reason @ Reason::KeysNotSaved, why)) = &state
-        && before.is_none_or(|it| it.reason != reason.as_str())
+        && failure.is_none()
     {
         context
             .event(&backup.object_ref(&()), EventType::Warning, *reason, why)
