@@ -37,6 +37,7 @@ mod kubernetes;
 pub mod manager;
 pub mod metrics;
 mod migration;
+mod named;
 mod names;
 pub mod options;
 mod owners;

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::context::MANAGER;
 use crate::explain::chain;
+use crate::named::get_named;
 use crate::names;
 
 use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_store};
@@ -101,7 +102,7 @@ impl Secrets {
     /// with a seed that a user provided or restored, the account's other entries go to `ACCOUNT-account-state`.
     async fn locate(&self, entry: &Entry) -> Result<Vec<(Place, Option<core::Secret>)>, String> {
         let get = async |place: Place| {
-            let found = self.api(&place).get_opt(&place.secret).await;
+            let found = get_named(&self.api(&place), &place.secret).await;
             found
                 .map(|found| (place, found))
                 .map_err(|error| chain(&error))

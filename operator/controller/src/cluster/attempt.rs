@@ -109,7 +109,7 @@ impl Attempt<'_> {
         let mut found = dereference::dereference(&cluster, self.context).await?;
         cluster.spec.keys_from = keys_from;
         last.restore_secrets(&mut found);
-        let mut valid = validate::validate(&cluster, &found, &last.image)?;
+        let mut valid = overrides::checked(validate::validate(&cluster, &found, &last.image)?)?;
         self.await_certificates(&found, &valid).await?;
         let observed = observe::observe(&found.pods, &valid.spec).await;
         hold::keep(&mut valid, &found, last, refusal);

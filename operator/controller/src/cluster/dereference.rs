@@ -18,6 +18,7 @@ use super::links::{self, References};
 use super::scale::SERVERS_ANNOTATION;
 use super::storage_keys::StorageKeys;
 use crate::context::Context;
+use crate::named::get_named;
 use crate::names;
 use crate::pod::PodDefaults;
 use crate::secrets::{OPERATOR_KEY, SYSTEM_KEY, Secrets};
@@ -235,7 +236,7 @@ async fn link_references(
     for remote in &cluster.spec.leafnode_remotes {
         let id = links::account_id(cluster, remote);
         let api: Api<DeserializeGuard<Account>> = Api::namespaced(client.clone(), &id.namespace);
-        let account = match api.get_opt(&id.name).await {
+        let account = match get_named(&api, &id.name).await {
             Ok(None) => continue,
             Ok(Some(account)) => account.0.map_err(|invalid| invalid.error),
             // The Account is in a namespace that the operator does not watch.
@@ -344,7 +345,7 @@ async fn archive_keys(
 
 async fn secret(client: &Client, namespace: &str, name: &str) -> Result<Option<Secret>, Error> {
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    api.get_opt(name).await.map_err(|source| Error::Read {
+    get_named(&api, name).await.map_err(|source| Error::Read {
         what: format!("Secret {name}"),
         source,
     })

@@ -14,7 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::config_files::{self, Files};
 use super::dereference::Found;
-use super::last_applied::{LastApplied, Templates};
+use super::last_applied::{self, LastApplied, Templates};
 use super::refusal::Refusal;
 use super::validate::ValidCluster;
 use super::{correction, maintenance};
@@ -62,6 +62,7 @@ impl ValidCluster {
             return Cow::Borrowed(self);
         };
         let mut served = self.clone();
+        served.spec.network_policy = last_applied::network_policy(&last.spec, &self.spec);
         served.spec.listeners.clone_from(&last.spec.listeners);
         served.spec.gateway.clone_from(&last.spec.gateway);
         Cow::Owned(served)

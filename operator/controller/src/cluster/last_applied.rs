@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use api::cluster::{ClusterSpec, LeafnodeRemote, Login};
+use api::cluster::{ClusterSpec, LeafnodeRemote, Login, NetworkPolicy};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{PodTemplateSpec, Secret};
 use serde::{Deserialize, Serialize};
@@ -151,6 +151,7 @@ impl LastApplied {
     /// neither need a restart nor can depend on one.
     pub fn while_postponed(&self, newest: &ClusterSpec) -> ClusterSpec {
         let kept = self.while_refused(newest);
+        let network_policy = network_policy(&self.spec, newest);
         let newest = newest.clone();
         // There is no `..`, so that a new field fails to compile until it is decided whether it waits.
         ClusterSpec {
@@ -182,7 +183,7 @@ impl LastApplied {
             log_level: newest.log_level,
             storage: newest.storage,
             pod_disruption_budget: newest.pod_disruption_budget,
-            network_policy: newest.network_policy,
+            network_policy,
             allowed_namespaces: newest.allowed_namespaces,
             namespace_quotas: newest.namespace_quotas,
             bridges: newest.bridges,
@@ -199,8 +200,29 @@ impl LastApplied {
 fn current_remote(applied: &LeafnodeRemote, newest: &ClusterSpec) -> Option<LeafnodeRemote> {
     let mut remotes = newest.leafnode_remotes.iter();
     let newest = remotes.find(|it| it.name == applied.name)?;
-    let is_same = newest.urls == applied.urls && newest.account_ref == applied.account_ref;
-    Some(if is_same { newest } else { applied }.clone())
+    let mut remote = applied.clone();
+    if newest.urls == applied.urls && newest.account_ref == applied.account_ref {
+        remote.credentials_secret_name = newest.credentials_secret_name.clone();
+        remote.tls = newest.tls.clone().or(remote.tls);
+    }
+    Some(remote)
+}
+
+/// The NetworkPolicy of `newest` for brokers that still have the listeners of `applied`. A port that `newest` no longer has
+/// keeps its peers, because a list that was removed together with its listener would admit everyone.
+pub fn network_policy(applied: &ClusterSpec, newest: &ClusterSpec) -> NetworkPolicy {
+    let kept = &applied.network_policy;
+    let mut policy = newest.network_policy.clone();
+    if applied.listeners.mqtt.is_some() && newest.listeners.mqtt.is_none() {
+        policy.mqtt_from.clone_from(&kept.mqtt_from);
+    }
+    if applied.listeners.leafnode.is_some() && newest.listeners.leafnode.is_none() {
+        policy.leafnodes_from.clone_from(&kept.leafnodes_from);
+    }
+    if applied.gateway.is_some() && newest.gateway.is_none() {
+        policy.gateways_from.clone_from(&kept.gateways_from);
+    }
+    policy
 }
 
 /// Refuses the changes that cannot be made to what was applied. Admission lets them through while the previous spec is not

@@ -12,6 +12,7 @@ use reconcile::logins::{Logins, Stored};
 
 use super::validate::ValidCluster;
 use crate::conditions::ConditionState;
+use crate::named::get_named;
 
 const CREDS_KEY: &str = "user.creds";
 /// How many problems the condition lists.
@@ -50,7 +51,7 @@ pub fn secrets(cluster: &Cluster) -> impl Iterator<Item = String> {
 
 async fn creds(client: &Client, id: &ResourceId, cluster: &str) -> kube::Result<Stored> {
     let api: Api<DeserializeGuard<User>> = Api::namespaced(client.clone(), &id.namespace);
-    let user = visible(api.get_opt(&id.name).await)?.and_then(|user| user.0.ok());
+    let user = visible(get_named(&api, &id.name).await)?.and_then(|user| user.0.ok());
     // All these cases get the same message, because the User may be in a namespace that the Cluster's owner cannot see.
     let is_here = |user: &User| {
         user.status
@@ -75,7 +76,7 @@ async fn creds(client: &Client, id: &ResourceId, cluster: &str) -> kube::Result<
 async fn entry(client: &Client, namespace: &str, reference: &SecretKeyRef) -> kube::Result<Stored> {
     let SecretKeyRef { name, key } = reference;
     let api: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    let bytes = visible(api.get_opt(name).await)?.and_then(|secret| secret.data?.remove(key));
+    let bytes = visible(get_named(&api, name).await)?.and_then(|secret| secret.data?.remove(key));
     let text = bytes.and_then(|bytes| String::from_utf8(bytes.0).ok());
     let missing = || format!("Secret {name} does not exist or has no UTF-8 entry {key}");
     Ok(text.map(reconcile::Secret::new).ok_or_else(missing))

@@ -69,9 +69,7 @@ impl ClusterView {
         let created = object.metadata.creation_timestamp.as_ref();
         // The Cluster itself reports a listener that cannot be read.
         let mqtt = serde_json::from_value::<MqttListener>(spec["listeners"]["mqtt"].clone()).ok();
-        let pools = spec["pools"].as_array().into_iter().flatten().chain([spec]);
-        let brokers: u64 = pools.filter_map(|pool| pool["replicas"].as_u64()).sum();
-        let brokers = u16::try_from(brokers).unwrap_or(u16::MAX);
+        let brokers = broker_count(object);
         let domain = spec["jetstream"]["domain"].as_str();
         let namespace = object.metadata.namespace.clone().unwrap_or_default();
         let name = object.metadata.name.clone().unwrap_or_default();
@@ -179,6 +177,20 @@ impl ClusterView {
     }
 }
 
+/// The number of brokers that the Cluster is to have. While its spec is not applied, that is the number in its status:
+/// a refused commit must not change the replicas of streams.
+fn broker_count(object: &ClusterObject) -> u16 {
+    let spec = &object.data["spec"];
+    let status = &object.data["status"];
+    let pools = spec["pools"].as_array().into_iter().flatten().chain([spec]);
+    let stated = pools.filter_map(|pool| pool["replicas"].as_u64()).sum();
+    let is_applied = status["appliedGeneration"].as_i64() == object.metadata.generation;
+    let servers = status["servers"].as_str().filter(|_| !is_applied);
+    let running = servers.and_then(|servers| servers.split_once('/')?.1.parse().ok());
+    let count: u64 = running.filter(|count| *count > 0).unwrap_or(stated);
+    u16::try_from(count).unwrap_or(u16::MAX)
+}
+
 fn served_url(object: &ClusterObject) -> Option<&str> {
     object.data["status"]["endpoints"]["client"].as_str()
 }
@@ -222,6 +234,7 @@ pub fn interest(object: &ClusterObject) -> Value {
         "generation": object.metadata.generation,
         "deleted": object.metadata.deletion_timestamp.is_some(),
         "ready": status,
+        "brokers": broker_count(object),
         "endpoints": object.data["status"]["endpoints"],
         "approvals": approvals(object),
         "restore": awaited_restore(object),

@@ -589,3 +589,63 @@ async fn brokers_are_observed_although_no_spec_can_be_run() {
     world.reconcile().await;
     assert_eq!(world.kubernetes.writes(), [""; 0]);
 }
+
+#[tokio::test]
+async fn a_name_that_no_secret_can_have_stops_no_withdrawal() {
+    let mut world = World::new(Commit::new(&[Field::Login], Restarts::Now)).await;
+    let token = json!({"name": "hub/creds", "key": "key"});
+    edit(&world.kubernetes, CLUSTER, |it| {
+        it["spec"]["logins"][0]["tokenSecretRef"] = token;
+    });
+    world.settle().await;
+    assert_eq!(world.runs("main-0"), BTreeSet::new());
+}
+
+#[tokio::test]
+async fn a_refused_commit_does_not_change_the_brokers_that_streams_count_on() {
+    let mut world = World::new(Commit::default()).await;
+    edit(&world.kubernetes, CLUSTER, |it| {
+        it["spec"] = json!({"replicas": 1, "configOverrides": {"server_name": "a"}});
+        it["metadata"]["generation"] = 99.into();
+    });
+    world.settle().await;
+    let object = serde_json::from_value(world.kubernetes.get(CLUSTER).unwrap()).unwrap();
+    let view = crate::topology::clusters::ClusterView::of(&object);
+    assert_eq!(usize::from(view.brokers.count), BROKERS.len());
+}
+
+#[tokio::test]
+async fn a_listener_whose_removal_waits_keeps_its_peers() {
+    for restarts in [Restarts::Later, Restarts::Manual] {
+        let mut world = World::new(Commit::new(&[Field::Mqtt], restarts)).await;
+        let peers = json!([{"ipBlock": {"cidr": "10.1.0.0/16"}}]);
+        edit(&world.kubernetes, CLUSTER, |it| {
+            it["spec"]["networkPolicy"]["mqttFrom"] = peers.clone();
+        });
+        world.settle().await;
+        world.commit_and_check(Commit::new(&[], restarts)).await;
+        let path = "/apis/networking.k8s.io/v1/namespaces/shop/networkpolicies/main";
+        let policy = world.kubernetes.get(path).unwrap();
+        assert_eq!(policy["spec"]["ingress"][3]["from"], peers, "{restarts:?}");
+    }
+}
+
+#[test]
+fn a_refused_commit_changes_only_the_secrets_of_a_remote() {
+    let spec = |secret: &str, denied: &[&str]| {
+        let remote = json!({
+            "name": "hub", "accountRef": {"name": "a"}, "urls": ["tls://hub.example:7422"],
+            "credentialsSecretName": secret, "denyExports": denied
+        });
+        json!({"leafnodeRemotes": [remote]})
+    };
+    let record = json!({
+        "generation": 1, "spec": spec("old", &["secret.>"]), "image": "", "templates": {}, "secrets": {}
+    });
+    let last: crate::cluster::last_applied::LastApplied = serde_json::from_value(record).unwrap();
+    let kept = last.while_refused(&serde_json::from_value(spec("new", &[">.bad"])).unwrap());
+    assert_eq!(
+        kept,
+        serde_json::from_value(spec("new", &["secret.>"])).unwrap()
+    );
+}
