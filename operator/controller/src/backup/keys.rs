@@ -6,7 +6,7 @@
 pub mod latest;
 pub mod tenant_users;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::backup::{JobSettings, RESTORED_ANNOTATION};
 use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Reason, Restore, Stream, User};
@@ -414,7 +414,7 @@ async fn arrange(
             _ => own.push(secret),
         }
     }
-    let awaited: Vec<String> = parse(bundle, ACCOUNTS_FILE).unwrap_or_default();
+    let awaited = awaited_accounts(bundle, &saved);
     let has_tenants =
         !copies.is_empty() || !saved.is_empty() || awaited.iter().any(|it| it.contains('/'));
     if !starts_cluster || !has_tenants {
@@ -426,6 +426,27 @@ async fn arrange(
     all.extend(tenant_users::place(restore, &accounts, &users, saved)?);
     all.extend(own);
     Ok(all)
+}
+
+/// The accounts that have streams or credentials to restore.
+fn awaited_accounts(bundle: &Bundle, saved: &[tenant_users::Saved]) -> Vec<String> {
+    let mut names: BTreeSet<String> = parse(bundle, ACCOUNTS_FILE).unwrap_or_default();
+    names.extend(saved.iter().map(|it| it.account.clone()));
+    names.into_iter().collect()
+}
+
+/// Puts the Cluster's copy of an account's keys back beside its ledger, from where an Account that is applied later gets them.
+fn add_copy(ledger: &mut Secret, end: &str, index: &Index, bundle: &Bundle) -> Result<(), String> {
+    // The name starts with that of the Cluster that saved the copy, which may be a predecessor of the ledger's.
+    let suffix = format!("{end}{COPY_SUFFIX}");
+    for (name, role) in &index.secrets {
+        if matches!(role, Role::SeedCopy { .. }) && name.ends_with(&suffix) {
+            let copy: Secret = parse(bundle, &secret_path(name))?;
+            let data = ledger.data.get_or_insert_default();
+            data.extend(copy.data.unwrap_or_default());
+        }
+    }
+    Ok(())
 }
 
 /// The Secrets that the restore target needs, renamed for that target.
@@ -440,7 +461,7 @@ fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Ro
         .as_ref()
         .map(|reference| &*reference.name);
     let mut secrets = Vec::new();
-    for (name, mut role) in index.secrets {
+    for (name, mut role) in index.secrets.iter().cloned() {
         if account.is_some()
             && (role.account() != account || matches!(role, Role::TenantUser { .. }))
         {
@@ -465,6 +486,7 @@ fn secrets_of(bundle: &Bundle, settings: &JobSettings) -> Result<Vec<(Secret, Ro
             }
             Role::Ledger(end) => {
                 secret.metadata.name = Some(format!("{cluster}{end}"));
+                add_copy(&mut secret, end, &index, bundle)?;
                 if let Some(ledger) = secret
                     .data
                     .as_mut()
@@ -571,12 +593,23 @@ mod tests {
         let expected = [
             ("new-ledger-excluded", false),
             ("main-ledger-shop-keys", true),
-            ("new-ledger-shop", false),
+            ("new-ledger-shop", true),
             ("new-managed-client-ca", true),
             ("new-keys", true),
         ];
         assert_eq!(json!(Vec::from_iter(found)), json!(expected));
         assert!(names::is_owned(&secrets[3].0.metadata, "new", "uid"));
+    }
+
+    #[test]
+    fn an_account_with_credentials_is_awaited_even_without_streams() {
+        let bundle = Bundle::from([(ACCOUNTS_FILE.to_owned(), json!(["shop/app"]).to_string())]);
+        let saved = ["core/app", "shop/app"].map(|account| tenant_users::Saved {
+            account: account.to_owned(),
+            user: String::new(),
+            secret: Secret::default(),
+        });
+        assert_eq!(awaited_accounts(&bundle, &saved), ["core/app", "shop/app"]);
     }
 
     #[test]

@@ -51,8 +51,9 @@ pub fn place(
     awaited.retain(|name| !accounts.contains_key(name) && is_selected(restore, name));
     if !awaited.is_empty() && !approval::is_given(restore, SKIP_MISSING_ACCOUNTS) {
         let message = format!(
-            "the backup has streams of Accounts that do not exist or name another Cluster: {}; apply them. To go on without \
-             them, list the others in spec.namespaces, or annotate this Restore with {APPROVE_ANNOTATION}={SKIP_MISSING_ACCOUNTS}",
+            "the backup has streams or credentials of Accounts that do not exist or name another Cluster: {}; apply them. To go \
+             on without them, list the others in spec.namespaces, or annotate this Restore with \
+             {APPROVE_ANNOTATION}={SKIP_MISSING_ACCOUNTS}",
             backups::listed(&awaited)
         );
         return Err(Halt::pending(Reason::ResourcesMissing, message));
