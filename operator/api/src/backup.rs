@@ -290,6 +290,9 @@ pub struct RunStatus {
     /// When the backup started: it holds everything that was stored by then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_time: Option<Time>,
+    /// Whether the backup's streams are encrypted, and so cannot have been changed without the passphrase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
     /// When this resource completed or failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,

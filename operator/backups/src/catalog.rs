@@ -78,6 +78,13 @@ impl Summary {
         }
     }
 
+    /// Whether this backup is unencrypted and follows an encrypted one. Its writer chooses the ID and the time, so both count.
+    fn is_downgrade_of(&self, other: &Summary) -> bool {
+        !self.is_encrypted
+            && other.is_encrypted
+            && (other.id < self.id || other.started_ns < self.started_ns)
+    }
+
     /// Whether both were asked for the same accounts and streams, as far as that is known.
     pub(crate) fn has_same_names(&self, other: &Summary) -> bool {
         self.is_inferred || other.is_inferred || self.selection.has_same_names(&other.selection)
@@ -116,10 +123,7 @@ impl Repository {
                 let chosen = pick(&candidates, selector.covering_ns, wanted)?.unwrap_or(latest);
                 // Writing an unencrypted backup needs no passphrase, so it is no proof of its origin.
                 ensure!(
-                    chosen.is_encrypted
-                        || !found
-                            .iter()
-                            .any(|(it, _)| it.is_encrypted && it.id < chosen.id),
+                    !found.iter().any(|(it, _)| chosen.is_downgrade_of(it)),
                     "backup {chosen} is not encrypted, although an earlier one of its series is; name the ID of one"
                 );
                 (chosen.id.clone(), (!has_wanted).then(|| latest.id.clone()))
@@ -272,6 +276,21 @@ mod tests {
         let candidates: Vec<_> = summaries.iter().collect();
         let chosen = pick(&candidates, None, &Wanted::default())?;
         Ok(chosen.unwrap().id.clone())
+    }
+
+    #[test]
+    fn an_unencrypted_backup_must_precede_the_encrypted_ones_by_id_and_by_time() {
+        let backup = |id: &str, started_ns: i64, is_encrypted: bool| Summary {
+            id: id.to_owned(),
+            started_ns,
+            is_encrypted,
+            ..Summary::default()
+        };
+        let encrypted = backup("2", 2, true);
+        assert!(!backup("1", 1, false).is_downgrade_of(&encrypted));
+        assert!(!backup("3", 3, true).is_downgrade_of(&encrypted));
+        assert!(backup("3", 1, false).is_downgrade_of(&encrypted));
+        assert!(backup("1", 3, false).is_downgrade_of(&encrypted));
     }
 
     #[test]

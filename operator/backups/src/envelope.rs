@@ -102,7 +102,15 @@ impl StoredManifest {
     /// Fails with a [`PassphraseError`] if the cipher is not that of the manifest.
     pub fn open(self, cipher: Option<&Cipher>) -> Result<Manifest> {
         match self {
-            StoredManifest::Plain(manifest) => Ok(*manifest),
+            StoredManifest::Plain(manifest) => {
+                // Anyone can write such a manifest, so it must not have the objects of another backup decrypted.
+                ensure!(
+                    manifest.objects().all(|it| !it.is_encrypted),
+                    "backup {} is unusable: its manifest is not encrypted, but names encrypted objects",
+                    manifest.id
+                );
+                Ok(*manifest)
+            }
             StoredManifest::Encrypted(encrypted) => Ok(Manifest {
                 is_encrypted: true,
                 ..encrypted.open(cipher)?
@@ -155,6 +163,19 @@ fn wrap(version: u64, content: &impl Serialize) -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unencrypted_manifest_cannot_name_an_encrypted_object() {
+        for is_encrypted in [false, true] {
+            let keys = serde_json::json!({"name": "data/id/1", "bytes": 1, "checksum": "", "is_encrypted": is_encrypted});
+            let manifest = serde_json::json!({
+                "id": "id", "series": "hourly", "source": "", "started_ns": 0, "finished_ns": 0, "written_bytes": 0,
+                "keys": keys, "streams": [],
+            });
+            let stored = StoredManifest::decode(&wrap(VERSION, &manifest).unwrap()).unwrap();
+            assert_eq!(stored.open(None).is_err(), is_encrypted);
+        }
+    }
 
     #[test]
     fn the_readable_part_is_authenticated() {

@@ -17,11 +17,17 @@ pub(crate) fn protected_series(series: &str) -> Option<&str> {
     series.strip_suffix(SERIES_SUFFIX)
 }
 
-/// The safety backups that started at or after a time, the oldest first.
-pub(crate) async fn since(repository: &Repository, time_ns: i64) -> Result<Vec<Manifest>> {
+/// The safety backups that started at or after a time, the oldest first. Only encrypted ones may stand in for a `restored`
+/// backup that is encrypted, because anyone can write the others.
+pub(crate) async fn since(
+    repository: &Repository,
+    restored: &Manifest,
+    time_ns: i64,
+) -> Result<Vec<Manifest>> {
     let mut found = Vec::new();
     for id in repository.ids().await?.iter().rev() {
         match repository.find_manifest(id).await {
+            Ok(Some(manifest)) if restored.is_encrypted && !manifest.is_encrypted => {}
             Ok(Some(manifest)) if manifest.started_ns < time_ns => break,
             Ok(Some(manifest)) if protected_series(&manifest.series).is_some() => {
                 found.push(manifest);
@@ -125,5 +131,29 @@ impl Safety {
         manifest.finished_ns = now_ns();
         repository.commit(&mut manifest).await?;
         Ok(manifest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_unencrypted_safety_backup_stands_in_for_no_encrypted_backup() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = cloud_storage::Options::new(format!("file://{}", directory.path().display()));
+        let repository = Repository::open(&options, None).unwrap();
+        let mut manifest: Manifest = from_value(json!({
+            "id": new_id(), "series": "hourly.before-restore", "source": "", "started_ns": 1, "finished_ns": 1,
+            "written_bytes": 0, "streams": [],
+        }))
+        .unwrap();
+        repository.commit(&mut manifest).await.unwrap();
+        for (is_encrypted, count) in [(false, 1), (true, 0)] {
+            manifest.is_encrypted = is_encrypted;
+            assert_eq!(since(&repository, &manifest, 0).await.unwrap().len(), count);
+        }
     }
 }

@@ -102,7 +102,7 @@ impl<'a> Restore<'a> {
             plan: Plan::default(),
         };
         restore.find_targets(chosen, accounts).await?;
-        restore.cover_time().await?;
+        restore.cover_time(&chosen.manifest).await?;
         let ids: BTreeSet<_> = restore.steps.iter().map(|it| &it.backup_id).collect();
         for id in ids {
             let steps = restore.steps.iter().filter(|it| it.backup_id == *id);
@@ -141,6 +141,12 @@ impl<'a> Restore<'a> {
         if let Some(latest) = &chosen.passed_over {
             let note = format!("the later backup {latest} lacks a wanted stream or account");
             self.plan.notes.push(note);
+        }
+        if self.repository.encrypts() && !manifest.is_encrypted {
+            self.plan.notes.push(format!(
+                "backup {} is not encrypted, so the passphrase does not prove that its streams are unchanged",
+                manifest.id
+            ));
         }
         let others = self.options.wanted.other_namespaces(manifest);
         if !others.is_empty() {
@@ -197,7 +203,7 @@ impl<'a> Restore<'a> {
 
     /// For streams whose backup is older than the requested time, uses a safety backup instead. Creates that backup if
     /// necessary.
-    async fn cover_time(&mut self) -> Result<()> {
+    async fn cover_time(&mut self, chosen: &Manifest) -> Result<()> {
         let time_ns = self.time_ns().filter(|_| !self.options.is_backup_named);
         let Some(time_ns) = time_ns.filter(|time_ns| *time_ns <= now_ns()) else {
             return Ok(());
@@ -206,7 +212,7 @@ impl<'a> Restore<'a> {
             return Ok(());
         }
         // An earlier attempt may have deleted the live stream, and an approval refers to that attempt's counts.
-        for manifest in safety::since(self.repository, time_ns).await? {
+        for manifest in safety::since(self.repository, chosen, time_ns).await? {
             adopt(&mut self.steps, &manifest, time_ns);
         }
         if self.options.existing == Existing::Replace && !self.options.skips_safety_backup {
@@ -361,7 +367,7 @@ impl<'a> Restore<'a> {
         if gone.is_empty() {
             return Ok(());
         }
-        let later = safety::since(self.repository, chosen.started_ns).await?;
+        let later = safety::since(self.repository, chosen, chosen.started_ns).await?;
         let is_related = |it: &&Manifest| it.id != chosen.id && it.history() == chosen.history();
         for manifest in later.iter().rev().filter(is_related) {
             let held = manifest

@@ -83,6 +83,9 @@ pub enum Work {
         /// Whether the user set `backupId`.
         #[serde(default)]
         is_backup_named: bool,
+        /// Whether an earlier Job found the backup encrypted.
+        #[serde(default)]
+        was_encrypted: bool,
         run_id: String,
         approval: Option<String>,
         /// The namespace and installation that the streams' resources are in now.
@@ -97,6 +100,8 @@ pub struct Report {
     pub error: Option<String>,
     pub backup_id: Option<String>,
     pub backup_time_s: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<bool>,
     pub streams: Option<u64>,
     pub messages: Option<u64>,
     pub written_bytes: Option<u64>,

@@ -171,6 +171,7 @@ async fn restore_streams(
         let work = Work::Restore {
             spec: pinned(restore, status),
             is_backup_named: restore.spec.backup_id.is_some(),
+            was_encrypted: status.encrypted == Some(true),
             run_id: restore.uid().unwrap_or_default(),
             approval,
             namespace,

@@ -63,6 +63,7 @@ pub fn record(status: &mut RunStatus, report: &Report) {
         .backup_time_s
         .and_then(|time_s| Timestamp::from_second(time_s).ok());
     status.backup_time = time.map(Time);
+    status.encrypted = report.encrypted;
     (status.streams, status.messages) = (report.streams, report.messages);
     status.written_bytes = report.written_bytes;
     status.verified = report.verified;

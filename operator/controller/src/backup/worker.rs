@@ -121,13 +121,7 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             source,
             keys,
         } => {
-            // Keys under another passphrase than their backup's would never be restored.
-            if repository.ids().await?.contains(&backup_id) {
-                let manifest = repository.manifest(&backup_id).await?;
-                if !manifest.is_encrypted {
-                    keys_of(repository, &manifest).await?;
-                }
-            }
+            check_passphrase(repository, &backup_id).await?;
             let update = key_update(&source, keys).context("the plan has no keys of a Cluster")?;
             repository.save_keys(&update).await?;
         }
@@ -135,12 +129,14 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
         Work::Restore {
             spec,
             is_backup_named,
+            was_encrypted,
             run_id,
             approval,
             namespace,
             installation,
         } => {
             let chosen = choose(repository, &spec, report).await?;
+            check_encryption(&chosen.manifest, was_encrypted)?;
             let mut options = restore_options(&spec, is_backup_named, run_id);
             let disabled = plan.without_jetstream.iter();
             refused.extend(disabled.map(|name| Missing::account(name, "JetStream is not enabled")));
@@ -234,6 +230,28 @@ fn key_update(source: &str, keys: keys::Bundle) -> Option<KeyUpdate> {
         collected_ns: latest::collected_ns(&keys)?,
         keys,
     })
+}
+
+/// Keys under another passphrase than their backup's would never be restored.
+async fn check_passphrase(repository: &Repository, backup_id: &str) -> Result<()> {
+    if repository.ids().await?.iter().any(|id| id == backup_id) {
+        let manifest = repository.manifest(backup_id).await?;
+        if !manifest.is_encrypted {
+            keys_of(repository, &manifest).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The Jobs of a Restore name its backup only by ID, under which anyone could store an unencrypted one between them.
+fn check_encryption(manifest: &Manifest, was_encrypted: bool) -> Result<()> {
+    ensure!(
+        manifest.is_encrypted || !was_encrypted,
+        "backup {} was encrypted when this Restore chose it, and has been replaced by an unencrypted one; find out who \
+         can write to the repository",
+        manifest.id
+    );
+    Ok(())
 }
 
 async fn keys_of(repository: &Repository, manifest: &Manifest) -> Result<keys::Bundle> {
@@ -349,6 +367,7 @@ fn location(repository: &api::backup::Repository) -> cloud_storage::Options {
 
 fn identify(report: &mut Report, manifest: &Manifest) {
     report.backup_id = Some(manifest.id.clone());
+    report.encrypted = Some(manifest.is_encrypted);
     report.backup_time_s = Some(manifest.started_ns / 1_000_000_000);
 }
 
@@ -444,5 +463,24 @@ fn move_owner(metadata: &mut Value, former: &str, namespace: &str, installation:
     });
     if let Some(mark) = moved {
         metadata[jetstream::keys::OWNER] = mark.into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_backup_that_was_encrypted_must_still_be() {
+        let mut manifest: Manifest = from_value(json!({
+            "id": "id", "series": "hourly", "source": "", "started_ns": 0, "finished_ns": 0, "written_bytes": 0, "streams": [],
+        }))
+        .unwrap();
+        assert!(check_encryption(&manifest, false).is_ok());
+        assert!(check_encryption(&manifest, true).is_err());
+        manifest.is_encrypted = true;
+        assert!(check_encryption(&manifest, true).is_ok());
     }
 }
