@@ -383,7 +383,7 @@ reasons! {
             => "Delete Users, or split the account.";
     }
     "Problems of backups and restores" {
-        ApprovalRequired: "The Restore would replace streams or lose messages."
+        ApprovalRequired: "The Restore would replace streams, lose messages or revive revoked credentials."
             => "Approve or delete it." in "operate/backup-restore.md#streams-or-an-account";
         BackupBlocked: "The schedule's Backup cannot start, or its Job has had a problem for 2 minutes."
             => "Check that Backup." in "on-call/troubleshooting.md#weirbackupoverdue";

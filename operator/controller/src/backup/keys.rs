@@ -42,8 +42,11 @@ struct Index {
     secrets: Vec<(String, Role)>,
     /// When the Secrets were read. Absent in backups of releases up to 0.4.0.
     collected_ns: Option<i64>,
-    /// When the Cluster was created, if that was from a backup.
-    restored_ns: Option<i64>,
+    /// When the Cluster was created.
+    created_ns: Option<i64>,
+    /// Whether it was created from a backup.
+    #[serde(default)]
+    is_restored: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -110,7 +113,7 @@ pub async fn collect(
     let secrets = Api::<Secret>::namespaced(context.client.clone(), namespace);
     let nanoseconds = |time: Timestamp| i64::try_from(time.as_nanosecond()).ok();
     let collected_ns = nanoseconds(context.environment.now());
-    let mut restored_ns = None;
+    let mut is_restored = false;
     let mut bundle = Bundle::new();
     let mut desired = Vec::new();
     for account in target.own_accounts() {
@@ -158,12 +161,7 @@ pub async fn collect(
                 .await?
         );
         add_resource(&mut bundle, &cluster);
-        let is_restored = cluster["metadata"]["annotations"][RESTORED_ANNOTATION].is_string();
-        restored_ns = target
-            .cluster
-            .created
-            .filter(|_| is_restored)
-            .and_then(nanoseconds);
+        is_restored = cluster["metadata"]["annotations"][RESTORED_ANNOTATION].is_string();
         desired.extend(of_cluster(&cluster, ours, others));
     }
     for (name, role) in &desired {
@@ -190,7 +188,8 @@ pub async fn collect(
         namespace: namespace.clone(),
         secrets: desired,
         collected_ns,
-        restored_ns,
+        created_ns: target.cluster.created.and_then(nanoseconds),
+        is_restored,
     };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)
@@ -375,6 +374,9 @@ pub async fn restore(context: &Context, restore: &Restore, bundle: &Bundle) -> R
             );
             return Err(Halt::pending(Reason::ResourcesMissing, message));
         }
+    }
+    if starts_cluster {
+        latest::settle(restore, bundle, &mut desired)?;
     }
     let created = arrange(context, restore, bundle, desired, starts_cluster).await?;
     for secret in created {

@@ -9,9 +9,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use api::backup::{BackupSettings, RestoreSpec};
 use backups::format::{Manifest, Missing, Selection};
 use backups::{
-    Account, Chosen, Existing, Expiry, KeyUpdate, Login, PassphraseError, Repository, Request,
-    Restore, RestoreOptions, Restored, Retention, ScratchOptions, Selector, Until, Wanted, keys,
-    listed,
+    Account, Chosen, Existing, Expiry, Login, PassphraseError, Repository, Request, Restore,
+    RestoreOptions, Restored, Retention, ScratchOptions, Selector, Until, Wanted, keys, listed,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -92,7 +91,9 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             note,
         } => {
             report.note = note;
-            let update = keys.clone().and_then(|keys| key_update(&source, keys));
+            let update = keys
+                .clone()
+                .and_then(|keys| latest::update_of(&source, keys));
             let keys = keys.map(|bundle| keys::seal(&bundle, &text(plan::PASSPHRASE_FILE)?));
             unreachable.extend(refused);
             let request = Request {
@@ -122,7 +123,8 @@ async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Resul
             keys,
         } => {
             check_passphrase(repository, &backup_id).await?;
-            let update = key_update(&source, keys).context("the plan has no keys of a Cluster")?;
+            let update =
+                latest::update_of(&source, keys).context("the plan has no keys of a Cluster")?;
             repository.save_keys(&update).await?;
         }
         Work::FetchKeys(spec) => fetch_keys(repository, &spec, report).await?,
@@ -224,14 +226,6 @@ fn left_out(
     reasons.collect()
 }
 
-fn key_update(source: &str, keys: keys::Bundle) -> Option<KeyUpdate> {
-    Some(KeyUpdate {
-        source: source.to_owned(),
-        collected_ns: latest::collected_ns(&keys)?,
-        keys,
-    })
-}
-
 /// Keys under another passphrase than their backup's would never be restored.
 async fn check_passphrase(repository: &Repository, backup_id: &str) -> Result<()> {
     if repository.ids().await?.iter().any(|id| id == backup_id) {
@@ -276,15 +270,9 @@ async fn fetch_keys(
     let bundle = keys_of(repository, &manifest).await?;
     // Verify now, so that no Cluster starts from a backup whose messages are corrupt.
     backups::verify(repository, &manifest).await?;
-    let updates = Vec::from_iter(
-        repository
-            .key_updates()
-            .await?
-            .into_iter()
-            .map(|it| it.keys),
-    );
-    let mut bundle =
-        latest::apply(bundle, manifest.started_ns, &updates).map_err(anyhow::Error::msg)?;
+    let updates = repository.key_updates().await?;
+    let mut bundle = latest::apply(bundle, &manifest.source, manifest.started_ns, &updates)
+        .map_err(anyhow::Error::msg)?;
     let accounts = serde_json::to_string(&selection(spec).accounts_in(&manifest))?;
     bundle.insert(plan::ACCOUNTS_FILE.to_owned(), accounts);
     let mut out = std::io::stdout().lock();

@@ -42,6 +42,13 @@ impl RevocationList {
         }
     }
 
+    /// The entries that revoke tokens which `other` does not.
+    pub(super) fn beyond(&self, other: &RevocationList) -> RevocationList {
+        let mut entries = self.0.clone();
+        entries.retain(|key, (until_s, _)| other.cutoff(key) < Some(*until_s));
+        RevocationList(entries)
+    }
+
     pub(super) fn revoke_every_key(&mut self, until_s: i64) {
         self.revoke(EVERY_KEY, until_s, None);
     }

@@ -34,6 +34,14 @@ impl SavedLedger {
     pub fn add_revocations(&mut self, other: &SavedLedger) {
         self.0.revocations.merge(&other.0.revocations);
     }
+
+    /// A ledger with only the revocations that `other` lacks, if there are any.
+    pub fn revocations_beyond(&self, other: &SavedLedger) -> Option<SavedLedger> {
+        let lacking = self.0.revocations.beyond(&other.0.revocations);
+        let mut ledger = Ledger::default();
+        ledger.revocations.merge(&lacking);
+        (!lacking.is_empty()).then_some(SavedLedger(ledger))
+    }
 }
 
 #[cfg(test)]

@@ -2,15 +2,27 @@
 
 use std::collections::BTreeSet;
 
+use api::backup::Phase;
+use api::{APPROVE_ANNOTATION, Reason, Restore};
+use backups::KeyUpdate;
 use backups::keys::Bundle;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use reconcile::SavedLedger;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{INDEX, Index, Role, parse, secret_path};
+use crate::backup::approval;
 use crate::backup::ledgers::entry;
+use crate::backup::run::Halt;
 use crate::secrets::{ACCOUNT_KEY, LEDGER_KEY};
+
+/// The file of a bundle that lists what is [`Disputed`].
+const DISPUTED: &str = "disputed.json";
+/// The values of the approval annotation that decide about those revocations.
+const APPLY_REVOCATIONS: &str = "apply-other-revocations";
+const IGNORE_REVOCATIONS: &str = "ignore-other-revocations";
 
 /// A bundle's index, with the Secrets in the same order.
 struct Unpacked {
@@ -18,43 +30,118 @@ struct Unpacked {
     secrets: Vec<Secret>,
 }
 
-/// When the operator read the Secrets of a Cluster's bundle. `None` for that of an Account.
-pub fn collected_ns(bundle: &Bundle) -> Option<i64> {
-    let index: Index = parse(bundle, INDEX).ok()?;
-    index.cluster().and(index.collected_ns)
+/// The revocations of one account that only another copy of the Cluster has made.
+#[derive(Serialize, Deserialize)]
+struct Disputed {
+    source: String,
+    role: Role,
+    ledger: String,
 }
 
-/// Applies the updates of the same Cluster, and of those that were restored in its place. A copy that ran beside it does
-/// not count. `started_ns` is the time of a backup whose keys record none.
-pub fn apply(mut bundle: Bundle, started_ns: i64, updates: &[Bundle]) -> Result<Bundle, String> {
+/// The keys of a Cluster as an update. `None` for those of an Account.
+pub fn update_of(source: &str, keys: Bundle) -> Option<KeyUpdate> {
+    let index: Index = parse(&keys, INDEX).ok()?;
+    Some(KeyUpdate {
+        source: source.to_owned(),
+        collected_ns: index.cluster().and(index.collected_ns)?,
+        keys,
+    })
+}
+
+/// Applies the updates of the backup's `source`, and of the Clusters that took its place. Of a copy that ran beside them, it
+/// only records the revocations, for [`settle`]. `started_ns` is the time of a backup whose keys record none.
+pub fn apply(
+    mut bundle: Bundle,
+    source: &str,
+    started_ns: i64,
+    updates: &[KeyUpdate],
+) -> Result<Bundle, String> {
     if !bundle.contains_key(INDEX) {
         return Ok(bundle);
     }
     let mut current = Unpacked::of(&bundle)?;
-    let mut updates = updates
-        .iter()
-        .map(Unpacked::of)
-        .collect::<Result<Vec<_>, _>>()?;
-    updates.sort_by_key(|it| (it.index.restored_ns, it.index.collected_ns));
-    let mut home = current.index.cluster();
-    let mut time_ns = current.index.collected_ns.unwrap_or(started_ns);
+    let mut related = Vec::new();
     for update in updates {
-        let index = &update.index;
-        let is_heir = index.cluster() == home || index.restored_ns >= Some(time_ns);
-        if let Some(collected_ns) = index.collected_ns.filter(|it| *it > time_ns)
-            && is_heir
-            && current.shares_key(&update, &Role::ClusterKeys)
-        {
-            (home, time_ns) = (index.cluster(), collected_ns);
-            current.replace_with(&update)?;
+        let keys = Unpacked::of(&update.keys)?;
+        if current.shares_key(&keys, &Role::ClusterKeys) {
+            related.push((update, keys));
         }
     }
+    related.sort_by_key(|(update, keys)| (keys.index.created_ns, update.collected_ns));
+    let mut heir = source.to_owned();
+    let mut home = current.index.cluster();
+    let mut created_ns = current.index.created_ns;
+    let mut time_ns = current.index.collected_ns.unwrap_or(started_ns);
+    let mut copies = Vec::new();
+    for (update, keys) in related {
+        let index = &keys.index;
+        // A Cluster that is created again on its retained Secrets is a successor too.
+        let is_successor =
+            index.created_ns >= Some(time_ns) && (index.is_restored || index.cluster() == home);
+        if update.source != heir && !is_successor {
+            copies.push((update, keys));
+        } else if update.collected_ns > time_ns {
+            heir.clone_from(&update.source);
+            (home, created_ns, time_ns) = (index.cluster(), index.created_ns, update.collected_ns);
+            current.replace_with(&keys)?;
+        }
+    }
+    let mut disputed = Vec::new();
+    for (update, keys) in copies {
+        // Earlier keys were settled when the heir was restored.
+        if Some(update.collected_ns) > created_ns {
+            disputed.extend(keys.revocations_beyond(&current, &update.source)?);
+        }
+    }
+    bundle.insert(DISPUTED.to_owned(), json!(disputed).to_string());
     bundle.retain(|path, _| !path.starts_with("secrets/"));
     for ((name, _), secret) in current.index.secrets.iter().zip(&current.secrets) {
         bundle.insert(secret_path(name), json!(secret).to_string());
     }
     bundle.insert(INDEX.to_owned(), json!(current.index).to_string());
     Ok(bundle)
+}
+
+/// Requires a decision about the revocations of other copies, and adds them to the ledgers if it is to apply them. Nothing
+/// shows whether such a copy was a test, whose revocations would lock clients out, or has served those clients.
+pub(super) fn settle(
+    restore: &Restore,
+    bundle: &Bundle,
+    secrets: &mut [(Secret, Role)],
+) -> Result<(), Halt> {
+    let disputed: Vec<Disputed> = parse(bundle, DISPUTED).unwrap_or_default();
+    if approval::is_given(restore, APPLY_REVOCATIONS) {
+        for (secret, role) in secrets {
+            for found in disputed.iter().filter(|it| it.role == *role) {
+                add_revocations(secret, found.ledger.as_bytes())
+                    .map_err(|message| Halt::failed(Reason::KeysNotUsable, message))?;
+            }
+        }
+        return Ok(());
+    }
+    if disputed.is_empty() || approval::is_given(restore, IGNORE_REVOCATIONS) {
+        return Ok(());
+    }
+    let message = format!(
+        "other Clusters with the same keys, named by NAMESPACE/UID, have revoked credentials that this backup would bring back: \
+         {}. To keep those revoked, annotate this Restore with {APPROVE_ANNOTATION}={APPLY_REVOCATIONS}; if those Clusters were \
+         only tests, with {APPROVE_ANNOTATION}={IGNORE_REVOCATIONS}",
+        backups::listed(BTreeSet::from_iter(disputed.iter().map(|it| &it.source)))
+    );
+    Err(Halt::At(
+        Phase::AwaitingApproval,
+        Reason::ApprovalRequired,
+        message,
+    ))
+}
+
+/// Adds the revocations of the ledger `other` to the one in a Secret.
+fn add_revocations(secret: &mut Secret, other: &[u8]) -> Result<(), String> {
+    let mut ledger = SavedLedger::decode(entry(secret, LEDGER_KEY).unwrap_or(other))?;
+    ledger.add_revocations(&SavedLedger::decode(other)?);
+    let data = secret.data.get_or_insert_default();
+    data.insert(LEDGER_KEY.to_owned(), ByteString(ledger.encode().into()));
+    Ok(())
 }
 
 impl Index {
@@ -97,6 +184,26 @@ impl Unpacked {
         own.is_some() && own == name.and_then(|name| other.entry(role, name))
     }
 
+    /// The revocations that `other` lacks, in the accounts that both have. `source` is where these keys are from.
+    fn revocations_beyond(&self, other: &Unpacked, source: &str) -> Result<Vec<Disputed>, String> {
+        let mut disputed = Vec::new();
+        for ((_, role), secret) in self.all() {
+            if matches!(role, Role::Ledger(_))
+                && let Some(own) = entry(secret, LEDGER_KEY)
+                && let Some(known) = other.entry(role, LEDGER_KEY)
+            {
+                let known = SavedLedger::decode(known)?;
+                let lacking = SavedLedger::decode(own)?.revocations_beyond(&known);
+                disputed.extend(lacking.map(|ledger| Disputed {
+                    source: source.to_owned(),
+                    role: role.clone(),
+                    ledger: ledger.encode(),
+                }));
+            }
+        }
+        Ok(disputed)
+    }
+
     /// Takes the later ledgers and CA, and the later Secrets of each account that has kept its key. What `later` lacks stays.
     fn replace_with(&mut self, later: &Unpacked) -> Result<(), String> {
         let roles = self.index.secrets.iter().map(|(_, role)| role);
@@ -109,11 +216,7 @@ impl Unpacked {
         for (item @ (_, role), secret) in later.all() {
             let mut secret = secret.clone();
             if let (Role::Ledger(_), Some(earlier)) = (role, self.entry(role, LEDGER_KEY)) {
-                let mut ledger =
-                    SavedLedger::decode(entry(&secret, LEDGER_KEY).unwrap_or(earlier))?;
-                ledger.add_revocations(&SavedLedger::decode(earlier)?);
-                let data = secret.data.get_or_insert_default();
-                data.insert(LEDGER_KEY.to_owned(), ByteString(ledger.encode().into()));
+                add_revocations(&mut secret, earlier)?;
             }
             if is_renewed(role) || matches!(role, Role::Ledger(_) | Role::ClientCa) {
                 next.push((item.clone(), secret));
@@ -143,9 +246,11 @@ mod tests {
     /// The keys of a Cluster with the account `shop`.
     #[derive(Clone, Copy)]
     struct Keys {
+        source: &'static str,
         namespace: &'static str,
         collected_ns: Option<i64>,
-        restored_ns: Option<i64>,
+        created_ns: Option<i64>,
+        is_restored: bool,
         root: &'static str,
         seed: Option<&'static str>,
         /// Each User, and its credentials.
@@ -154,9 +259,11 @@ mod tests {
     }
 
     const BACKUP: Keys = Keys {
+        source: "host/first",
         namespace: "host",
         collected_ns: Some(10),
-        restored_ns: None,
+        created_ns: Some(1),
+        is_restored: false,
         root: "root",
         seed: Some("seed"),
         users: &[("kept", "k"), ("rotated", "r1"), ("deleted", "d")],
@@ -167,6 +274,16 @@ mod tests {
         users: &[("kept", "k"), ("rotated", "r2"), ("new", "n")],
         revoked: "UR1",
         ..BACKUP
+    };
+    const SUCCESSOR: Keys = Keys {
+        source: "new/second",
+        namespace: "new",
+        collected_ns: Some(40),
+        created_ns: Some(30),
+        is_restored: true,
+        users: &[("kept", "k2")],
+        revoked: "UK",
+        ..UPDATE
     };
 
     fn bundle(keys: Keys) -> Bundle {
@@ -215,26 +332,40 @@ mod tests {
                 .map(|(name, role, ..)| (name.to_owned(), role))
                 .collect(),
             collected_ns: keys.collected_ns,
-            restored_ns: keys.restored_ns,
+            created_ns: keys.created_ns,
+            is_restored: keys.is_restored,
         };
         bundle.insert(INDEX.to_owned(), json!(index).to_string());
         bundle
     }
 
-    /// The credentials that a restore puts into Secrets, and then the revoked keys.
-    fn restored(backup: Keys, updates: &[Keys]) -> String {
-        let updates = Vec::from_iter(updates.iter().copied().map(bundle));
-        let found = Unpacked::of(&apply(bundle(backup), 11, &updates).unwrap()).unwrap();
-        assert!(found.index.secrets.last().unwrap().1 == Role::ClusterKeys);
-        let creds = found
-            .secrets
+    /// The credentials that a restore puts into Secrets and then the revoked keys, or why it waits.
+    fn approved(approval: &str, backup: Keys, updates: &[Keys]) -> Result<String, String> {
+        let updates = updates
             .iter()
-            .filter_map(|it| entry(it, "user.creds"));
+            .map(|it| update_of(it.source, bundle(*it)).unwrap());
+        let applied = apply(bundle(backup), backup.source, 11, &Vec::from_iter(updates))?;
+        let found = Unpacked::of(&applied)?;
+        let mut secrets = Vec::from_iter(
+            found
+                .all()
+                .map(|((_, role), it)| (it.clone(), role.clone())),
+        );
+        assert!(secrets.last().unwrap().1 == Role::ClusterKeys);
+        let metadata = json!({"annotations": {APPROVE_ANNOTATION: approval}});
+        let restore = json!({"metadata": metadata, "spec": {"repository": {}}});
+        let restore: Restore = serde_json::from_value(restore).unwrap();
+        settle(&restore, &applied, &mut secrets).map_err(|halt| format!("{halt:?}"))?;
+        let creds = secrets.iter().filter_map(|(it, _)| entry(it, "user.creds"));
         let mut words = Vec::from_iter(creds.map(|it| String::from_utf8_lossy(it).into_owned()));
-        let ledger = found.entry(&Role::Ledger("-ledger-a".to_owned()), LEDGER_KEY);
+        let ledger = secrets.iter().find_map(|(it, _)| entry(it, LEDGER_KEY));
         let ledger: Value = serde_json::from_slice(ledger.unwrap()).unwrap();
         words.extend(ledger["revocations"].as_object().unwrap().keys().cloned());
-        words.join(" ")
+        Ok(words.join(" "))
+    }
+
+    fn restored(backup: Keys, updates: &[Keys]) -> String {
+        approved("", backup, updates).unwrap()
     }
 
     #[test]
@@ -260,35 +391,59 @@ mod tests {
 
     #[test]
     fn only_the_cluster_and_its_successors_count() {
-        let successor = Keys {
-            namespace: "new",
-            collected_ns: Some(40),
-            restored_ns: Some(30),
-            users: &[("kept", "k2")],
-            revoked: "UK",
-            ..UPDATE
+        let recreated = Keys {
+            namespace: "host",
+            is_restored: false,
+            ..SUCCESSOR
         };
-        assert_eq!(restored(BACKUP, &[successor, UPDATE]), "k2 UK UOLD UR1");
-        for other in [
-            Keys {
-                restored_ns: Some(15),
-                ..successor
-            },
-            Keys {
-                restored_ns: None,
-                ..successor
-            },
-            Keys {
-                root: "other",
-                ..successor
-            },
-            Keys {
-                namespace: "host",
-                collected_ns: Some(5),
-                ..successor
-            },
-        ] {
+        for successor in [SUCCESSOR, recreated] {
+            assert_eq!(restored(BACKUP, &[successor, UPDATE]), "k2 UK UOLD UR1");
+        }
+        let stranger = Keys {
+            root: "other",
+            ..SUCCESSOR
+        };
+        let outdated = Keys {
+            collected_ns: Some(5),
+            revoked: "UK",
+            ..BACKUP
+        };
+        let harmless = Keys {
+            created_ns: Some(15),
+            revoked: "UOLD",
+            ..SUCCESSOR
+        };
+        for other in [stranger, outdated, harmless] {
             assert_eq!(restored(BACKUP, &[other, UPDATE]), "k r2 n UOLD UR1");
+        }
+        // The revocations of a predecessor may have expired since.
+        assert_eq!(restored(SUCCESSOR, &[UPDATE]), "k2 UK");
+    }
+
+    #[test]
+    fn a_copy_replaces_no_credentials_and_its_revocations_need_a_decision() {
+        let beside = Keys {
+            created_ns: Some(15),
+            ..SUCCESSOR
+        };
+        let namesake = Keys {
+            namespace: "host",
+            ..beside
+        };
+        let peer = Keys {
+            is_restored: false,
+            ..SUCCESSOR
+        };
+        let overtaken = Keys {
+            collected_ns: Some(18),
+            ..beside
+        };
+        for copy in [beside, namesake, peer, overtaken] {
+            let decided = |approval: &str| approved(approval, BACKUP, &[copy, UPDATE]);
+            let waiting = decided("").unwrap_err();
+            assert!(waiting.contains("bring back: new/second."), "{waiting}");
+            assert_eq!(decided(IGNORE_REVOCATIONS).unwrap(), "k r2 n UOLD UR1");
+            assert_eq!(decided(APPLY_REVOCATIONS).unwrap(), "k r2 n UK UOLD UR1");
         }
     }
 }
